@@ -99,9 +99,9 @@ fn run(seed: u64, trace: bool) -> Outcome {
         fingerprint: world.fingerprint,
         simulated_us: world.now,
         events: world.events,
-        writes: world.oracle.writes_answered,
-        reads: world.oracle.reads_answered,
-        epochs: world.oracle.leaders.newest().map_or(0, |(epoch, _)| epoch),
+        writes: world.invariants.writes_answered,
+        reads: world.invariants.reads_answered,
+        epochs: world.invariants.leaders.newest().map_or(0, |(epoch, _)| epoch),
     }
 }
 

@@ -1,5 +1,5 @@
 //! A simulated client. It keeps one session over many connections, sends random requests, sets watches, and passes
-//! every answer and watch event to the oracle.
+//! every answer and watch event to the invariants.
 
 use std::collections::VecDeque;
 
@@ -138,7 +138,8 @@ impl World {
         let client = &self.clients[number];
         let idle = self.now - client.sent_at > client.timeout / 4;
         let closing = client.pending.back().is_some_and(|pending| matches!(pending.request, Request::Close));
-        let busy = client.pending.len() >= PENDING_MAX || client.stopped || closing || !self.oracle.may_write_more();
+        let busy =
+            client.pending.len() >= PENDING_MAX || client.stopped || closing || !self.invariants.may_write_more();
         if client.stopped && !closing {
             self.send_request(number, conn, Request::Close);
             return;
@@ -156,7 +157,7 @@ impl World {
         }
         let reconfigures = self.plan.reconfigures && self.phase == Phase::Faults && self.random.u32(0..20) == 0;
         let request = if reconfigures {
-            draw_reconfig(&mut self.random, &self.plan, &self.oracle.members.in_force)
+            draw_reconfig(&mut self.random, &self.plan, &self.invariants.members.in_force)
         } else {
             draw(&mut self.random, number, client.xid + 1)
         };
@@ -181,7 +182,7 @@ impl World {
     }
 
     fn send_request(&mut self, number: usize, conn: ConnId, request: Request) {
-        let floor = self.oracle.highest_acknowledged();
+        let floor = self.invariants.highest_acknowledged();
         let now = self.now;
         let client = &mut self.clients[number];
         let xid = match request {
@@ -306,7 +307,7 @@ impl World {
         client.timeout = ms(u64::try_from(response.timeout_ms).expect("a timeout"));
         client.state = State::Open(conn);
         let again = !client.watches.is_empty();
-        self.oracle.welcomed(response.session);
+        self.invariants.welcomed(response.session);
         self.trace(|world| format!("{} has session {}", world.name(node), response.session));
         if again {
             let number = node - self.servers.len();
@@ -322,15 +323,15 @@ impl World {
         self.trace(|world| format!("{} hears {header:?}, {} bytes", world.name(node), body.len()));
         let client = &mut self.clients[number];
         if header.xid == ReplyHeader::NOTIFICATION_XID {
-            client.watches.fired(header.zxid, body, &self.oracle.model);
+            client.watches.fired(header.zxid, body, &self.invariants.model);
             return;
         }
         let pending = client.pending.pop_front().expect("[sessions] an answer to nothing");
         assert_eq!(pending.xid, header.xid, "[sessions] answers come in the order of requests");
         let session = client.session;
         client.reads.answered(session, header.zxid);
-        self.oracle.answered(session, &pending, &header, body);
-        client.watches.answered(&pending, &header, &self.oracle.model);
+        self.invariants.answered(session, &pending, &header, body);
+        client.watches.answered(&pending, &header, &self.invariants.model);
         if pending.request.op().kind() == zkd::proto::OpKind::Write && header.error == zkd::proto::ErrorCode::OK {
             client.served += 1;
         }

@@ -1,4 +1,4 @@
-//! The surroundings of the simulated servers: how long disk work takes, how the disk fails, and what the oracle sees.
+//! The surroundings of the simulated servers: how long disk work takes, how the disk fails, and what the invariants see.
 
 use std::rc::Rc;
 
@@ -69,25 +69,25 @@ impl Environment for World {
             self.trace_output(node, output);
         }
         match output {
-            Output::Append(txns) => self.oracle.appended(node, txns),
+            Output::Append(txns) => self.invariants.appended(node, txns),
             Output::WriteSnapshot(start) => {
                 if self.process(node).installing.take_if(|zxid| *zxid == start.zxid).is_some() {
-                    self.oracle.installed(node, start.zxid);
+                    self.invariants.installed(node, start.zxid);
                 } else if !self.plan.observer_writes {
-                    self.oracle.database_stored(node, start.zxid);
+                    self.invariants.database_stored(node, start.zxid);
                 }
             }
             Output::RoleStatus(role_status) => {
                 self.process(node).client_port.serves = role_status.serves;
-                self.oracle.role_reported(node, role_status);
+                self.invariants.role_reported(node, role_status);
                 if role_status.mode == Mode::Looking {
                     self.process(node).installing = None;
                 }
             }
-            Output::MembershipChanged(members) => self.oracle.members_stored(node, &members.committed),
-            Output::ToLearner(_, bytes) => self.oracle.sent_to_learner(node, bytes),
+            Output::MembershipChanged(members) => self.invariants.members_stored(node, &members.committed),
+            Output::ToLearner(_, bytes) => self.invariants.sent_to_learner(node, bytes),
             Output::ToLeader(link, bytes) if self.quorum_port(node).leader_conn(*link).is_some() => {
-                self.oracle.sent_to_leader(node, bytes);
+                self.invariants.sent_to_leader(node, bytes);
             }
             _ => {}
         }
@@ -97,7 +97,7 @@ impl Environment for World {
         match change {
             DiskChange::Flush => !self.flush_fails(node),
             DiskChange::Truncate(zxid) => {
-                self.oracle.truncating(node, zxid);
+                self.invariants.truncating(node, zxid);
                 true
             }
             DiskChange::Epoch(..) | DiskChange::Snapshot(_) | DiskChange::DiscardAbove(_) => true,
@@ -107,16 +107,16 @@ impl Environment for World {
     fn after_change(&mut self, node: usize, change: DiskChange) -> bool {
         match change {
             DiskChange::Flush => {}
-            DiskChange::Epoch(file, epoch) => self.oracle.epoch_written(node, file, epoch),
-            DiskChange::Snapshot(zxid) => self.oracle.snapshot_written(node, zxid),
-            DiskChange::Truncate(zxid) => self.oracle.truncated(node, zxid),
-            DiskChange::DiscardAbove(zxid) => self.oracle.forgotten(node, zxid),
+            DiskChange::Epoch(file, epoch) => self.invariants.epoch_written(node, file, epoch),
+            DiskChange::Snapshot(zxid) => self.invariants.snapshot_written(node, zxid),
+            DiskChange::Truncate(zxid) => self.invariants.truncated(node, zxid),
+            DiskChange::DiscardAbove(zxid) => self.invariants.forgotten(node, zxid),
         }
         true
     }
 
     fn before_durable(&mut self, node: usize, zxid: Zxid) {
-        self.oracle.durable(node, zxid);
+        self.invariants.durable(node, zxid);
     }
 
     fn disk_failed(&mut self, node: usize, error: &str) {

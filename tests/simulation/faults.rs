@@ -130,7 +130,7 @@ impl World {
 
     /// Picks a server: the leader more often than the others.
     fn pick_server(&mut self) -> usize {
-        let leader = self.oracle.leaders.newest().map(|(_, node)| node);
+        let leader = self.invariants.leaders.newest().map(|(_, node)| node);
         match leader {
             Some(leader) if self.random.u32(0..100) < self.plan.aim_at_leader => leader,
             Some(_) | None => self.random.usize(0..self.servers.len()),
@@ -162,7 +162,7 @@ impl World {
         let Some(lines) = self.plan.new_lines.clone().filter(|_| self.phase == Phase::Faults) else { return };
         // The operator waits until every member serves, as docs/operations.md says. Otherwise a member that has never served
         // would forget the old members, and could elect a leader with the new ones alone.
-        if node < self.plan.voters && !self.oracle.has_served(node) {
+        if node < self.plan.voters && !self.invariants.has_served(node) {
             self.schedule.at(self.now + self.plan.fault_every, Event::NewLines { node });
             return;
         }

@@ -32,7 +32,7 @@ impl World {
         for arrival in &arrivals {
             match arrival {
                 LeaderMessage::Database(load) => self.process(node).installing = Some(load.last_zxid()),
-                LeaderMessage::Packet(Packet::LeaderInfo { zxid, .. }) => self.oracle.invited(node, zxid.epoch()),
+                LeaderMessage::Packet(Packet::LeaderInfo { zxid, .. }) => self.invariants.invited(node, zxid.epoch()),
                 LeaderMessage::Packet(_) => {}
             }
         }

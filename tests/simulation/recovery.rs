@@ -65,12 +65,12 @@ impl World {
 
     /// One server leads, all others follow it, and all clients are served.
     fn is_healed(&self) -> bool {
-        let Some((epoch, leader)) = self.oracle.leaders.newest() else { return false };
+        let Some((epoch, leader)) = self.invariants.leaders.newest() else { return false };
         let settled = (0..self.servers.len()).all(|node| {
-            let role_status = &self.oracle.role_status[node];
+            let role_status = &self.invariants.role_status[node];
             let mode = if node == leader {
                 Mode::Leader
-            } else if self.oracle.members.in_force.is_observer(sid(node)) {
+            } else if self.invariants.members.in_force.is_observer(sid(node)) {
                 Mode::Observer
             } else {
                 Mode::Follower
@@ -78,7 +78,10 @@ impl World {
             self.servers[node].process.is_some() && role_status.mode == mode && role_status.epoch == epoch
         });
         settled
-            && self.clients.iter().all(|client| client.served > 0 || !self.oracle.may_write_more() && client.is_open())
+            && self
+                .clients
+                .iter()
+                .all(|client| client.served > 0 || !self.invariants.may_write_more() && client.is_open())
     }
 
     fn stop_clients(&mut self) {
@@ -94,17 +97,17 @@ impl World {
             let process = server.process.as_ref()?;
             let database = process.storage.database.read();
             // A leader's last zxid changes when its epoch begins, that of a follower with the first txn of the epoch.
-            (database.sessions().is_empty()).then(|| self.oracle.lineage.canonical(database.last_zxid()))
+            (database.sessions().is_empty()).then(|| self.invariants.lineage.canonical(database.last_zxid()))
         });
         let first = zxids.next().flatten();
         let same = first.is_some() && zxids.all(|zxid| zxid == first);
-        same && first == Some(self.oracle.agreement.committed)
+        same && first == Some(self.invariants.agreement.committed)
     }
 
     /// Checks that every server has the same tree as the model.
     fn verify(&self) {
         let expected: BTreeMap<&str, (&[u8], i32, SessionId)> = self
-            .oracle
+            .invariants
             .model
             .paths()
             .map(|(path, znode)| (path.as_str(), (&znode.data[..], znode.version, znode.owner)))
@@ -137,7 +140,7 @@ impl World {
     fn describe_state(&self) -> String {
         let mut all = Vec::new();
         for server in &self.servers {
-            let role_status = &self.oracle.role_status[server.node];
+            let role_status = &self.invariants.role_status[server.node];
             let zxid = server.process.as_ref().map(|process| process.storage.database.read().last_zxid());
             let sessions = server.process.as_ref().map(|process| process.storage.database.read().sessions().len());
             let (mode, epoch) = (role_status.mode.name(), role_status.epoch);
@@ -147,7 +150,7 @@ impl World {
         for client in &self.clients {
             all.push(format!("{} served {} open {}", self.name(client.node), client.served, client.is_open()));
         }
-        all.push(format!("in force: {}", self.oracle.members.in_force.text().replace('\n', " ")));
+        all.push(format!("in force: {}", self.invariants.members.in_force.text().replace('\n', " ")));
         all.join(", ")
     }
 }

@@ -179,7 +179,7 @@ impl World {
         };
         let (last, epochs) = (recovered_state.durable.zxid(), recovered_state.epochs);
         self.trace(|world| format!("{} starts, last txn {last}, epochs {epochs:?}", world.name(node)));
-        self.oracle.started(node, last, epochs);
+        self.invariants.started(node, last, epochs);
         let recovered_state = RecoveredState { committed: self.servers[node].committed, ..recovered_state };
         let now = self.clock(node);
         let members = self.servers[node].members.clone();
@@ -276,11 +276,11 @@ impl World {
         }
     }
 
-    /// Shows the server's state to the oracle.
+    /// Shows the server's state to the invariants.
     fn observe(&mut self, node: usize) {
         let process = self.servers[node].process.as_ref().expect("a process that runs");
         let database = process.storage.database.read();
-        self.oracle.observe(node, process.peer.committed(), &database);
+        self.invariants.observe(node, process.peer.committed(), &database);
     }
 
     /// The process ends.
@@ -333,7 +333,7 @@ impl World {
         let disk = self.disk(node);
         let closed = self.process(node).storage.log.close(&disk);
         if let Ok(Some(zxid)) = closed {
-            self.oracle.durable(node, zxid);
+            self.invariants.durable(node, zxid);
         }
         self.die(node, Death::Kill);
     }

@@ -6,7 +6,7 @@ use zkd::ids::Now;
 use zkd::peer::Input;
 
 use super::client::Client;
-use super::invariants::Oracle;
+use super::invariants::Invariants;
 use super::network::{ConnectionKind, Network};
 use super::plan::{Plan, sid};
 use super::schedule::{Event, FaultEnd, Purpose, Schedule, Us};
@@ -37,7 +37,7 @@ pub(crate) struct World {
     pub(crate) network: Network,
     pub(crate) servers: Vec<Server>,
     pub(crate) clients: Vec<Client>,
-    pub(crate) oracle: Oracle,
+    pub(crate) invariants: Invariants,
     pub(crate) phase: Phase,
     pub(crate) phase_since: Us,
     pub(crate) events: u64,
@@ -58,7 +58,7 @@ impl World {
         let plan = Plan::draw(&mut random, seed);
         let servers: Vec<_> = (0..plan.servers()).map(|node| Server::new(node, plan.members_of(node))).collect();
         let clients: Vec<_> = (0..plan.clients).map(|number| Client::new(plan.servers() + number)).collect();
-        let oracle = Oracle::new(&plan);
+        let invariants = Invariants::new(&plan);
         Self {
             now: 0,
             random,
@@ -66,7 +66,7 @@ impl World {
             network: Network::new(plan.servers() + plan.clients),
             servers,
             clients,
-            oracle,
+            invariants,
             phase: Phase::Faults,
             phase_since: 0,
             events: 0,

@@ -1,4 +1,4 @@
-//! The invariants of an ensemble: one file for each, with its source. The oracle checks them with knowledge of all
+//! The invariants of an ensemble: one file for each, with its source. They are checked with knowledge of all
 //! servers and clients, which no single server has.
 
 pub(crate) mod agreement;
@@ -35,7 +35,7 @@ use super::model::Model;
 use super::plan::Plan;
 
 /// Everything that the invariants need to know about servers, clients and txns.
-pub(crate) struct Oracle {
+pub(crate) struct Invariants {
     pub(crate) lineage: Lineage,
     pub(crate) leaders: Leaders,
     pub(crate) agreement: Agreement,
@@ -62,7 +62,7 @@ pub(crate) struct Oracle {
 /// After this many txns, clients stop writing and the run waits for its end.
 const TXNS_MAX: usize = 300;
 
-impl Oracle {
+impl Invariants {
     pub(crate) fn new(plan: &Plan) -> Self {
         Self {
             lineage: Lineage::default(),
