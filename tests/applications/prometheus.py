@@ -6,9 +6,6 @@ import logging
 import urllib.request
 from typing import Any
 
-from kazoo.client import KazooClient
-from kazoo.exceptions import KazooException
-
 from applications.maven import CACHE
 from applications.run import PATIENCE_SECONDS, Application, Run
 
@@ -25,6 +22,9 @@ class Prometheus(Application):
     about = "Prometheus 2.42: service discovery with serverset_sd_configs"
 
     def start(self, run: Run) -> None:
+        # Not at the top: this module is imported before kazoo is installed.
+        from kazoo.client import KazooClient
+
         # It would print each lost connection.
         logging.getLogger("kazoo").setLevel(logging.ERROR)
         # Any numbers: nobody listens there.
@@ -66,6 +66,8 @@ class Prometheus(Application):
             run.repeat("service", come_and_go)
 
     def register(self, address: str) -> str:
+        from kazoo.exceptions import KazooException
+
         host, _, port = address.partition(":")
         member = {"serviceEndpoint": {"host": host, "port": int(port)}, "additionalEndpoints": {}, "status": "ALIVE", "shard": 0}
         try:

@@ -59,7 +59,7 @@ def download(cache):
     """Downloads kazoo's source and the packages that its tests need, unless they are there. Returns both directories."""
     source = os.path.join(cache, KAZOO.replace("==", "-"))
     packages = os.path.join(cache, "packages")
-    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--root-user-action=ignore", "-q"]
+    pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "-q"]
     if not os.path.isdir(source):
         os.makedirs(cache, exist_ok=True)
         subprocess.run(pip + ["download", "--no-deps", "--no-binary", ":all:", "-d", cache, KAZOO], check=True)
@@ -72,7 +72,7 @@ def download(cache):
             tar.extractall(cache, filter="data")
     done = os.path.join(packages, "complete")
     if not os.path.exists(done):
-        subprocess.run(pip + ["install", "--upgrade", "--target", packages, *TEST_PACKAGES], check=True)
+        subprocess.run(pip + ["install", "--root-user-action=ignore", "--upgrade", "--target", packages, *TEST_PACKAGES], check=True)
         with open(done, "w"):
             pass
     return source, packages
