@@ -157,7 +157,7 @@ const KEYS: &[(&str, Apply)] = &[
     ("localSessionsUpgradingEnabled", |c, v| flag(v).map(|v| c.quorum.local_sessions_upgrade = v)),
     ("multiAddress.enabled", |c, v| flag(v).map(|v| c.quorum.multi_address = v)),
     ("oraclePath", |c, v| {
-        c.quorum.oracle = !v.is_empty();
+        c.quorum.oracle = (!v.is_empty()).then(|| file(v)).transpose()?;
         Ok(())
     }),
     ("readonlymode.enabled", |c, v| flag(v).map(|v| c.quorum.read_only_mode = v)),

@@ -622,17 +622,9 @@ impl Config {
                 "server.{id} has several addresses; set multiAddress.enabled=true, or keep one address"
             ));
         }
-        match participants {
-            2 if self.quorum.oracle => {
-                return fail(
-                    "zkd does not support oraclePath with two participants; remove it, or add a third participant",
-                );
-            }
-            _ if self.quorum.oracle => {
-                let text = "oraclePath has no effect: only an ensemble of two participants uses an oracle";
-                self.note(NoteLevel::Info, format!("{file}: {text}"));
-            }
-            _ => {}
+        if self.quorum.oracle.is_some() && participants != 2 {
+            let text = "oraclePath has no effect: only an ensemble of two participants uses an oracle";
+            self.note(NoteLevel::Info, format!("{file}: {text}"));
         }
         match participants {
             1 if self.standalone => {
@@ -641,6 +633,7 @@ impl Config {
                     format!("{file}: there is only one server line, so this server runs standalone"),
                 );
             }
+            2 if self.quorum.oracle.is_some() => {}
             2 => {
                 let text = "an ensemble of two participants serves only while both run; with three, one may be down";
                 self.note(NoteLevel::Warning, format!("{file}: {text}"));

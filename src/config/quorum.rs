@@ -60,8 +60,8 @@ pub struct QuorumConfig {
     pub local_sessions_upgrade: bool,
     /// `multiAddress.enabled`: whether a server line may name several addresses.
     pub multi_address: bool,
-    /// Whether `oraclePath` names a file.
-    pub oracle: bool,
+    /// `oraclePath`.
+    pub oracle: Option<std::path::PathBuf>,
     /// `readonlymode.enabled`: whether a server without a quorum answers reads.
     pub read_only_mode: bool,
 }
@@ -96,7 +96,7 @@ impl Default for QuorumConfig {
             local_sessions: false,
             local_sessions_upgrade: false,
             multi_address: false,
-            oracle: false,
+            oracle: None,
             read_only_mode: false,
         }
     }

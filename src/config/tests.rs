@@ -266,7 +266,7 @@ fn settings_of_an_ensemble_have_apaches_keys_and_defaults() {
         local_sessions: true,
         local_sessions_upgrade: true,
         multi_address: true,
-        oracle: true,
+        oracle: Some("/o".into()),
         read_only_mode: true,
     };
     assert_eq!(set, expected);
@@ -306,7 +306,7 @@ fn out_of_range_values_mean_the_same_as_in_apache() {
 fn keys_without_effect_are_logged() {
     assert!(notes("oraclePath=/o")[0].contains("oraclePath has no effect: only an ensemble of two"));
     assert_eq!(notes("oraclePath="), Vec::<String>::new());
-    assert!(message(&format!("{TWO}oraclePath=/o")).starts_with("zoo.cfg: zkd does not support oraclePath"));
+    assert_eq!(notes(&format!("{TWO}oraclePath=/o")), Vec::<String>::new());
     assert_eq!(notes("localSessionsEnabled=true\nobserverMasterPort=2191"), Vec::<String>::new());
     assert_eq!(notes("learner.asyncSending=true"), ["zoo.cfg:2: learner.asyncSending has no effect in zkd"]);
     for known in

@@ -13,6 +13,7 @@ mod last_logged;
 mod log_files;
 mod member_files;
 mod memory;
+mod oracle_file;
 mod output_executor;
 mod owner;
 mod peer_rules;

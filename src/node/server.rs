@@ -13,6 +13,7 @@ use super::clock::SystemClock;
 use super::ensemble_ports::EnsemblePorts;
 use super::http_ports::HttpPorts;
 use super::log_files::{LogFiles, log_reports};
+use super::oracle_file::watch_oracle;
 use super::output_executor::OutputExecutor;
 use super::owner::{OwnerHandle, OwnerLoop};
 use super::peer_rules::peer_rules;
@@ -70,6 +71,7 @@ impl Server {
         let (failure_sender, failures) = mpsc::channel(1);
         let ensemble_ports = EnsemblePorts::open(settings, &tls_keys, &data, &owner, &threads)?;
         let view = server_view(settings, started_ms, &data.database, metrics, clock, &owner, tls_keys.all());
+        watch_oracle(settings, &view.clock, &owner)?;
         let log_reports = log_reports(settings, &view, &data.last_logged, &owner, &failure_sender);
         let log = LogFiles::open(settings, &data, log_reports)?;
         let clients = client_context(settings, &view, &owner);

@@ -134,6 +134,8 @@ pub struct EnsembleSettings {
     pub member_file: Option<PathBuf>,
     /// Whether the members are in the configuration file itself, and not in a dynamic file.
     pub names_members: bool,
+    /// `oraclePath`.
+    pub oracle: Option<PathBuf>,
     /// Configuration of the election port.
     pub election: ElectionPortConfig,
     /// Configuration of the quorum port.
@@ -347,6 +349,7 @@ fn ensemble(config: &Config, kerberos: &mut KerberosKeys) -> Result<EnsembleSett
             quorum_tls: QuorumTls::default(),
             sasl,
         },
+        oracle: quorum.oracle.clone(),
         rules: EnsembleRules {
             membership: Membership { proposed, ..Membership::settled(ensemble) },
             standalone_enabled: config.standalone,

@@ -11,7 +11,7 @@ use super::outbox::Outbox;
 use super::role_status::{Mode, RoleStatus};
 use super::rules::{EnsembleRules, PeerRules};
 use super::snapshot_schedule::SnapshotSchedule;
-use super::{Output, Record, RecoveredState, ReloadedDatabase, SnapshotStart};
+use super::{OracleAnswer, Output, Record, RecoveredState, ReloadedDatabase, SnapshotStart};
 use crate::id_table::IdTable;
 use crate::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
 use crate::metrics::{AdvancedSummary, BasicSummary, Metrics};
@@ -82,6 +82,8 @@ pub(super) struct Core {
     pub(super) forwarded: ForwardedRequests,
     /// The members of the ensemble; `None` on a standalone server.
     pub(super) membership: Option<Membership>,
+    /// The oracle's last answer; `None` without an oracle.
+    pub(super) oracle_answer: Option<OracleAnswer>,
     pub(super) history: History,
     pub(super) epochs: Epochs,
     /// The last txn in the log, or on its way there; -1 if the database is lost.
@@ -142,6 +144,7 @@ impl Core {
             durable,
             committed: Zxid::ZERO,
             known_committed: Zxid::ZERO,
+            oracle_answer: None,
             gives_way: false,
             refusals: 0,
             record,

@@ -8,6 +8,7 @@
 //! broadcast      this leader orders writes, and commits what a quorum has logged
 //! ```
 
+mod alone;
 mod broadcast;
 mod duplicate_myid;
 mod establishment;
@@ -357,6 +358,7 @@ impl Leader {
             self.ping(core, now);
         }
         self.check_silence(core, now)?;
+        self.commit_alone(core, now);
         self.check_quorum(core, now)
     }
 

@@ -25,7 +25,7 @@ impl Core {
 
     /// The quorums for everything but txns.
     pub(super) fn quorums(&self) -> Quorums<'_> {
-        self.membership().quorums()
+        Quorums { oracle: self.oracle(), ..self.membership().quorums() }
     }
 
     /// Whether this server is an observer.

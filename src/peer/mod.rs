@@ -23,6 +23,7 @@ mod learner_sync;
 mod local_sessions;
 mod members;
 mod no_service;
+mod oracle;
 mod outbox;
 mod read_only;
 mod role_status;
@@ -45,6 +46,7 @@ use crate::zab::{EnsembleRecord, LeaderMessage, LoggedTxn, Membership, Notificat
 
 pub use backups::HistoryExtent;
 pub use database_loader::DatabaseLoader;
+pub use oracle::OracleAnswer;
 pub use role_status::{ExpirySets, LearnerStatus, Mode, PeerCounters, RoleStatus};
 pub use rules::{EnsembleRules, PeerRules, ReaperRules, SnapshotRules};
 pub use server::QuorumPeer;
@@ -97,6 +99,8 @@ pub enum Input {
     LogRead(LinkId, Option<Vec<LoggedTxn>>),
     /// An operator restores a snapshot: it replaces this server's database. Members of an ensemble ignore this.
     Restore(Box<DatabaseBuilder>),
+    /// The oracle was asked. Only a member of an ensemble with `oraclePath` gets this.
+    Oracle(OracleAnswer),
     /// Time has passed.
     Tick,
     /// The server has to stop: it accepts no more writes, and finishes those that it has accepted.

@@ -5,7 +5,7 @@ use super::leading::Leader;
 use super::server::{QuorumPeer, Role};
 use crate::config::{ServerAddress, ServerSpec};
 use crate::ids::{Now, Sid, Zxid};
-use crate::zab::Election;
+use crate::zab::{Election, Oracle};
 
 /// How often the reason is logged, ms.
 const TELL_EVERY_MS: u64 = 10_000;
@@ -99,8 +99,13 @@ fn why_no_leader(core: &Core, election: &Election) -> String {
             .to_owned();
     }
     let silent = list(core, silent, |address| address.election_port);
+    let oracle = if quorums.oracle == Oracle::Denies {
+        ", and the oracle does not allow this server to serve alone"
+    } else {
+        ""
+    };
     format!(
-        "there is no quorum without {silent}; start the servers that are down, or find out why their election ports do not answer"
+        "there is no quorum without {silent}{oracle}; start the servers that are down, or find out why their election ports do not answer"
     )
 }
 

@@ -12,7 +12,7 @@ use super::read_only::ReadOnlyService;
 use super::role_status::{ExpirySets, Mode, PeerCounters, RoleStatus};
 use super::rules::PeerRules;
 use super::standalone::Standalone;
-use super::{Input, Output, RecoveredState, StateMachine};
+use super::{Input, OracleAnswer, Output, RecoveredState, StateMachine};
 use crate::ids::{Now, Sid, Zxid};
 use crate::pipeline::{ClientConnection, DatabaseBuilder, WriteRequest};
 use crate::session::Sessions;
@@ -279,6 +279,7 @@ impl QuorumPeer {
                 }
             }
             Input::Restore(load) => self.restore(load)?,
+            Input::Oracle(answer) => self.oracle_answered(now, answer, wake)?,
             Input::Tick => self.tick(now, wake)?,
             Input::Stop => {
                 self.core.stopping = true;
@@ -334,6 +335,17 @@ impl QuorumPeer {
         if full && matches!(self.role, Role::Leading(_) | Role::Following(_)) {
             return Err(Leave::because("the disk of the log is full"));
         }
+        Ok(())
+    }
+
+    fn oracle_answered(&mut self, now: Now, answer: OracleAnswer, wake: &mut Vec<Waker>) -> Outcome {
+        if !self.core.note_oracle(now, answer) {
+            return Ok(());
+        }
+        if let Role::Leading(leader) = &mut self.role {
+            return leader.oracle_changed(&mut self.core, now);
+        }
+        self.elect(now, wake, |election, quorums| election.check_quorum(now, quorums));
         Ok(())
     }
 
@@ -538,6 +550,9 @@ impl QuorumPeer {
 
 impl StateMachine for QuorumPeer {
     fn handle(&mut self, now: Now, input: Input, wake: &mut Vec<Waker>) {
+        if self.core.oracle_answer.is_some_and(|answer| answer.has_expired(now)) && !matches!(input, Input::Oracle(_)) {
+            self.handle(now, Input::Oracle(OracleAnswer::No), wake);
+        }
         if let Err(leave) = self.dispatch(now, input, wake) {
             if self.election.is_some() || self.to_restore.is_some() {
                 self.wind_up(now, leave, wake);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Membership, Quorums};
+use super::{Membership, Oracle, Quorums};
 use crate::ids::{Sid, Zxid};
 
 /// Up to which txn each voter has synced its log. An ACK covers its txn and all txns before it.
@@ -27,11 +27,12 @@ impl Acks {
     /// reconfiguration, and each txn after it, also needs a quorum of the new members. Until there is one, the result is the
     /// txn before the reconfiguration.
     #[must_use]
-    pub fn committed(&self, membership: &Membership) -> Option<Zxid> {
-        let Some(reconfig) = membership.pending() else { return self.durable_on(membership.quorums()) };
+    pub fn committed(&self, membership: &Membership, oracle: Oracle) -> Option<Zxid> {
+        let durable_on = |quorums| self.durable_on(Quorums { oracle, ..quorums });
+        let Some(reconfig) = membership.pending() else { return durable_on(membership.quorums()) };
         let before = Zxid(reconfig.0 - 1);
-        let with = self.durable_on(membership.quorums_of(reconfig)).filter(|upto| *upto >= reconfig);
-        with.or_else(|| self.durable_on(membership.quorums_of(before)).map(|upto| upto.min(before)))
+        let with = durable_on(membership.quorums_of(reconfig)).filter(|upto| *upto >= reconfig);
+        with.or_else(|| durable_on(membership.quorums_of(before)).map(|upto| upto.min(before)))
     }
 
     /// The highest zxid that a quorum has synced.
@@ -58,15 +59,15 @@ mod tests {
         let mut acks = Acks::default();
         acks.note(Sid(1), Zxid(9));
         acks.note(Sid(2), Zxid(7));
-        assert_eq!(acks.committed(&membership), None);
+        assert_eq!(acks.committed(&membership, Oracle::Absent), None);
         acks.note(Sid(3), Zxid(4));
-        assert_eq!(acks.committed(&membership), Some(Zxid(4)));
+        assert_eq!(acks.committed(&membership, Oracle::Absent), Some(Zxid(4)));
         acks.note(Sid(4), Zxid(8));
-        assert_eq!(acks.committed(&membership), Some(Zxid(7)));
+        assert_eq!(acks.committed(&membership, Oracle::Absent), Some(Zxid(7)));
         acks.note(Sid(4), Zxid(2));
-        assert_eq!(acks.committed(&membership), Some(Zxid(7)));
+        assert_eq!(acks.committed(&membership, Oracle::Absent), Some(Zxid(7)));
         acks.forget(Sid(1));
-        assert_eq!(acks.committed(&membership), Some(Zxid(4)));
+        assert_eq!(acks.committed(&membership, Oracle::Absent), Some(Zxid(4)));
     }
 
     #[test]
@@ -78,18 +79,18 @@ mod tests {
             acks.note(Sid(sid), Zxid(zxid));
         }
         assert_eq!(
-            acks.committed(&membership),
+            acks.committed(&membership, Oracle::Absent),
             Some(Zxid(4)),
             "txns before the reconfiguration need only the old quorum"
         );
         acks.note(Sid(5), Zxid(7));
-        assert_eq!(acks.committed(&membership), Some(Zxid(4)), "one of three new members is no quorum");
+        assert_eq!(acks.committed(&membership, Oracle::Absent), Some(Zxid(4)), "one of three new members is no quorum");
         acks.note(Sid(4), Zxid(6));
-        assert_eq!(acks.committed(&membership), Some(Zxid(6)));
+        assert_eq!(acks.committed(&membership, Oracle::Absent), Some(Zxid(6)));
         membership.commit(Zxid(6));
         acks.note(Sid(3), Zxid(7));
         assert_eq!(
-            acks.committed(&membership),
+            acks.committed(&membership, Oracle::Absent),
             Some(Zxid(7)),
             "after the reconfiguration is committed, the new quorum is enough"
         );

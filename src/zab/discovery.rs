@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::election::Quorums;
+use super::quorums::Quorums;
 use crate::ids::{Epoch, Sid};
 
 /// Collects the accepted epochs of servers. Once a quorum has told them, the new epoch is the next one above all of them.

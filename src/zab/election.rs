@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::ensemble::Ensemble;
 use super::notification::{NO_SERVER, NOTIFICATION_VERSION, Notification, PeerState, Vote};
+use super::quorums::Quorums;
 use crate::ids::{Epoch, Now, Sid, Zxid};
 
 /// The waiting times of elections.
@@ -35,58 +36,6 @@ pub struct StateSummary {
     pub zxid: Zxid,
     /// Its current epoch.
     pub epoch: Epoch,
-}
-
-/// The configurations that count in an election.
-#[derive(Clone, Copy, Debug)]
-pub struct Quorums<'a> {
-    /// The configuration in force.
-    pub committed: &'a Ensemble,
-    /// The configuration that is proposed and not committed, if there is one.
-    pub proposed: Option<&'a Ensemble>,
-    /// A configuration that other servers have reported as proposed. Its voters may lead. Their own votes do not count.
-    pub unconfirmed: Option<&'a Ensemble>,
-    /// The members that the last leader counted, if this server's lines have other quorums now.
-    pub last_counted: &'a [Ensemble],
-}
-
-impl Quorums<'_> {
-    /// Whether a server has a vote in any configuration that counts.
-    #[must_use]
-    pub fn is_voter(&self, sid: Sid) -> bool {
-        self.committed.is_voter(sid)
-            || self.proposed.is_some_and(|proposed| proposed.is_voter(sid))
-            || self.last_counted.iter().any(|members| members.is_voter(sid))
-    }
-
-    /// Whether a server may be elected.
-    #[must_use]
-    pub fn may_lead(&self, sid: Sid) -> bool {
-        self.is_voter(sid) || self.unconfirmed.is_some_and(|unconfirmed| unconfirmed.is_voter(sid))
-    }
-
-    /// Whether these servers are a quorum in every configuration that counts.
-    #[must_use]
-    pub fn is_quorum(&self, is_in: impl Fn(Sid) -> bool + Copy) -> bool {
-        self.committed.is_quorum(is_in)
-            && self.proposed.is_none_or(|proposed| proposed.is_quorum(is_in))
-            && self.last_counted.iter().all(|members| members.is_quorum(is_in))
-    }
-
-    /// Whether enough servers follow a leader to believe that it leads. One configuration is enough here: the leader itself
-    /// makes sure that it has all quorums.
-    fn is_following(&self, is_in: impl Fn(Sid) -> bool + Copy) -> bool {
-        self.committed.is_quorum(is_in) || self.last_counted.iter().any(|members| members.is_quorum(is_in))
-    }
-
-    /// The voters of all configurations that count.
-    #[must_use]
-    pub fn voters(&self) -> BTreeSet<Sid> {
-        self.committed
-            .voters()
-            .chain(self.proposed.into_iter().chain(self.last_counted).flat_map(Ensemble::voters))
-            .collect()
-    }
 }
 
 /// The last vote of another server.
@@ -426,7 +375,7 @@ impl Election {
 
     /// Returns the proposal if a quorum agrees with it and no better vote can come. If one can, the server waits for a limited
     /// time.
-    fn check_quorum(&mut self, now: Now, quorums: Quorums<'_>) -> Option<Vote> {
+    pub fn check_quorum(&mut self, now: Now, quorums: Quorums<'_>) -> Option<Vote> {
         let search = self.search.as_mut()?;
         if search.own.zxid == Zxid(-1) {
             return None;

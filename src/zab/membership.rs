@@ -1,7 +1,7 @@
 //! The members of an ensemble as one server knows them. During a reconfiguration there are two configurations, and a quorum of
 //! each is needed (zab.md 11).
 
-use super::{Ensemble, Quorums};
+use super::{Ensemble, Oracle, Quorums};
 use crate::config::ServerSpec;
 use crate::ids::{Sid, Zxid};
 
@@ -39,6 +39,7 @@ impl Membership {
             proposed: self.proposed.as_ref(),
             unconfirmed,
             last_counted: &self.last_counted,
+            oracle: Oracle::Absent,
         }
     }
 
@@ -47,7 +48,13 @@ impl Membership {
     #[must_use]
     pub fn quorums_of(&self, txn: Zxid) -> Quorums<'_> {
         let proposed = self.proposed.as_ref().filter(|proposed| proposed.zxid() <= txn);
-        Quorums { committed: &self.committed, proposed, unconfirmed: None, last_counted: &self.last_counted }
+        Quorums {
+            committed: &self.committed,
+            proposed,
+            unconfirmed: None,
+            last_counted: &self.last_counted,
+            oracle: Oracle::Absent,
+        }
     }
 
     /// The reconfiguration that is proposed and not committed, if there is one.

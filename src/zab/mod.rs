@@ -14,12 +14,13 @@ mod membership;
 mod notification;
 mod packet;
 mod packet_decoder;
+mod quorums;
 mod reconfig;
 
 pub use acks::Acks;
 pub use auth_packet::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
 pub use discovery::EpochAgreement;
-pub use election::{Election, ElectionRules, Quorums, StateSummary};
+pub use election::{Election, ElectionRules, StateSummary};
 pub use ensemble::{Ensemble, EnsembleError};
 pub use ensemble_record::EnsembleRecord;
 pub use epoch_history::{EpochHistory, EpochStart};
@@ -32,4 +33,5 @@ pub use packet::{
     LearnerInfo, LearnerRequest, PROTOCOL_VERSION, Packet, PacketError, Reader, SNAPSHOT_SIGNATURE, scan_packets,
 };
 pub use packet_decoder::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, StreamError};
+pub use quorums::{Oracle, Quorums};
 pub use reconfig::{ReconfigRules, next_members, reconfiguration};

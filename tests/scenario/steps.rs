@@ -14,6 +14,7 @@
 //! spoil snapshot.100000005 of N         the disk has damaged a file
 //! lose log.100000005 of N · lose logs of N       one log file · all files in dataLogDir are removed
 //! initialize N                          the operator creates the marker `initialize` in dataDir
+//! oracle of N says yes|no [for 1 s]    the answer for the process that runs; a yes may expire
 //! hold W of N · release W of N         W does not finish until it is released: flush, snapshot
 //! hold N -> M · release N -> M         messages from N to M wait
 //! partition 1 2 | 3 · heal             no message gets from one side to the other
@@ -28,6 +29,7 @@
 //! ```
 
 use zkd::ids::{Sid, Zxid};
+use zkd::peer::{Input, OracleAnswer};
 use zkd::storage::{Dir, Disk};
 
 use super::initial_files::{self, zxid, zxids};
@@ -100,7 +102,7 @@ impl World {
             }
             ["stop", id] => {
                 self.process(node(id)?).stopping = true;
-                self.give(node(id)?, zkd::peer::Input::Stop);
+                self.give(node(id)?, Input::Stop);
                 Ok(())
             }
             ["kill", ref servers @ ..] => {
@@ -150,6 +152,16 @@ impl World {
             ["initialize", id] => {
                 let disk = self.disk(node(id)?);
                 disk.create(Dir::DataRoot, "initialize").map_err(|error| error.to_string())
+            }
+            ["oracle", "of", id, "says", ref words @ ..] => {
+                let answer = match words {
+                    ["no"] => OracleAnswer::No,
+                    ["yes"] => OracleAnswer::Yes { until_ms: u64::MAX },
+                    ["yes", "for", "1", "s"] => OracleAnswer::Yes { until_ms: self.clock().steady_ms + 1000 },
+                    _ => return Err("an oracle says yes or no".to_owned()),
+                };
+                self.give(node(id)?, Input::Oracle(answer));
+                Ok(())
             }
             ["partition", ref sides @ ..] => self.partition(sides),
             ["heal"] => {

@@ -15,6 +15,7 @@ mod faults;
 mod invariants;
 mod model;
 mod network;
+mod oracle;
 mod plan;
 mod quorum;
 mod recovery;

@@ -34,6 +34,8 @@ pub(crate) struct Plan {
     pub(crate) observers: usize,
     /// Servers that are not members at the beginning.
     pub(crate) spares: usize,
+    /// There are two voters, and an oracle allows one of them to serve alone.
+    pub(crate) has_oracle: bool,
     /// Clients reconfigure the ensemble.
     pub(crate) reconfigures: bool,
     /// Without `reconfigEnabled`: an operator gives each server these server lines, one after the other, and restarts
@@ -80,12 +82,14 @@ impl Plan {
     pub(crate) fn draw(random: &mut fastrand::Rng, seed: u64) -> Self {
         // Later additions have random generators of their own, so that the runs of existing seeds stay the same.
         let mut member_random = fastrand::Rng::with_seed(!seed);
-        let reconfigures = member_random.u32(0..5) < 2;
+        // No seed in regressions.txt that is about other ensembles has this remainder.
+        let has_oracle = seed % 16 == 14;
+        let reconfigures = member_random.u32(0..5) < 2 && !has_oracle;
         let observer_masters = fastrand::Rng::with_seed(seed ^ MASTERS).u32(0..3) > 0;
-        let voters = *pick(random, &[3, 3, 3, 3, 3, 5, 5, 5, 7]);
+        let voters = if has_oracle { 2 } else { *pick(random, &[3, 3, 3, 3, 3, 5, 5, 5, 7]) };
         let mut line_random = fastrand::Rng::with_seed(seed ^ LINES);
         let grows_by = match line_random.u32(0..6) {
-            _ if reconfigures => None,
+            _ if reconfigures || has_oracle => None,
             0 => Some(line_random.i32(1..=2)),
             1 => Some(-line_random.i32(1..=if voters == 3 { 1 } else { 2 })),
             _ => None,
@@ -119,6 +123,7 @@ impl Plan {
                 grows_by.map_or(0, |by| usize::try_from(by).unwrap_or(0))
             },
             new_lines: grows_by.map(|by| lines(voters, observers, by)),
+            has_oracle,
             reconfigures,
             standalone_enabled: member_random.bool(),
             clients: random.usize(2..=4),

@@ -54,6 +54,8 @@ pub(crate) enum Event {
     Start { node: usize },
     /// An operator gives a server new server lines, and restarts it.
     NewLines { node: usize },
+    /// The oracle of two voters answers.
+    Oracle,
     /// A paused server continues.
     Resume { node: usize },
     /// A fault ends.

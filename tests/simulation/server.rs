@@ -7,7 +7,7 @@ use std::sync::Arc;
 use zkd::auth::AuthRules;
 use zkd::ids::{Sid, Zxid};
 use zkd::peer::{
-    EnsembleRules, Input, PeerRules, QuorumPeer, ReaperRules, RecoveredState, SnapshotRules, StateMachine,
+    EnsembleRules, Input, OracleAnswer, PeerRules, QuorumPeer, ReaperRules, RecoveredState, SnapshotRules, StateMachine,
 };
 use zkd::pipeline::PrepareRules;
 use zkd::session::SessionTimeoutBounds;
@@ -188,7 +188,7 @@ impl World {
         self.servers[node].process = Some(Box::new(Process {
             boot,
             peer,
-            inbox: VecDeque::new(),
+            inbox: self.plan.has_oracle.then_some(Input::Oracle(OracleAnswer::No)).into_iter().collect(),
             stepping: false,
             tick_at_ms: 0,
             stopping: false,

@@ -8,6 +8,7 @@ use zkd::peer::Input;
 use super::client::Client;
 use super::invariants::Invariants;
 use super::network::{ConnectionKind, Network};
+use super::oracle::Oracle;
 use super::plan::{Plan, sid};
 use super::schedule::{Event, FaultEnd, Purpose, Schedule, Us};
 use super::server::{Process, Server};
@@ -38,6 +39,7 @@ pub(crate) struct World {
     pub(crate) servers: Vec<Server>,
     pub(crate) clients: Vec<Client>,
     pub(crate) invariants: Invariants,
+    pub(crate) oracle: Oracle,
     pub(crate) phase: Phase,
     pub(crate) phase_since: Us,
     pub(crate) events: u64,
@@ -67,6 +69,7 @@ impl World {
             servers,
             clients,
             invariants,
+            oracle: Oracle::default(),
             phase: Phase::Faults,
             phase_since: 0,
             events: 0,
@@ -92,6 +95,9 @@ impl World {
                 let at = self.random.u64(0..self.plan.faults_until * 5 / 4);
                 self.schedule.at(at, Event::NewLines { node });
             }
+        }
+        if self.plan.has_oracle {
+            self.schedule.at(0, Event::Oracle);
         }
         self.schedule.at(self.plan.fault_every, Event::Fault);
         self.schedule.at(self.plan.faults_until, Event::Check);
@@ -127,6 +133,7 @@ impl World {
             Event::FaultEnds(FaultEnd::Slow) => self.network.speed_up(),
             Event::FaultEnds(FaultEnd::Stall(node)) => self.servers[node].stalled = false,
             Event::FaultEnds(FaultEnd::Full(node)) => self.servers[node].disk.set_full(false),
+            Event::Oracle => self.oracle_acts(),
             Event::Fault => self.fault(),
             Event::Check => self.check(),
         }

@@ -14,7 +14,7 @@ use crate::peer::core::{Core, Leave, Outcome};
 use crate::peer::learner_handler::{LearnerHandler, Stage, Successor, designated_leader, find_successor};
 use crate::peer::learner_sync::{LearnersEpoch, sample_syncs, waits_for};
 use crate::peer::write_coordinator::WriteCoordinator;
-use crate::zab::Packet;
+use crate::zab::{Oracle, Packet};
 
 /// A txn is applied as soon as it is committed, so both metrics get its age at that moment.
 const LATENCIES: &[AdvancedSummary] = &[AdvancedSummary::propagation_latency, AdvancedSummary::quorum_ack_latency];
@@ -174,7 +174,7 @@ impl Leader {
     pub(super) fn commit(&mut self, core: &mut Core, now: Now) {
         self.send_proposals(core);
         while self.takes_writes()
-            && let Some(upto) = self.acks.committed(core.membership()).filter(|upto| *upto > core.committed)
+            && let Some(upto) = self.committable(core).filter(|upto| *upto > core.committed)
         {
             match core.membership().pending().filter(|reconfig| *reconfig <= upto) {
                 Some(reconfig) => {
@@ -184,6 +184,10 @@ impl Leader {
                 None => self.commit_upto(core, upto),
             }
         }
+    }
+
+    fn committable(&self, core: &Core) -> Option<Zxid> {
+        self.acks.committed(core.membership(), self.oracle_for_commits(core))
     }
 
     fn commit_upto(&mut self, core: &mut Core, upto: Zxid) {
@@ -306,8 +310,8 @@ impl Leader {
 
     /// Ends the role if a quorum is connected and none is heard. Such a leader can send and not receive; its followers would
     /// keep it, and could commit nothing. Apache servers speak only when they are pinged, and may collect garbage for seconds:
-    /// they have `syncLimit`.
-    pub(super) fn check_silence(&mut self, core: &Core, now: Now) -> Outcome {
+    /// they have `syncLimit`. If the oracle allows it, the leader goes on without the silent follower instead.
+    pub(super) fn check_silence(&mut self, core: &mut Core, now: Now) -> Outcome {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return Ok(()) };
         if broadcast.is_replaced() {
             return Ok(());
@@ -318,17 +322,20 @@ impl Leader {
         let has_quorum = |is_heard: &dyn Fn(&LearnerHandler) -> bool| {
             let counts = |learner: &&LearnerHandler| learner.stage >= Stage::Synced && is_heard(learner);
             let heard: BTreeSet<Sid> = learners.values().filter(counts).filter_map(LearnerHandler::follower).collect();
-            core.quorums().is_quorum(|sid| sid == me || heard.contains(&sid))
+            core.membership().quorums().is_quorum(|sid| sid == me || heard.contains(&sid))
         };
         let is_silent = broadcast.silence.is_too_long(now, |since_ms| {
             has_quorum(&|learner| learner.heard_ms + unasked_ms >= since_ms || !learner.is_zkd())
                 || !has_quorum(&|_| true)
         });
-        if is_silent {
-            Err(Leave::because("a quorum is connected, but this leader has heard nothing from it for 1.5 s"))
-        } else {
-            Ok(())
+        if !is_silent {
+            return Ok(());
         }
+        let (Oracle::Allows(_), Some(follower)) = (core.oracle(), self.other_voter(core)) else {
+            return Err(Leave::because("a quorum is connected, but this leader has heard nothing from it for 1.5 s"));
+        };
+        self.close(core, follower, "it is silent, and the oracle allows this leader to serve alone");
+        Ok(())
     }
 
     /// Ends the role if no quorum follows any more (EN-14). A leader that was replaced by a reconfiguration waits for that, and

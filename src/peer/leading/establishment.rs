@@ -210,7 +210,7 @@ impl Leader {
     }
 
     /// Joins the epoch once a quorum has accepted it.
-    fn try_join(&mut self, core: &mut Core) {
+    pub(super) fn try_join(&mut self, core: &mut Core) {
         let LeaderPhase::Establishment(establishment) = &mut self.phase else { return };
         if let Step::Comparing { compared } = &establishment.step
             && core.quorums().is_quorum(|sid| compared.contains(&sid))
@@ -232,7 +232,7 @@ impl Leader {
     }
 
     /// Begins to broadcast once a quorum has this leader's history.
-    fn try_begin(&mut self, core: &mut Core, now: Now) -> Outcome {
+    pub(super) fn try_begin(&mut self, core: &mut Core, now: Now) -> Outcome {
         let LeaderPhase::Establishment(Establishment { epoch, step: Step::Synchronising { synced }, .. }) =
             &mut self.phase
         else {

@@ -14,12 +14,14 @@ pub(crate) struct Durability {
     pub(super) durable: Vec<Zxid>,
     /// The zxid to which a log is being truncated, or that of a leader's database that is replacing it.
     cutting: Vec<Option<Zxid>>,
+    /// The voter that the oracle has allowed to serve alone since both voters last served together. Its disk is a quorum.
+    pub(crate) may_be_alone: Option<usize>,
 }
 
 impl Durability {
     pub(super) fn new(servers: usize) -> Self {
         let zero = vec![Zxid::ZERO; servers];
-        Self { logged: zero.clone(), durable: zero, cutting: vec![None; servers] }
+        Self { logged: zero.clone(), durable: zero, cutting: vec![None; servers], may_be_alone: None }
     }
 
     /// A server has restarted, and its log ends with `zxid`.
@@ -72,6 +74,9 @@ impl Durability {
 
     /// Checks that a quorum of the voters has flushed a committed txn, in each configuration that counts.
     pub(super) fn committed(&self, lineage: &Lineage, name: &str, zxid: Zxid, members: &[Ensemble]) {
+        if self.may_be_alone.is_some_and(|node| lineage.holds(self.durable[node], zxid)) {
+            return;
+        }
         for members in members {
             assert!(
                 members.is_quorum(|sid| lineage.holds(self.durable[node(sid)], zxid)),
