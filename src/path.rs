@@ -102,6 +102,9 @@ pub const RESERVED: [&str; 4] = ["/", "/zookeeper", QUOTA_ROOT, CONFIG];
 pub const QUOTA_ROOT: &str = "/zookeeper/quota";
 /// This znode contains the configuration of the ensemble.
 pub const CONFIG: &str = "/zookeeper/config";
+/// If getACL has this before a path, the Stat in the answer has the stored owner, which tells containers and TTLs. Other servers than
+/// zkd answer that there is no such znode.
+pub const STORED_OWNER: &str = "/zookeeper/stored-owner";
 
 #[cfg(test)]
 mod tests {

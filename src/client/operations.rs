@@ -14,7 +14,7 @@ use super::pending::Pending;
 use super::session::{Answer, Command, REQUEST_BYTES_MAX, Request, WatchChange};
 use super::watches::WatchKind;
 use crate::jute::{JuteWrite, buffer, int, text, vector};
-use crate::path::CONFIG;
+use crate::path::{CONFIG, STORED_OWNER};
 use crate::proto::{
     Acl, AclBytes, AddWatchMode, ClientInfo, ErrorCode, MultiHeader, OPEN_ACL, OpCode, Stat, WatcherType,
 };
@@ -180,23 +180,17 @@ impl Client {
 
     /// The ACL of a znode, and its Stat.
     pub fn get_acl(&self, path: &str) -> Pending<(Vec<Acl<'static>>, Stat)> {
-        self.ask(
-            OpCode::GET_ACL,
-            WatchChange::None,
-            path,
-            |_| (),
-            |record| {
-                let (rest, acl) = AclBytes::decode(record)?;
-                let own = |text: Cow<'_, str>| Cow::Owned(text.into_owned());
-                let entries = acl.entries().into_iter();
-                let entries = entries.map(|entry| Acl {
-                    perms: entry.perms,
-                    scheme: entry.scheme.map(own),
-                    id: entry.id.map(own),
-                });
-                Ok((entries.collect(), Stat::decode(rest)?.1))
-            },
-        )
+        self.ask(OpCode::GET_ACL, WatchChange::None, path, |_| (), decode_acl_and_stat)
+    }
+
+    /// As [`Client::get_acl`], but the Stat has the owner as the server stores it. Only zkd knows this: see [`STORED_OWNER`].
+    pub fn get_acl_and_stored_owner(&self, path: &str) -> Pending<(Vec<Acl<'static>>, Stat)> {
+        if let Err(error) = validate(path) {
+            return Pending::refused(error.into());
+        }
+        let asked = [STORED_OWNER, self.server_path(path).trim_end_matches('/')].concat();
+        let answer = self.send(OpCode::GET_ACL, WatchChange::None, |out| out.ustring(&asked));
+        Pending::new(answer, Some(path), decode_acl_and_stat)
     }
 
     /// Replaces the ACL of a znode. `version` is the expected version of the old ACL, -1 for any.
@@ -386,4 +380,12 @@ fn encode_acl(acl: &[Acl<'_>]) -> Result<Vec<u8>, ClientError> {
         return Err(ClientError::Code { code: ErrorCode::INVALID_ACL, path: None });
     }
     Ok(AclBytes::encode_list(acl))
+}
+
+fn decode_acl_and_stat(record: &[u8]) -> Result<(Vec<Acl<'static>>, Stat), ClientError> {
+    let (rest, acl) = AclBytes::decode(record)?;
+    let own = |text: Cow<'_, str>| Cow::Owned(text.into_owned());
+    let entries = acl.entries().into_iter();
+    let entries = entries.map(|entry| Acl { perms: entry.perms, scheme: entry.scheme.map(own), id: entry.id.map(own) });
+    Ok((entries.collect(), Stat::decode(rest)?.1))
 }

@@ -15,9 +15,10 @@ use crate::auth::{AuthRules, Identity, redact};
 use crate::ids::Zxid;
 use crate::jute::JuteWrite;
 use crate::metrics::AdvancedSummary;
+use crate::path::STORED_OWNER;
 use crate::proto::{
     AddWatchMode, ErrorCode, EventType, List, MultiHeader, OpCode, OpKind, Perms, ReplyHeader, Request, SetWatches,
-    WatchableRead, put_event,
+    Stat, WatchableRead, put_event,
 };
 use crate::tree::ZnodeRef;
 use crate::watch::{WatchKind, WatchModes, WatchTable, WatcherId};
@@ -124,7 +125,8 @@ enum Answer<'a> {
     Nothing,
     Stat(ZnodeRef<'a>),
     Data(ZnodeRef<'a>),
-    Acl(Vec<u8>, ZnodeRef<'a>),
+    /// The encoded ACL and Stat.
+    Acl(Vec<u8>),
     Children(ZnodeRef<'a>),
     ChildrenAndStat(ZnodeRef<'a>),
     Path(Option<String>),
@@ -179,10 +181,7 @@ impl Answer<'_> {
                 counted_bytes = data.map_or(0, <[u8]>::len);
                 znode.stat().encode(out);
             }
-            Self::Acl(acl, znode) => {
-                out.extend_from_slice(&acl);
-                znode.stat().encode(out);
-            }
+            Self::Acl(record) => out.extend_from_slice(&record),
             Self::Children(znode) => counted_bytes = put_children(znode, out),
             Self::ChildrenAndStat(znode) => {
                 counted_bytes = put_children(znode, out);
@@ -330,13 +329,20 @@ impl<'a> Reader<'a> {
     }
 
     fn acl(&self, path: &str) -> Result<Answer<'a>, ErrorCode> {
-        let znode = self.database.tree().find(path).ok_or(ErrorCode::NO_NODE)?;
+        let tree = self.database.tree();
+        let with_stored_owner = || {
+            let znode = tree.find(path.strip_prefix(STORED_OWNER)?)?;
+            Some((znode, znode.owner().to_stored()))
+        };
+        let found = tree.find(path).map(|znode| (znode, znode.owner().visible()));
+        let (znode, ephemeral_owner) = found.or_else(with_stored_owner).ok_or(ErrorCode::NO_NODE)?;
         if !self.is_allowed(znode, Perms::READ | Perms::ADMIN) {
             return Err(ErrorCode::NO_AUTH);
         }
-        let acl =
+        let mut record =
             if self.is_allowed(znode, Perms::ADMIN) { znode.acl().as_bytes().to_vec() } else { redact(znode.acl()) };
-        Ok(Answer::Acl(acl, znode))
+        Stat { ephemeral_owner, ..znode.stat() }.encode(&mut record);
+        Ok(Answer::Acl(record))
     }
 
     /// Returns the paths that begin with the prefix, which need not end at a slash (CL-44).

@@ -103,15 +103,16 @@ fn a_subtree_is_the_same_after_a_round_trip() {
     let imported = succeed(&["export", &target_dir, "/app"]);
     assert_eq!(znodes(&imported), znodes(&exported));
 
-    // The same through servers. Clients do not see containers and TTLs.
+    // The same through servers.
     let auth = ["--auth", "digest:bob:secret"];
     let source = address(&from);
     let seen = succeed(&["export", &source, "/app", "--ephemerals", auth[0], auth[1]]);
     let visible: Vec<_> =
         znodes(&seen).into_iter().filter(|line| !line.contains("lock") && !line.contains("end_of")).collect();
-    let expected = exported.replace(r#","ttl_ms":3600000"#, "").replace(r#","container":true"#, "");
-    let expected: Vec<_> = znodes(&expected).into_iter().filter(|line| !line.contains("end_of")).collect();
+    let expected: Vec<_> = znodes(&exported).into_iter().filter(|line| !line.contains("end_of")).collect();
     assert_eq!(visible, expected);
+    let below_chroot = succeed(&["export", &format!("{source}/app/jobs")]);
+    assert!(below_chroot.contains(r#"{"path":"/","data":"","container":true}"#), "{below_chroot}");
     assert!(seen.contains(r#"{"path":"/lock","data":"session","ephemeral":true}"#), "{seen}");
     let copy = ImportFile::new(&seen);
     succeed(&["import", &copy.name(), "--server", &address(&to), "--to", "/copies/1", "--parents"]);

@@ -248,7 +248,7 @@ mod tests {
 
     /// The difference of the ACLs alone.
     fn is_same_acl(live: &str, wanted: Option<&str>) -> bool {
-        let live = LiveZnode { data: None, stat: Stat::default(), acl: acl(live) };
+        let live = LiveZnode { data: None, stat: Stat::default(), owner: None, acl: acl(live) };
         differences(&live, None, wanted.map(acl).as_deref()).is_empty()
     }
 
@@ -267,7 +267,8 @@ mod tests {
 
     #[test]
     fn null_and_empty_data_differ() {
-        let live = LiveZnode { data: Some(Vec::new()), stat: Stat::default(), acl: acl("world:anyone:cdrwa") };
+        let live =
+            LiveZnode { data: Some(Vec::new()), stat: Stat::default(), owner: None, acl: acl("world:anyone:cdrwa") };
         assert_eq!(differences(&live, Some(b""), None), []);
         assert_eq!(differences(&live, None, None), [Difference::Data(Some(Vec::new()), None)]);
     }

@@ -30,7 +30,7 @@ use crate::tree::{ZnodeOwner, ZnodeRef};
 #[command(after_help = "\
 An export from a data directory or a backup is the state of one moment. A running server goes on while it is read: every znode is as it \
 was when its turn came.\n\n\
-Clients cannot see which znodes are containers or have a TTL. In an export from a running server they are persistent znodes; an export \
+Only zkd tells which znodes are containers or have a TTL. In an export from another running server they are persistent znodes; an export \
 from a data directory or a backup keeps them.\n\n\
 Examples:\n  \
 zkd export zk1:2181,zk2:2181 /app > app.jsonl\n  \
@@ -111,14 +111,7 @@ fn export_database(args: &ExportArgs, interrupt: Interrupt) -> anyhow::Result<()
     let mut output =
         Output::start(args, Some(format!("{:#x}", zxid.0)), Some(root.num_descendants() as u64 + 1), interrupt)?;
     let mut write = |path: &str, znode: ZnodeRef<'_>| {
-        let lifetime = match database_tree::owner(znode) {
-            ZnodeOwner::Nobody => Lifetime::Persistent,
-            ZnodeOwner::Session(_) => Lifetime::Ephemeral,
-            ZnodeOwner::Container => Lifetime::Container,
-            // 3.5.3 has stored TTLs that are 0 now. Such a znode is never deleted.
-            ZnodeOwner::Ttl(0) => Lifetime::Persistent,
-            ZnodeOwner::Ttl(ttl_ms) => Lifetime::TtlMs(ttl_ms),
-        };
+        let lifetime = lifetime(database_tree::owner(znode));
         let acl = znode.acl();
         output.write(path, znode.data(), (acl != OPEN_ACL).then(|| acl.entries()), lifetime)
     };
@@ -127,8 +120,20 @@ fn export_database(args: &ExportArgs, interrupt: Interrupt) -> anyhow::Result<()
     output.finish()
 }
 
+const fn lifetime(owner: ZnodeOwner) -> Lifetime {
+    match owner {
+        ZnodeOwner::Nobody => Lifetime::Persistent,
+        ZnodeOwner::Session(_) => Lifetime::Ephemeral,
+        ZnodeOwner::Container => Lifetime::Container,
+        // 3.5.3 has stored TTLs that are 0 now. Such a znode is never deleted.
+        ZnodeOwner::Ttl(0) => Lifetime::Persistent,
+        ZnodeOwner::Ttl(ttl_ms) => Lifetime::TtlMs(ttl_ms),
+    }
+}
+
 fn export_server(args: &ExportArgs, client: &Client, interrupt: Interrupt) -> anyhow::Result<()> {
-    let root = AskedZnode::ask(client, args.path.clone()).wait(client).map_err(|error| explain(client, error))?;
+    let root =
+        AskedZnode::ask_with_owner(client, args.path.clone()).wait(client).map_err(|error| explain(client, error))?;
     let Some(root) = root else { bail!("{} does not exist in {}", args.path, args.source) };
     if hides_hashes(&root.acl) {
         bail!("{}", hidden_acl(&args.path));
@@ -136,7 +141,7 @@ fn export_server(args: &ExportArgs, client: &Client, interrupt: Interrupt) -> an
     let num_children = root.stat.num_children;
     let mut output = Output::start(args, None, None, interrupt)?;
     output.write_live(&args.path, root)?;
-    let mut tree = ServerTree::below(client, &args.path, num_children);
+    let mut tree = ServerTree::below(client, &args.path, num_children).with_owners();
     let mut unreadable = 0u64;
     while let Some((path, znode)) = tree.next()? {
         match znode {
@@ -156,9 +161,6 @@ fn export_server(args: &ExportArgs, client: &Client, interrupt: Interrupt) -> an
             "zkd: left out {unreadable} znodes that this client may not read, and everything below them"
         ));
     }
-    print_error_line(
-        "zkd: clients cannot see which znodes are containers or have a TTL; an export from a data directory or a backup keeps them",
-    );
     Ok(())
 }
 
@@ -184,6 +186,8 @@ struct Output<'a> {
     interrupt: Interrupt,
     written: u64,
     ephemerals: u64,
+    /// Whether containers and TTLs may have become persistent znodes.
+    lacks_owners: bool,
 }
 
 impl<'a> Output<'a> {
@@ -197,11 +201,15 @@ impl<'a> Output<'a> {
         let time = Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
         Header { format: FORMAT, source: args.source.clone(), path: args.path.clone(), zxid, time }.write(&mut out)?;
         let progress = Progress::start("exporting", Unit::Znodes, total);
-        Ok(Self { args, out, progress, interrupt, written: 0, ephemerals: 0 })
+        Ok(Self { args, out, progress, interrupt, written: 0, ephemerals: 0, lacks_owners: false })
     }
 
     fn write_live(&mut self, path: &str, znode: LiveZnode) -> anyhow::Result<()> {
-        let lifetime = if znode.stat.ephemeral_owner == 0 { Lifetime::Persistent } else { Lifetime::Ephemeral };
+        self.lacks_owners |= znode.owner.is_none();
+        let lifetime = match znode.stat.ephemeral_owner {
+            0 => znode.owner.map_or(Lifetime::Persistent, lifetime),
+            _ => Lifetime::Ephemeral,
+        };
         self.write(path, znode.data.as_deref(), Some(znode.acl).filter(|acl| !is_open(acl)), lifetime)
     }
 
@@ -237,6 +245,12 @@ impl<'a> Output<'a> {
             count => format!(", without {count} ephemeral ones"),
         };
         print_error_line(format!("zkd: exported {} znodes{ephemerals}", self.written));
+        if self.lacks_owners {
+            print_error_line(
+                "zkd: this server does not tell which znodes are containers or have a TTL; an export from its data directory or a \
+                 backup keeps them",
+            );
+        }
         Ok(())
     }
 }

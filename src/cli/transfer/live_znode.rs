@@ -3,6 +3,7 @@
 use super::connect::{explain, is_connection_lost};
 use crate::client::{Client, ClientError, Pending, Watch};
 use crate::proto::{Acl, ErrorCode, Stat};
+use crate::tree::{TtlEncoding, ZnodeOwner};
 
 /// How often a read is repeated after the connection was lost.
 const ATTEMPTS_MAX: usize = 3;
@@ -15,6 +16,8 @@ pub(super) struct LiveZnode {
     pub(super) stat: Stat,
     /// If the client has no ADMIN permission, ids of the scheme `digest` come without their hash.
     pub(super) acl: Vec<Acl<'static>>,
+    /// `None` if the server was not asked, or does not tell containers and TTLs.
+    pub(super) owner: Option<ZnodeOwner>,
 }
 
 /// A znode that a server was asked for.
@@ -22,11 +25,25 @@ pub(super) struct AskedZnode {
     pub(super) path: String,
     data: Pending<(Option<Vec<u8>>, Stat)>,
     acl: Pending<(Vec<Acl<'static>>, Stat)>,
+    with_owner: bool,
 }
+
+/// [`AskedZnode::ask`] or [`AskedZnode::ask_with_owner`].
+pub(super) type AskZnode = fn(&Client, String) -> AskedZnode;
 
 impl AskedZnode {
     pub(super) fn ask(client: &Client, path: String) -> Self {
-        Self { data: client.get_data(&path, Watch::No), acl: client.get_acl(&path), path }
+        Self { data: client.get_data(&path, Watch::No), acl: client.get_acl(&path), path, with_owner: false }
+    }
+
+    /// Also asks whether it is a container or has a TTL. With a server that does not tell, this costs another round trip.
+    pub(super) fn ask_with_owner(client: &Client, path: String) -> Self {
+        Self {
+            data: client.get_data(&path, Watch::No),
+            acl: client.get_acl_and_stored_owner(&path),
+            path,
+            with_owner: true,
+        }
     }
 
     /// Waits for the answers. `None`: there is no such znode.
@@ -34,11 +51,16 @@ impl AskedZnode {
     /// # Errors
     /// If the server refuses a read, or the connection is lost several times.
     pub(super) fn wait(self, client: &Client) -> Result<Option<LiveZnode>, ClientError> {
-        let Self { path, data, acl } = self;
+        let Self { path, data, acl, with_owner } = self;
         let data = repeat(client, data, || client.get_data(&path, Watch::No));
-        let acl = repeat(client, acl, || client.get_acl(&path));
+        let ask_acl = if with_owner { Client::get_acl_and_stored_owner } else { Client::get_acl };
+        let acl = repeat(client, acl, || ask_acl(client, &path));
         match (data, acl) {
-            (Ok((data, stat)), Ok((acl, _))) => Ok(Some(LiveZnode { data, stat, acl })),
+            (Ok((data, stat)), Ok((acl, stored))) => {
+                let owner = with_owner.then(|| ZnodeOwner::from_stored(stored.ephemeral_owner, TtlEncoding::TopByte));
+                Ok(Some(LiveZnode { data, stat, acl, owner }))
+            }
+            (_, Err(error)) if with_owner && error.is(ErrorCode::NO_NODE) => Self::ask(client, path).wait(client),
             // It may be deleted between the two reads.
             (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NO_NODE) => Ok(None),
             (Err(error), _) | (_, Err(error)) => Err(error),

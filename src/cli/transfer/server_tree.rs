@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use super::connect::{explain, is_connection_lost};
-use super::live_znode::{AskedZnode, LiveZnode, ReadAhead, repeat};
+use super::live_znode::{AskZnode, AskedZnode, LiveZnode, ReadAhead, repeat};
 use super::{SYSTEM_NAME, SYSTEM_PATH, child_path};
 use crate::client::{Client, ClientError, Pending, Watch};
 use crate::proto::{ErrorCode, Stat};
@@ -22,6 +22,7 @@ pub(super) struct ServerTree<'a> {
     /// The last one is read now, and those before it later.
     families: Vec<Family>,
     read_ahead: ReadAhead,
+    ask_znode: AskZnode,
     /// The number of znodes in all [`Family::asked`].
     asked: usize,
 }
@@ -51,7 +52,12 @@ impl<'a> ServerTree<'a> {
     pub(super) fn below(client: &'a Client, root: &str, num_children: i32) -> Self {
         let mut family = Family::new(root.to_owned(), num_children);
         family.has_system_znode = root == "/" && client.server_path(SYSTEM_PATH) == SYSTEM_PATH;
-        Self { client, families: vec![family], read_ahead: ReadAhead::new(), asked: 0 }
+        Self { client, families: vec![family], read_ahead: ReadAhead::new(), asked: 0, ask_znode: AskedZnode::ask }
+    }
+
+    /// Asks for containers and TTLs, too, until a server does not tell them.
+    pub(super) fn with_owners(self) -> Self {
+        Self { ask_znode: AskedZnode::ask_with_owner, ..self }
     }
 
     /// Leaves out what is below the znode that [`Self::next`] has just returned.
@@ -78,6 +84,9 @@ impl<'a> ServerTree<'a> {
             let path = asked.path.clone();
             let Some(znode) = asked.wait(self.client).transpose() else { continue };
             if let Ok(znode) = &znode {
+                if znode.owner.is_none() {
+                    self.ask_znode = AskedZnode::ask;
+                }
                 self.read_ahead.learn(znode.data.as_ref().map_or(0, Vec::len));
                 if znode.stat.num_children > 0 {
                     family.below.push(Family::new(path.clone(), znode.stat.num_children));
@@ -95,7 +104,7 @@ impl<'a> ServerTree<'a> {
             current.wait_for_names(self.client)?;
         }
         let before = current.asked.len();
-        current.ask(self.client, half.saturating_sub(before));
+        current.ask(self.client, self.ask_znode, half.saturating_sub(before));
         self.asked += current.asked.len() - before;
         let mut free = half.saturating_sub(self.asked - current.asked.len());
         for family in current.below.iter_mut().chain(later.iter_mut().rev()).take(FAMILIES_AHEAD) {
@@ -104,7 +113,7 @@ impl<'a> ServerTree<'a> {
             }
             if family.count <= LIST_AHEAD_MAX && family.are_names_known(self.client)? {
                 let before = family.asked.len();
-                family.ask(self.client, free);
+                family.ask(self.client, self.ask_znode, free);
                 free -= family.asked.len() - before;
                 self.asked += family.asked.len() - before;
             }
@@ -126,10 +135,10 @@ impl Family {
     }
 
     /// Asks for up to `count` more znodes.
-    fn ask(&mut self, client: &Client, count: usize) {
+    fn ask(&mut self, client: &Client, ask_znode: AskZnode, count: usize) {
         if let Names::Known(names) = &mut self.names {
             let paths = names.take(count).map(|name| child_path(&self.parent, &name));
-            self.asked.extend(paths.map(|path| AskedZnode::ask(client, path)));
+            self.asked.extend(paths.map(|path| ask_znode(client, path)));
         }
     }
 
