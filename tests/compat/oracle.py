@@ -3,7 +3,7 @@
     oracle.py --zkd target/release/zkd
 
 Each server is killed in turn, and the oracle allows the other one to go on. That one takes a write. The first comes back, must
-follow, and must get the write. A server that the oracle does not allow must not serve. Takes about 40 seconds.
+follow, and must get the write. A server that the oracle does not allow must not serve. Takes about 30 seconds.
 """
 import os
 import sys
