@@ -68,7 +68,7 @@ const PLAIN: RangeInclusive<u8> = b' '..=b'~';
 /// children is `/`.
 #[must_use]
 pub fn split(path: &str) -> Option<(&str, &str)> {
-    let slash = path.rfind('/')?;
+    let slash = path.bytes().rposition(|byte| byte == b'/')?;
     let parent = if slash == 0 { "/" } else { &path[..slash] };
     Some((parent, &path[slash + 1..]))
 }

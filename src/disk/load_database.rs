@@ -11,7 +11,7 @@
 //! | the one that calls [`load_database`] | reads the file, decompresses it, computes its checksums, parses its records, copies name and data of each znode, computes its digest ([`ParsedZnodes`]); afterwards it applies the log |
 //! | `tree-builder` | finds the parent of each znode and adds the znode to the tree and its indexes ([`TreeBuilder`]) |
 //!
-//! Both need about the same time: for a million znodes of 100 bytes, 227 ms and 243 ms of CPU. The second thread starts once
+//! Both need about the same time. The second thread starts once
 //! [`BATCH_ZNODES`] znodes are parsed and ends with the snapshot. If the system refuses a thread, the first one does all.
 //!
 //! # What limits memory

@@ -4,8 +4,6 @@
 //! needs only the record of a znode: it copies the name and the data and computes the digest. [`TreeBuilder`] does what needs
 //! the tree: it finds the parent and adds the znode to all indexes.
 
-use std::hint::black_box;
-
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
@@ -132,7 +130,7 @@ pub struct TreeBuilder {
     unknown_acls: usize,
     /// The parent of the last znode, by path and place: often the next znode has the same one.
     parent: (Box<str>, ZnodeId),
-    /// Size of the snapshot in bytes; 0 if it is not known.
+    /// Size of the snapshot in bytes; 0 if it is not known, or the index has its size.
     snapshot_bytes: u64,
     /// Size of the records of all znodes so far, in bytes.
     znode_bytes: u64,
@@ -192,7 +190,8 @@ impl TreeBuilder {
         if !parsed.is_root() && *self.parent.0 != *parent {
             self.go_to(parent.into(), name)?;
         }
-        self.add(parsed)
+        self.add(parsed);
+        self.index()
     }
 
     /// Adds several znodes, in their order.
@@ -200,31 +199,30 @@ impl TreeBuilder {
     /// # Errors
     /// As [`znode`](Self::znode). The tree is then of no use.
     pub fn insert(&mut self, znodes: ParsedZnodes) -> Result<(), SnapshotZnodeError> {
-        let mut znodes = znodes.znodes.into_iter();
-        while let Some(mut first) = znodes.next() {
-            if let Some(parent) = first.parent.take() {
-                self.go_to(parent, first.znode.name())?;
+        for mut parsed in znodes.znodes {
+            if let Some(parent) = parsed.parent.take() {
+                self.go_to(parent, parsed.znode.name())?;
             }
-            self.add(first)?;
-            let siblings =
-                znodes.as_slice().iter().take(PREFETCHED_MAX).take_while(|next| next.parent.is_none()).count();
-            self.prefetch(&znodes.as_slice()[..siblings]);
-            znodes.by_ref().take(siblings).try_for_each(|sibling| self.add(sibling))?;
+            self.add(parsed);
         }
-        Ok(())
+        self.index()
     }
 
-    /// Looks up the children of one parent before they are added. The lookups do not depend on each other, so the processor
-    /// loads the places in the index for all of them at the same time.
-    fn prefetch(&self, siblings: &[ParsedZnode]) {
-        for sibling in siblings {
-            black_box(self.tree.nodes.child(self.parent.1, sibling.znode.name()).is_some());
-        }
+    /// Makes the znodes that were added since the last call known by their names.
+    fn index(&mut self) -> Result<(), SnapshotZnodeError> {
+        self.tree.nodes.index_linked().map_err(|id| SnapshotZnodeError::Duplicate(self.tree.nodes.path(id)))?;
+        self.size_index();
+        Ok(())
     }
 
     /// Finds the parent of the next znodes, of which the first is called `name`.
     fn go_to(&mut self, parent: Box<str>, name: &str) -> Result<(), SnapshotZnodeError> {
-        match self.tree.nodes.find(&parent) {
+        let mut found = self.tree.nodes.find(&parent);
+        if found.is_none() {
+            self.index()?;
+            found = self.tree.nodes.find(&parent);
+        }
+        match found {
             Some(id) => {
                 self.parent = (parent, id);
                 Ok(())
@@ -234,31 +232,27 @@ impl TreeBuilder {
     }
 
     /// Adds a znode below `self.parent`, or replaces the root.
-    fn add(&mut self, parsed: ParsedZnode) -> Result<(), SnapshotZnodeError> {
+    fn add(&mut self, parsed: ParsedZnode) {
         let is_root = parsed.is_root();
         let ParsedZnode { mut znode, acl_key, changed_stat, path_length, digest, .. } = parsed;
         let stat = changed_stat.map_or_else(|| znode.stat_at_creation(), |stat| *stat);
         let acl = self.find_acl(acl_key);
         if is_root {
             self.set_root(znode.data(), acl, &stat);
-            return Ok(());
-        }
-        let (parent_path, parent) = &self.parent;
-        if self.tree.nodes.child(*parent, znode.name()).is_some() {
-            return Err(SnapshotZnodeError::Duplicate(child_path(parent_path, znode.name())));
+            return;
         }
         znode.acl = acl;
         let path_length = path_length as usize;
         self.znode_bytes += ZNODE_BYTES + (path_length + znode.data_length()) as u64;
-        self.tree.attach_with_digest(*parent, znode, &stat, path_length, digest);
-        self.size_index();
-        Ok(())
+        self.tree.attach_with_digest(self.parent.1, znode, &stat, path_length, digest);
     }
 
     /// Makes room in the index for all znodes of the snapshot, once the first ones show how long a record is.
     fn size_index(&mut self) {
-        if self.tree.nodes.len() == SAMPLE {
-            self.tree.nodes.expect((self.snapshot_bytes / (self.znode_bytes / SAMPLE as u64)) as usize);
+        let znodes = self.tree.nodes.len();
+        if znodes >= SAMPLE && self.snapshot_bytes > 0 {
+            let snapshot_bytes = std::mem::take(&mut self.snapshot_bytes);
+            self.tree.nodes.expect((snapshot_bytes / (self.znode_bytes / znodes as u64)) as usize);
         }
     }
 
@@ -306,8 +300,6 @@ fn child_path(parent: &str, name: &str) -> String {
     if parent == "/" { format!("/{name}") } else { format!("{parent}/{name}") }
 }
 
-/// The most siblings that are looked up together.
-const PREFETCHED_MAX: usize = 32;
 /// The number of znodes after which the number of all znodes is estimated.
 const SAMPLE: usize = 4096;
 /// Bytes of a znode in a snapshot besides its path and data (storage.md 3.2).

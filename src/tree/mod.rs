@@ -140,7 +140,7 @@ impl Tree {
         id
     }
 
-    /// The same for a znode with a known digest.
+    /// The same for a znode with a known digest. [`ZnodeTable::index_linked`] has to follow.
     fn attach_with_digest(
         &mut self,
         parent: ZnodeId,
@@ -149,7 +149,10 @@ impl Tree {
         path_length: usize,
         digest: u32,
     ) {
-        let id = self.insert(parent, znode, stat, path_length);
+        self.bytes += (path_length + znode.data_length()) as u64;
+        let id = self.nodes.link(parent, znode);
+        self.nodes.set_stat(id, stat);
+        self.index_owner(id, stat.owner);
         self.nodes.cache_digest(id, digest);
         self.digest = self.digest.wrapping_add(digest.into());
     }

@@ -13,6 +13,7 @@ use std::hash::{BuildHasher, Hasher};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
 
 use super::acls::AclId;
 use super::stat::StoredStat;
@@ -235,16 +236,16 @@ impl ZnodeTable {
     pub(crate) fn expect(&mut self, znodes: usize) {
         let znodes = znodes.min(ZNODES_EXPECTED_MAX);
         if znodes > self.index.capacity() {
-            self.grow_index(znodes);
+            self.grow_index(znodes, self.used);
         }
     }
 
-    /// Builds a larger index. It adds the znodes in the order of the table, which is their order in memory. A hash
+    /// Builds a larger index of the znodes before `end`. It adds them in the order of the table, which is their order in memory. A hash
     /// table that grows by itself adds them in its own order, and waits for the memory of each znode.
-    fn grow_index(&mut self, znodes: usize) {
+    fn grow_index(&mut self, znodes: usize, end: ZnodeId) {
         let mut index = HashTable::with_capacity(znodes);
         let hash = |id| rehash(&self.chunks, &self.hasher, id);
-        for id in (ROOT + 1..self.used).filter(|&id| self.is_alive(id)) {
+        for id in (ROOT + 1..end).filter(|&id| self.is_alive(id)) {
             index.insert_unique(hash(id), id, |&id| hash(id));
         }
         self.index = index;
@@ -253,9 +254,17 @@ impl ZnodeTable {
     /// Adds a child. The caller knows that the parent has no child of this name.
     pub(crate) fn insert(&mut self, parent: ZnodeId, znode: Znode) -> ZnodeId {
         if self.index.len() == self.index.capacity() {
-            self.grow_index((2 * self.index.len()).max(INDEX_MIN));
+            self.grow_index((2 * self.index.len()).max(INDEX_MIN), self.used);
         }
         let hash = hash(&self.hasher, parent, znode.name_bytes());
+        let id = self.link(parent, znode);
+        let Self { index, chunks, hasher, .. } = self;
+        index.insert_unique(hash, id, |&id| rehash(chunks, hasher, id));
+        id
+    }
+
+    /// Adds a child that is not found by its name until [`ZnodeTable::index_linked`] is called. Only for a table without free places.
+    pub(super) fn link(&mut self, parent: ZnodeId, znode: Znode) -> ZnodeId {
         let id = self.place(znode, Some(parent));
         let extra = self.extra_mut(parent);
         let first = std::mem::replace(&mut extra.first_child, id);
@@ -265,9 +274,33 @@ impl ZnodeTable {
         }
         let znode = self.get_mut(id);
         (znode.parent, znode.next, znode.prev) = (parent, first, NONE);
-        let Self { index, chunks, hasher, .. } = self;
-        index.insert_unique(hash, id, |&id| rehash(chunks, hasher, id));
         id
+    }
+
+    /// Adds all znodes to the index that were only linked. Their places in the index are scattered; in a loop that does nothing else,
+    /// the processor waits for many of them at the same time.
+    ///
+    /// # Errors
+    /// A znode whose parent has another child of its name.
+    pub(super) fn index_linked(&mut self) -> Result<(), ZnodeId> {
+        // The root is in no index.
+        let linked = self.index.len() as ZnodeId + 1..self.used;
+        if self.len() > self.index.capacity() {
+            self.grow_index(self.len().max(2 * self.index.capacity()), linked.start);
+        }
+        let Self { index, chunks, hasher, .. } = self;
+        let hashes: Vec<_> = linked.clone().map(|id| rehash(chunks, hasher, id)).collect();
+        let key = |id: ZnodeId| {
+            let znode = &chunks[id as usize / CHUNK][id as usize % CHUNK];
+            (znode.parent, znode.name_bytes())
+        };
+        for (id, hash) in linked.zip(hashes) {
+            match index.entry(hash, |&other| key(other) == key(id), |&other| rehash(chunks, hasher, other)) {
+                Entry::Occupied(_) => return Err(id),
+                Entry::Vacant(place) => place.insert(id),
+            };
+        }
+        Ok(())
     }
 
     /// Removes a znode without children.
