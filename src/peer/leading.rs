@@ -234,8 +234,9 @@ impl Leader {
         if requests > 0 {
             core.rules.metrics.sample(BasicSummary::prep_processor_queue_size, requests as u64);
         }
+        let has_acks = packets.iter().any(|packet| matches!(packet, Packet::Ack(_)));
         for packet in packets {
-            let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
+            let Some(learner) = self.learners.get_mut(&link) else { break };
             learner.heard_ms = now.steady_ms;
             match (learner.stage, packet) {
                 (Stage::Connected, Packet::LearnerInfo(info)) => self.greet(core, now, link, info)?,
@@ -254,6 +255,10 @@ impl Leader {
                     self.close(core, link, &reason);
                 }
             }
+        }
+        // Once for all ACKs: each commit counts quorums, and goes through the txns in flight.
+        if has_acks {
+            self.commit(core, now);
         }
         Ok(())
     }

@@ -21,6 +21,9 @@ use crate::ids::{LinkId, Sid, Zxid};
 use crate::storage::Durable;
 use crate::zab::{LoggedTxn, Packet};
 
+/// Type, zxid, length of the data, and number of identities (zab.md 1).
+const PACKET_OVERHEAD_BYTES: usize = 20;
+
 /// Outputs that the owner task has not taken yet, and what will become of them.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
@@ -105,6 +108,15 @@ impl Outbox {
     pub(super) fn send_to_learner(&mut self, link: LinkId, packet: &Packet) {
         if let Some(packets) = self.to_learners.get_mut(&link) {
             packet.encode(packets);
+        }
+    }
+
+    /// Sends a PROPOSAL for each txn. The buffer gets its size at once: growing in steps would copy the txns again.
+    pub(super) fn propose_to_learner(&mut self, link: LinkId, txns: &[(Zxid, &Bytes)]) {
+        let Some(packets) = self.to_learners.get_mut(&link) else { return };
+        packets.reserve(txns.iter().map(|(_, txn)| txn.len() + PACKET_OVERHEAD_BYTES).sum());
+        for &(zxid, txn) in txns {
+            Packet::Proposal { zxid, txn: txn.clone() }.encode(packets);
         }
     }
 

@@ -18,8 +18,8 @@ use crate::pipeline::SharedDatabase;
 use crate::tree::WalkProgress;
 use crate::zab::{Packet, SNAPSHOT_SIGNATURE, scan_packets};
 
-/// Queued messages are joined until a batch has about this many bytes. A batch is one write to the socket.
-const BATCH_BYTES: usize = 256 * 1024;
+/// Queued messages are joined up to this many bytes, for one write to the socket. Copying more would cost more than another write.
+const BATCH_BYTES: usize = 64 * 1024;
 /// How much of the tree is encoded at a time, bytes. The database is locked meanwhile, so no txn is applied.
 const LOCKED_BYTES: usize = 64 * 1024;
 /// While much is sent, the owner is told after this many bytes. Otherwise the learner would count as silent, because it answers
@@ -59,6 +59,10 @@ pub(super) async fn send_all(
             }
             match message {
                 Outgoing::Bytes(bytes, _) if batch.is_empty() => batch = bytes,
+                Outgoing::Bytes(bytes, _) if batch.len() + bytes.len() > BATCH_BYTES => {
+                    send_batch(&mut writer, link, &mut batch, unsent, inputs).await?;
+                    batch = bytes;
+                }
                 Outgoing::Bytes(bytes, _) => batch.extend_from_slice(&bytes),
                 Outgoing::Snapshot(start) => {
                     send_batch(&mut writer, link, &mut batch, unsent, inputs).await?;

@@ -108,6 +108,7 @@ impl Leader {
     }
 
     /// ACK: a learner has synced its log up to `zxid`. With the epoch's own zxid it acknowledges NEWLEADER, and then UPTODATE.
+    /// The caller commits afterwards.
     pub(super) fn ack(&mut self, core: &mut Core, now: Now, link: LinkId, zxid: Zxid) -> Outcome {
         let Some(epoch) = self.phase.epoch().map(NewEpoch::zxid) else { return Ok(()) };
         let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
@@ -117,7 +118,6 @@ impl Leader {
                 learner.sid.into_iter().for_each(|sid| core.observe_ack(now, sid, zxid));
                 if let Some(sid) = learner.follower().filter(|_| learner.stage >= Stage::Synced) {
                     self.acks.note(sid, learner.acked);
-                    self.commit(core, now);
                 }
             }
             return Ok(());
@@ -146,7 +146,6 @@ impl Leader {
                 learner.let_serve(&mut core.outbox, now);
             }
             self.report_status(core);
-            self.commit(core, now);
             return Ok(());
         }
         self.history_acknowledged(core, now, follower)
@@ -158,15 +157,11 @@ impl Leader {
         if core.last_logged <= broadcast.proposed {
             return;
         }
-        let (from, mut count) = (broadcast.proposed, 0);
-        for (zxid, txn) in core.in_flight.txns().filter(|(zxid, _)| *zxid > from) {
-            count += 1;
-            let proposal = Packet::Proposal { zxid, txn: txn.clone() };
-            let followers =
-                self.learners.values().filter(|learner| learner.is_forwarded_to() && !learner.is_observer());
-            followers.for_each(|learner| core.outbox.send_to_learner(learner.link, &proposal));
+        let new: Vec<_> = core.in_flight.txns().skip_while(|(zxid, _)| *zxid <= broadcast.proposed).collect();
+        for follower in self.learners.values().filter(|learner| learner.is_forwarded_to() && !learner.is_observer()) {
+            core.outbox.propose_to_learner(follower.link, &new);
         }
-        core.rules.metrics.count(Counter::proposal_count, count);
+        core.rules.metrics.count(Counter::proposal_count, new.len() as u64);
         broadcast.proposed = core.last_logged;
     }
 
