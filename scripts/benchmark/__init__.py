@@ -5,7 +5,7 @@
     aims       the values that zkd wants to reach
     servers    starts, watches and stops zkd, Apache ZooKeeper and the floor
     bench      one run: its options, its servers and its record
-    loads, watches, fills, idle, latency, failover, robust, disks, scaling     measure the rows of one group each
+    loads, watches, fills, idle, latency, failover, robust, disks, backups, scaling     measure the rows of one group each
     record     keeps every report, in memory and as JSON lines
     table      prints the reports as Markdown
 

@@ -13,7 +13,7 @@ import tempfile
 import traceback
 from pathlib import Path
 
-from . import failover, fills, idle, latency, loads, robust, rows, scaling, servers, table, watches
+from . import backups, failover, fills, idle, latency, loads, robust, rows, scaling, servers, table, watches
 from .bench import Bench, raise_descriptors
 from .record import Record, progress
 
@@ -27,7 +27,7 @@ MEASURES = {
     "standalone": loads.measure, "operations": loads.measure, "three": loads.measure, "one": loads.measure,
     "big": loads.measure, "watch": watches.measure, "memory": fills.measure, "tree": fills.measure, "idle": idle.measure,
     "latency": latency.measure, "latency-low": latency.measure, "failover": failover.measure, "robust": robust.measure,
-    "scaling": scaling.measure, "scaling-large": scaling.measure,
+    "backup": backups.measure, "scaling": scaling.measure, "scaling-large": scaling.measure,
 }
 # Options that name files, directories or ports. They do not change the results, so tables do not show them.
 PLACES = ("--zkd", "--bench", "--dir", "--raw", "--out", "--short", "--ports")

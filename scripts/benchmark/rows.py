@@ -240,6 +240,23 @@ ROBUST = [
             for phase, what in [("before", "before"), ("during", "meanwhile"), ("after", "after it")]), floor=False),
 ]
 
+BACKUP_FIGURES = (
+    Figure("p99 without it", "p99_without_us", "µs"),
+    Figure("p99 with it", "p99_us", "µs"),
+    Figure("p99 of a second without it, median", "quiet_second_p99_us", "µs"),
+    Figure("p99 of a second with it, median", "backup_second_p99_us", "µs"),
+)
+BACKUP_LOAD = load("get=70,set=30", 48, 1, "--rate", "4000")
+BACKUP = [
+    Row("backup-snapshot", "backup", "a backup of {znodes:,} znodes, beside 70 get : 30 set at 4,000/s", BACKUP_FIGURES, BACKUP_LOAD,
+        floor=False),
+    Row("backup-log", "backup", "a continuous backup of the log, beside 70 get : 30 set at 4,000/s", BACKUP_FIGURES, BACKUP_LOAD,
+        floor=False),
+    Row("backup-tools", "backup", "{znodes:,} znodes of 100 bytes", tuple(Figure(title, f"{key}_seconds", "s") for key, title in [
+        ("cp", "cp of the snapshot, and sync"), ("backup", "zkd backup"), ("restore", "zkd restore"), ("export", "zkd export"),
+        ("export_files", "zkd export from the data directory"), ("import", "zkd import")]), floor=False),
+]
+
 PER_CONNECTION = Figure("memory per connection", "bytes_per_item", "bytes")
 PER_ZNODE = Figure("memory per znode", "server_bytes_per_znode", "bytes")
 GET_CPU, SET_CPU = Figure("CPU per get", "get_cpu_us", "µs"), Figure("CPU per set", "set_cpu_us", "µs")
@@ -264,6 +281,10 @@ SCALING = [
              Figure("CPU per registration", "server_cpu_us_per_registration", "µs"),
              Figure("CPU per event", "server_cpu_us_per_op", "µs"),
              Figure("memory per watch", "server_bytes_per_watch", "bytes")), large=[10_000_000]),
+    *points("sessions whose clients are away", "sessions", [10_000, 100_000],
+            (GET_CPU, SET_CPU, Figure("CPU per new session", "session_cpu_us", "µs"),
+             Figure("memory per session", "bytes_per_item", "bytes"))),
+    *points("entries in the ACL, of which the last one matches", "acl", [1, 10, 100, 1000], (GET_CPU, SET_CPU)),
     *points("bytes of data", "size", [0, 100, 1024, 10_240, 102_400, 1_000_000],
             (GET_CPU, SET_CPU, CREATE_CPU, PER_ZNODE)),
     *points("servers", "servers", [1, 3, 5, 7],
@@ -271,7 +292,8 @@ SCALING = [
              Figure("memory per znode, all servers", "server_bytes_per_znode", "bytes"))),
 ]
 
-ROWS = [*STANDALONE, *OPERATIONS, *THREE, *ONE, *BIG, *WATCH, *MEMORY, *TREE, *IDLE, *LATENCY, *FAILOVER, *ROBUST, *SCALING]
+ROWS = [*STANDALONE, *OPERATIONS, *THREE, *ONE, *BIG, *WATCH, *MEMORY, *TREE, *IDLE, *LATENCY, *FAILOVER, *ROBUST, *BACKUP,
+        *SCALING]
 BY_NAME = {row.name: row for row in ROWS}
 GROUPS = list(dict.fromkeys(row.group for row in ROWS))
 assert len(BY_NAME) == len(ROWS), "two rows of one name"

@@ -5,9 +5,16 @@ Memory is measured first, before anything else has made the server grow. Then th
 loads follow.
 """
 
+import socket
+import struct
+from concurrent.futures import ThreadPoolExecutor
+
 from . import servers
+from .bench import cpu_seconds
 from .fills import FILL_SECONDS_MAX
+from .idle import OPENING
 from .loads import CONNECTIONS_PER_SOURCE, SESSION_MS, sources
+from .servers import Client
 
 SECONDS_MAX = 4
 # A tree of large znodes has at most so many bytes of data.
@@ -19,6 +26,7 @@ CONNECTIONS_FOR_MEMORY = 100
 ZNODES_FOR_MEMORY = 10_000
 ZNODES_FOR_TIME = 100_000
 WATCHES_FOR_MEMORY = 10_000
+ALL_PERMISSIONS = 31
 WATCHERS = 100
 WATCHED_MAX = 10_000
 
@@ -112,6 +120,34 @@ def watches(point, server, count):
     return report | {"set_cpu_us": set_cpu_us}
 
 
+def sessions(point: Point, server: servers.Server, count: int) -> dict[str, float]:
+    """The clients leave without ending their sessions, so that the limit of open files does not matter."""
+    def open_session(_: int) -> None:
+        with Client(server.port, timeout_ms=SESSION_MS) as client:
+            # A reset frees the port at once.
+            client.conn.s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
+    resident, seconds = server.resident(), cpu_seconds(server.pid)
+    with ThreadPoolExecutor(OPENING) as pool:
+        list(pool.map(open_session, range(count)))
+    report = {"bytes_per_item": (server.resident() - resident) / count, "session_cpu_us": (cpu_seconds(server.pid) - seconds) / count * 1e6}
+    report |= point.gets_and_sets(server)
+    left = int(servers.compat.mntr(server.port)["global_sessions"])
+    if left < count:
+        raise RuntimeError(f"only {left} of {count} sessions have lasted")
+    return report
+
+
+def acl(point: Point, server: servers.Server, count: int) -> dict[str, float]:
+    znodes = ["--root", "/filled", "--znodes", "100"]
+    parent = point.run(server, ["fill", *znodes])["last_path"].rpartition("/")[0]
+    entries = [(ALL_PERMISSIONS, "digest", f"user{number}:hash") for number in range(count - 1)] + [(ALL_PERMISSIONS, "ip", "127.0.0.1")]
+    with Client(server.port) as client:
+        for name in client.children(parent):
+            client.call("setACL", servers.request_bodies.set_acl_body(f"{parent}/{name}", entries))
+    return point.gets_and_sets(server, "--filled", *znodes)
+
+
 def size(point, server, count):
     znodes = min(SIZED_ZNODES_MAX, DATA_BYTES_MAX // max(count, 1))
     fill_depth = max(1, min(64, 2_000_000 // max(count, 1)))
@@ -129,4 +165,4 @@ def ensemble(point, server, count):
 
 
 MEASURES = {"connections": connections, "depth": depth, "tree": tree, "siblings": siblings, "watches": watches,
-            "size": size, "servers": ensemble}
+            "sessions": sessions, "acl": acl, "size": size, "servers": ensemble}

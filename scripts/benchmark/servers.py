@@ -19,7 +19,9 @@ from pathlib import Path
 KEPT = 3
 COMPAT = Path(__file__).resolve().parents[2] / "tests" / "compat"
 sys.path.insert(0, str(COMPAT))
+from support import request_bodies as request_bodies  # noqa: E402
 from support import servers as compat  # noqa: E402  (these know where Apache's jars are)
+from support.client import Client as Client  # noqa: E402
 
 APACHE_MAIN = "org.apache.zookeeper.server.ZooKeeperServerMain"
 APACHE_ENSEMBLE_MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"

@@ -12,7 +12,7 @@ TITLES = {
     "memory": "Memory, start, snapshots", "tree": "The tree of a large installation", "idle": "Idle sessions",
     "latency": "Latency at fixed times, with snapshots",
     "latency-low": "Latency at a rate that all can do, with snapshots", "failover": "The leader goes",
-    "robust": "Clients and servers that do not behave", "scaling": "How costs grow",
+    "robust": "Clients and servers that do not behave", "backup": "Backups", "scaling": "How costs grow",
 }
 
 # The columns of short tables, before the ratios.
