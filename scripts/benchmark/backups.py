@@ -9,6 +9,7 @@ import statistics
 import subprocess
 import time
 from pathlib import Path
+from typing import Any
 
 from . import servers
 from .bench import Bench
@@ -37,7 +38,8 @@ def measure(bench: Bench, rows: list[Row]) -> None:
                     report = beside(server, row, [*backup, "--continuous"], bench.options.seconds * 2)
                 else:
                     # As long as the backup of a million znodes takes under load.
-                    report = beside(server, row, backup, bench.options.seconds * 6.5)
+                    shutil.rmtree(backups, ignore_errors=True)
+                    report = beside(server, row, backup, bench.options.seconds * 11)
                 bench.keep(row, "zkd", number, report | {"znodes": bench.options.znodes}, row.args)
     finally:
         server.remove()
@@ -70,7 +72,7 @@ def tools(bench: Bench, server: servers.Zkd, backup: list[str | Path], backups: 
     return report
 
 
-def beside(server: servers.Zkd, row: Row, backup: list[str | Path], seconds: float) -> dict[str, object]:
+def beside(server: servers.Zkd, row: Row, backup: list[str | Path], seconds: float) -> dict[str, Any]:
     """Runs the load with the backup, and without it before and afterwards, because the speed of a disk drifts."""
     def load(seconds: float) -> list[str]:
         return [*row.args, "--seconds", str(seconds), "--warmup", "1", "--per-second"]
@@ -78,6 +80,7 @@ def beside(server: servers.Zkd, row: Row, backup: list[str | Path], seconds: flo
     before = server.run_bench(load(seconds / 4), COMMAND_SECONDS_MAX)
     generator = server.start_holding(load(seconds))
     process = subprocess.Popen(backup, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+    began = time.time()
     try:
         during = servers.finish_bench(generator, COMMAND_SECONDS_MAX)
         is_stopped = "--continuous" in backup and process.poll() is None
@@ -89,7 +92,9 @@ def beside(server: servers.Zkd, row: Row, backup: list[str | Path], seconds: flo
     finally:
         servers.kill_all([generator, process])
     after = server.run_bench(load(seconds / 4), COMMAND_SECONDS_MAX)
+    last_written = max(file.stat().st_mtime for file in server.directory.glob("backups/*/manifest.json"))
     return during | {
+        "backup_seconds": last_written - began,
         "p99_without_us": (before["p99_us"] + after["p99_us"]) / 2,
         "quiet_second_p99_us": statistics.median(before["second_p99_us"] + after["second_p99_us"]),
         "backup_second_p99_us": statistics.median(during["second_p99_us"]),

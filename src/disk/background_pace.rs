@@ -6,10 +6,27 @@ use std::time::{Duration, Instant};
 
 use crate::metrics::{BasicSummary, Metrics};
 
-/// How fast files are written while clients are served, in bytes a second. Fewer than 1 % of the log's flushes meet such a write.
-const WRITTEN_PER_SECOND: u64 = 4 << 20;
-/// How fast files are read and sent meanwhile, in bytes a second. Reads take less of a disk's time.
-const SENT_PER_SECOND: u64 = 8 << 20;
+/// How fast background work begins while clients are served.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BackgroundSpeed {
+    /// For the server's own snapshots, which keep the log short, and for the command `snapshot`, whose caller waits.
+    Normal,
+    /// For the snapshot of a backup. Few flushes of the log meet one of its writes.
+    SlowWrites,
+    /// For the downloads of a backup. Reads take less of a disk's time, but the receiver may compress on the same machine.
+    SlowReads,
+}
+
+impl BackgroundSpeed {
+    const fn bytes_per_second(self) -> u64 {
+        match self {
+            Self::Normal => 16 << 20,
+            Self::SlowWrites => 2 << 20,
+            Self::SlowReads => 4 << 20,
+        }
+    }
+}
+
 /// After this time the speed has doubled, after twice the time it has tripled, and so on: a large database must not take for ever.
 const DOUBLED_AFTER: Duration = Duration::from_secs(30);
 /// Clients count as absent if nothing has arrived for this long.
@@ -29,19 +46,10 @@ pub struct BackgroundPace {
 }
 
 impl BackgroundPace {
-    /// For files that are written from `now` on.
+    /// For work that begins `now`.
     #[must_use]
-    pub fn for_writing(metrics: &Arc<Metrics>, now: Instant) -> Self {
-        Self::new(metrics, WRITTEN_PER_SECOND, now)
-    }
-
-    /// For files that are read and sent from `now` on.
-    #[must_use]
-    pub fn for_sending(metrics: &Arc<Metrics>, now: Instant) -> Self {
-        Self::new(metrics, SENT_PER_SECOND, now)
-    }
-
-    fn new(metrics: &Arc<Metrics>, bytes_per_second: u64, now: Instant) -> Self {
+    pub fn new(metrics: &Arc<Metrics>, speed: BackgroundSpeed, now: Instant) -> Self {
+        let bytes_per_second = speed.bytes_per_second();
         let activity = activity(metrics);
         Self { metrics: Arc::clone(metrics), bytes_per_second, began: now, activity, active_at: now, due: now }
     }
@@ -78,7 +86,7 @@ mod tests {
     /// How many seconds it takes to write so many MiB, if clients send a request with each piece.
     fn seconds(mib: usize, with_clients: bool) -> f64 {
         let (metrics, began) = (Arc::new(Metrics::default()), Instant::now());
-        let (mut pace, mut now) = (BackgroundPace::for_writing(&metrics, began), began + QUIET);
+        let (mut pace, mut now) = (BackgroundPace::new(&metrics, BackgroundSpeed::SlowReads, began), began + QUIET);
         for _ in 0..(mib << 20) / PIECE {
             if with_clients {
                 metrics.count(Counter::op_count_get_data, 1);

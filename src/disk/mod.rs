@@ -16,7 +16,7 @@ mod real_log_file;
 
 pub(crate) use atomic_file::sync_dir;
 pub use atomic_file::{NewFile, replace_file};
-pub use background_pace::BackgroundPace;
+pub use background_pace::{BackgroundPace, BackgroundSpeed};
 pub use load_database::{load_database, load_database_timed, load_database_until};
 pub use log_writer::{FlushRules, LogOptions, LogReport, LogWriter, LogWriterStopped, WaitedTxns};
 pub use read_only_disk::ReadOnlyDisk;

@@ -17,6 +17,7 @@ use super::settings::Settings;
 use super::snapshot_writer::SnapshotWriter;
 use super::stored_backups::StoredBackups;
 use crate::admin::{BackupError, BackupService, ServerView, StoredSnapshot, StoredTxns, TakenSnapshot};
+use crate::disk::BackgroundSpeed;
 use crate::ids::{Epoch, Zxid};
 use crate::metrics::BasicSummary;
 use crate::peer::{Input, SnapshotStart};
@@ -46,9 +47,12 @@ pub(super) struct ServerBackups {
 }
 
 impl BackupService for ServerBackups {
-    fn take(&self) -> Result<TakenSnapshot, BackupError> {
+    fn take(&self, speed: BackgroundSpeed) -> Result<TakenSnapshot, BackupError> {
+        if speed != BackgroundSpeed::Normal {
+            self.let_other_snapshot_finish();
+        }
         let start = self.begin()?;
-        let written = self.snapshots.write_and_log(&start);
+        let written = self.snapshots.write_and_log(&start, speed);
         self.owner.send(Input::SnapshotWritten(start.walk, written.map(|(durable, _)| durable)));
         let Some((_, bytes)) = written else { return Err(failed("the snapshot cannot be written")) };
         let name = SnapshotFile::new(start.zxid, self.snapshots.compression).name;
@@ -109,6 +113,14 @@ impl ServerBackups {
             restoring: Mutex::new(()),
             stored: StoredBackups::new(Arc::clone(&data.disk), owner.clone(), settings.recovery.body_bytes_max),
             history_changed: Arc::default(),
+        }
+    }
+
+    /// Waits for a limited time without asking for a snapshot: that would make the running one go at full speed.
+    fn let_other_snapshot_finish(&self) {
+        let deadline = Instant::now() + BUSY_MAX;
+        while self.snapshots.database.read().tree().is_walked() && Instant::now() < deadline {
+            thread::sleep(CHECK_INTERVAL);
         }
     }
 

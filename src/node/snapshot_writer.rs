@@ -8,7 +8,7 @@ use std::time::Instant;
 use super::clock::millis;
 use super::last_logged::LastLoggedFile;
 use super::owner::OwnerHandle;
-use crate::disk::{BackgroundPace, RealDisk};
+use crate::disk::{BackgroundPace, BackgroundSpeed, RealDisk};
 use crate::ids::Zxid;
 use crate::metrics::{BasicSummary, Counter, Metrics};
 use crate::peer::{Input, SnapshotStart};
@@ -38,7 +38,7 @@ impl SnapshotWriter {
     pub(super) fn write_on_thread(&self, start: SnapshotStart, owner: &OwnerHandle) {
         let (this, thread_owner, walk) = (self.clone(), owner.clone(), start.walk);
         let work = move || {
-            let written = this.write_and_log(&start);
+            let written = this.write_and_log(&start, BackgroundSpeed::Normal);
             if written.is_none() {
                 this.metrics.count(Counter::snapshot_error_count, 1);
             }
@@ -62,16 +62,16 @@ impl SnapshotWriter {
             (walk, database.snapshot_digest())
         };
         let Some(walk) = walk else { return Err(io::Error::other("another snapshot is being written")) };
-        let written = self.write(&SnapshotStart { walk, zxid, digest, head });
+        let written = self.write(&SnapshotStart { walk, zxid, digest, head }, BackgroundSpeed::Normal);
         self.database.write().end_snapshot(walk);
         written.map(drop)
     }
 
     /// Writes a snapshot and logs the result. Returns the proof that the file is complete and on stable storage, and its length
     /// in bytes; `None` if it could not be written.
-    pub(super) fn write_and_log(&self, start: &SnapshotStart) -> Option<(Durable, u64)> {
+    pub(super) fn write_and_log(&self, start: &SnapshotStart, speed: BackgroundSpeed) -> Option<(Durable, u64)> {
         let began = Instant::now();
-        match self.write(start) {
+        match self.write(start, speed) {
             Ok(bytes) => {
                 let ms = millis(began.elapsed());
                 self.metrics.sample(BasicSummary::snapshottime, ms);
@@ -93,10 +93,10 @@ impl SnapshotWriter {
         }
     }
 
-    fn write(&self, start: &SnapshotStart) -> io::Result<u64> {
+    fn write(&self, start: &SnapshotStart, speed: BackgroundSpeed) -> io::Result<u64> {
         let file = SnapshotFile::new(start.zxid, self.compression);
         let trailer = Trailer { digest: start.digest, last_zxid: self.last_zxid.then_some(start.zxid) };
-        let mut pace = BackgroundPace::for_writing(&self.metrics, Instant::now());
+        let mut pace = BackgroundPace::new(&self.metrics, speed, Instant::now());
         write_snapshot(&*self.disk, &file, &mut |out| {
             out.write_body(&start.head)?;
             let mut step = Vec::with_capacity(STEP_BYTES * 2);

@@ -74,6 +74,12 @@ impl Tree {
         true
     }
 
+    /// Whether a walk is under way.
+    #[must_use]
+    pub const fn is_walked(&self) -> bool {
+        self.walk.is_some()
+    }
+
     /// Whether the next walk waits for the end of the running one.
     #[must_use]
     pub fn walk_is_awaited(&self) -> bool {

@@ -30,7 +30,7 @@ impl World {
         self.oracle.says_yes ^= self.random.u32(0..4) == 0;
         let mut answer = OracleAnswer::No;
         if self.oracle.says_yes {
-            self.invariants.durability.may_be_alone.get_or_insert(self.random.usize(0..2));
+            self.invariants.durability.may_be_alone.get_or_insert_with(|| self.random.usize(0..2));
             self.oracle.until_ms = now_ms + self.plan.tick_ms * VALID_TICKS;
             answer = OracleAnswer::Yes { until_ms: self.oracle.until_ms };
         }

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
 use crate::auth::{AuthRules, Identity};
+use crate::disk::BackgroundSpeed;
 use crate::ids::{Now, Zxid};
 use crate::pipeline::Database;
 use crate::proto::{Acl, AclBytes, Auth, Perms};
@@ -106,7 +107,7 @@ pub trait BackupService: Send + Sync {
     ///
     /// # Errors
     /// See [`BackupError`].
-    fn take(&self) -> Result<TakenSnapshot, BackupError>;
+    fn take(&self, speed: BackgroundSpeed) -> Result<TakenSnapshot, BackupError>;
 
     /// Replaces this server's database, in memory and on disk, with the content of a snapshot file. Returns its last zxid.
     ///

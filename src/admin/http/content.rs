@@ -1,7 +1,7 @@
 //! The bodies of answers: bytes in memory, or parts of files.
 //!
 //! Files are read by the threads for blocking work: a slow disk does not hold up other requests, and a slow client holds no
-//! thread. While clients send requests, snapshots are sent slowly.
+//! thread. While clients send requests, files are sent slowly.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -20,7 +20,7 @@ use tokio::time::{Sleep, sleep};
 use crate::disk::BackgroundPace;
 
 /// Files are read and sent in pieces of this size, bytes.
-const PIECE_BYTES: u64 = 64 * 1024;
+const PIECE_BYTES: u64 = 32 * 1024;
 
 /// A part of an open file. It can still be read after the file was removed.
 #[derive(Clone, Debug)]

@@ -19,11 +19,14 @@ use crate::storage::txn_log::put_header;
 
 /// The longest that a request may wait for the next txn.
 const WAIT_MAX_SECONDS: u64 = 60;
+/// A backup that lacks so many bytes of the log gets them at full speed: it must keep up, however fast the log grows.
+const BEHIND_BYTES: u64 = 8 << 20;
 
 /// Answers `txn_log?after=ZXID&wait=SECONDS`.
 pub(super) async fn txn_log<B>(
     backups: &Arc<dyn BackupService>,
     request: &Request<B>,
+    pace: BackgroundPace,
 ) -> Result<Response<Content>, BackupError> {
     let after = zxid(request, "after")?
         .ok_or_else(|| invalid("after is missing: txn_log?after=0x… returns the transactions after this zxid"))?;
@@ -39,7 +42,7 @@ pub(super) async fn txn_log<B>(
         changed.as_mut().enable();
         let found = run(backups, move |backups| backups.txns_after(after)).await?;
         match found {
-            Some(txns) => return Ok(txns_answer(txns)),
+            Some(txns) => return Ok(txns_answer(txns, pace)),
             None if may_wait => may_wait = timeout_at(deadline, changed).await.is_ok(),
             None => {
                 let mut response = reply(StatusCode::NO_CONTENT, None, "");
@@ -50,11 +53,12 @@ pub(super) async fn txn_log<B>(
     }
 }
 
-fn txns_answer(txns: StoredTxns) -> Response<Content> {
+fn txns_answer(txns: StoredTxns, pace: BackgroundPace) -> Response<Content> {
     let mut head = BytesMut::new();
     put_header(&mut head);
-    // A backup must keep up with the log, however fast it grows.
-    let mut response = Response::new(Content::files(Some(head.freeze()), txns.records, None));
+    let bytes: u64 = txns.records.iter().map(|part| part.end - part.start).sum();
+    let pace = (bytes < BEHIND_BYTES).then_some(pace);
+    let mut response = Response::new(Content::files(Some(head.freeze()), txns.records, pace));
     response.headers_mut().insert(CONTENT_TYPE, OCTETS);
     set_header(&mut response, "first_zxid", &txns.first.to_string());
     set_header(&mut response, "last_zxid", &txns.last.to_string());

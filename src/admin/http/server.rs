@@ -25,7 +25,7 @@ use super::port::{Caller, HttpHandler, HttpPort, not_allowed, not_found, reply};
 use super::shed::{read_percentage, shed_connections};
 use super::{HttpError, probes};
 use crate::config::ConsoleAccess;
-use crate::disk::BackgroundPace;
+use crate::disk::{BackgroundPace, BackgroundSpeed};
 use crate::metrics::Counter;
 use crate::net::{Stream, Tls, TlsMode};
 use crate::peer::Mode;
@@ -306,14 +306,16 @@ impl Admin {
         };
         let is_streamed = parameter(request, "streaming").is_none_or(|text| text.eq_ignore_ascii_case("true"));
         let backups = Arc::clone(&self.backups);
-        let TakenSnapshot { file, bytes, zxid } = match run(permit, move || backups.take()).await {
+        let is_slow = parameter(request, "slowly").is_some_and(|text| text.eq_ignore_ascii_case("true"));
+        let speed = if is_slow { BackgroundSpeed::SlowWrites } else { BackgroundSpeed::Normal };
+        let TakenSnapshot { file, bytes, zxid } = match run(permit, move || backups.take(speed)).await {
             Ok(taken) => taken,
             Err(failure) => return self.failed(command, Counter::snapshot_error_count, &failure),
         };
         tracing::info!(to = %caller.from, %zxid, bytes, is_streamed, "took a snapshot for the admin server");
         let mut response = if is_streamed {
             let part = FilePart { file: Arc::new(file), start: 0, end: bytes };
-            let mut response = Response::new(Content::files(None, vec![part], Some(self.pace())));
+            let mut response = Response::new(Content::files(None, vec![part], Some(self.pace(speed))));
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
             response
         } else {
@@ -328,8 +330,8 @@ impl Admin {
         response
     }
 
-    fn pace(&self) -> BackgroundPace {
-        BackgroundPace::for_sending(&self.view.metrics, Instant::now())
+    fn pace(&self, speed: BackgroundSpeed) -> BackgroundPace {
+        BackgroundPace::new(&self.view.metrics, speed, Instant::now())
     }
 
     /// Sends what is already on disk.
@@ -337,10 +339,11 @@ impl Admin {
         if let Some(refusal) = self.switched_off(command) {
             return refusal.answer(command);
         }
+        let pace = self.pace(BackgroundSpeed::SlowReads);
         let answer = if matches!(command.action, Action::TxnLog) {
-            txn_log(&self.backups, request).await
+            txn_log(&self.backups, request, pace).await
         } else {
-            snapshot_file(&self.backups, request, self.pace()).await
+            snapshot_file(&self.backups, request, pace).await
         };
         answer.unwrap_or_else(|failure| {
             tracing::info!(to = %caller.from, command = command.primary(), %failure, "nothing to download");

@@ -144,7 +144,7 @@ impl Servers {
 
     /// Makes a server write a snapshot. Returns its zxid, or `None` if the newest one is new enough.
     pub(super) fn make_snapshot(&self, url: &str) -> Result<Option<Zxid>, AskError> {
-        match self.get(&format!("{url}/snapshot?streaming=false"), SNAPSHOT_PATIENCE) {
+        match self.get(&format!("{url}/snapshot?streaming=false&slowly=true"), SNAPSHOT_PATIENCE) {
             Ok(answer) => Ok(answer.zxid("last_zxid")),
             Err(AskError::Refused { status: StatusCode::TOO_MANY_REQUESTS, .. }) => Ok(None),
             Err(error) => Err(error),
