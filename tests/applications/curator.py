@@ -88,7 +88,9 @@ class Curator(Application):
         """{class#method: why it failed, or None}"""
         process.process.wait(SECONDS_MAX)
         found: dict[str, str | None] = {}
-        for report in (run.directory / process.name).glob("TEST-*.xml"):
+        reports = list((run.directory / process.name).glob("TEST-*.xml"))
+        assert reports, f"{process.name} has ended without a report"
+        for report in reports:
             for test in ElementTree.parse(report).iter("testcase"):
                 if test.find("skipped") is None:
                     failures = [part.get("message") or "" for part in test if part.tag in ("failure", "error")]

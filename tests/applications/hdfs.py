@@ -60,6 +60,9 @@ class Hdfs(Application):
             "dfs.ha.automatic-failover.enabled": "true",
             "dfs.ha.fencing.methods": "shell(/bin/true)",
             f"dfs.client.failover.proxy.provider.{SERVICE}": "org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverProxyProvider",
+            # By default a client sleeps for random times of up to 22 s, which would hide how long the failover takes.
+            "dfs.client.failover.sleep.max.millis": 500,
+            "dfs.client.failover.max.attempts": 1000,
             "dfs.namenode.shared.edits.dir": f"qjournal://{journal}/{SERVICE}",
             "dfs.journalnode.rpc-address": journal,
             "dfs.journalnode.http-address": address(),

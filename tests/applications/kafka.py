@@ -10,6 +10,7 @@ VERSION = "3.9.2"
 BROKERS = (1, 2, 3)
 # The controller that takes over from ZooKeeper.
 CONTROLLER = 100
+PARTITIONS = "/kafka/brokers/topics/numbers/partitions"
 STARTED = "started (Kafka"
 MIGRATED = "Completed migration of metadata from ZooKeeper to KRaft"
 
@@ -93,6 +94,8 @@ class Kafka(Application):
                 self.restart_broker(run, broker, {"broker.id": broker, "inter.broker.protocol.version": "3.9", **bridge})
             run.wait_until(lambda: MIGRATED in process.log_text(), "the controller has not taken over the metadata")
             run.step("the metadata has moved to KRaft")
+            # A broker that stops before it has found the new controller cannot hand its partitions over.
+            run.wait_for_work()
             for broker in BROKERS:
                 self.restart_broker(run, broker, {"process.roles": "broker", "node.id": broker, **quorum})
             process.stop()
@@ -104,6 +107,13 @@ class Kafka(Application):
         self.brokers[broker] = self.start_broker(run, broker, mode)
         run.wait_until(lambda: self.brokers[broker].log_text().count(STARTED) > started, f"broker {broker} has not started")
         run.work.wait_for_more("message", 10, 300)
+        run.wait_until(lambda: self.are_replicas_in_sync(run), f"broker {broker} has not caught up")
+
+    @staticmethod
+    def are_replicas_in_sync(run: Run) -> bool:
+        """Until the migration ends, the KRaft controller writes this to ZooKeeper, too."""
+        states = (run.servers.data(f"{PARTITIONS}/{number}/state") for number in run.servers.children(PARTITIONS))
+        return all(len(json.loads(state)["isr"]) == len(BROKERS) for state in states)
 
 
 class KafkaWithManyPartitions(Kafka):

@@ -10,12 +10,13 @@ import tempfile
 import time
 from pathlib import Path
 
+from applications.clickhouse import ClickHouse
 from applications.curator import Curator
 from applications.flink import Flink
 from applications.hbase import HBase
 from applications.hdfs import Hdfs
 from applications.helix import Helix
-from applications.kafka import Kafka
+from applications.kafka import Kafka, KafkaWithManyPartitions
 from applications.patroni import Patroni
 from applications.prometheus import Prometheus
 from applications.run import Application
@@ -24,7 +25,7 @@ from applications.spark import Spark
 from applications.spring import Spring
 
 APPLICATIONS: tuple[type[Application], ...] = (
-    Kafka, Solr, Curator, HBase, Hdfs, Flink, Helix, Spark, Patroni, Prometheus, Spring)
+    Kafka, KafkaWithManyPartitions, Solr, Curator, HBase, Hdfs, Flink, Helix, Spark, ClickHouse, Patroni, Prometheus, Spring)
 
 ROOT = Path(__file__).resolve().parents[2]
 SINGLE_RUN = Path(__file__).resolve().parent / "single_run.py"

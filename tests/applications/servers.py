@@ -87,7 +87,7 @@ class Servers:
         return self._memory_max
 
     def check(self) -> None:
-        """All members must have the same znodes, and no zkd server may have logged an error."""
+        """No zkd server may have logged an error."""
         self.ensemble.assert_no_errors()
 
     def stop(self) -> None:

@@ -55,11 +55,11 @@ class Spark(Application):
                 f"-Dspark.worker.timeout={WORKER_SECONDS}", *rest]
 
     def ask(self, name: str) -> dict[str, Any]:
-        """What the master's page tells; nothing if the master does not run."""
+        """What the master's page tells; nothing if the master does not run, or is still starting."""
         try:
             with urllib.request.urlopen(f"http://127.0.0.1:{self.pages[name]}/json/", timeout=5) as answer:
                 return dict(json.load(answer))
-        except OSError:
+        except (OSError, json.JSONDecodeError):
             return {}
 
     def active_master(self) -> str | None:

@@ -93,5 +93,9 @@ class Spring(Application):
         run.wait_until(lambda: self.finds(first, second), "an instance that has restarted is not found")
 
     def check(self, run: Run) -> None:
-        found = sorted(self.found_by(self.ports[0]))
-        assert found == sorted(self.ports), f"only the instances {sorted(self.ports)} are left, and Spring finds {found}"
+        first, second = self.ports
+        found = self.found_by(first)
+        assert found >= set(self.ports), f"the instances {self.ports} run, and Spring finds {found}"
+        # An instance that is deregistered while Curator creates all registrations anew can come back. It goes with the session.
+        self.nodes[first].stop()
+        run.wait_until(lambda: self.found_by(second) == {second}, "instances of a program that has ended are still found")

@@ -85,9 +85,7 @@ def check_replication(binary):
             expected = {(str(number),) for inserter in inserters for number in range(inserter.first, inserter.next)}
             for name, server in (("one", one), ("two", two)):
                 server.query("SYSTEM SYNC REPLICA numbers")
-                # This old server shows a part for some minutes although its connection was lost before it could register it.
-                rows = server.query("SELECT n FROM numbers WHERE _part IN (SELECT name FROM system.zookeeper "
-                                    "WHERE path = '/clickhouse/numbers/replicas/%s/parts')" % name)
+                rows = server.registered_rows("numbers", name)
                 assert len(rows) == len(set(rows)), "%d rows are there twice" % (len(rows) - len(set(rows)))
                 assert set(rows) == expected, "missing: %s, too many: %s" % (expected - set(rows), set(rows) - expected)
                 state = server.query("SELECT is_readonly, is_session_expired, total_replicas, active_replicas FROM system.replicas")

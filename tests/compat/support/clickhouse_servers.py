@@ -85,6 +85,11 @@ class ClickHouseServer:
         except OSError as error:
             raise QueryFailed(str(error)) from None
 
+    def registered_rows(self, table, replica):
+        """This old server shows a part for some minutes although its connection was lost before it could register it."""
+        return self.query("SELECT * FROM %s WHERE _part IN (SELECT name FROM system.zookeeper "
+                          "WHERE path = '/clickhouse/%s/replicas/%s/parts')" % (table, table, replica))
+
     def is_ready(self):
         assert self.process.poll() is None, "clickhouse-server has ended with exit code %s" % self.process.returncode
         try:
