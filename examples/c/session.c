@@ -8,7 +8,7 @@
 
 zhandle_t *open_session(const char *servers) {
     zoo_set_debug_level(ZOO_LOG_LEVEL_ERROR);
-    /* Debian's libzookeeper cannot do TLS. One that is built with OpenSSL has zookeeper_init_ssl(). */
+    /* Debian's libzookeeper cannot do TLS: see ../tls-tunnel. One that is built with OpenSSL has zookeeper_init_ssl(). */
     zhandle_t *session = zookeeper_init(servers ? servers : "localhost:2181", NULL, 10000, NULL, NULL, 0);
     if (session == NULL) {
         perror("cannot connect");

@@ -8,7 +8,7 @@ const { ZOO_EPHEMERAL_SEQUENTIAL, ZOO_LOG_LEVEL_ERROR, ZNODEEXISTS, ZNONODE } = 
 
 /** Connects to the servers in the program's first argument and calls use(client). Throws if the session ends before it returns. */
 exports.withSession = async (use) => {
-    // This library cannot do TLS, nor can others for Node.
+    // This library cannot do TLS, nor can others for Node: see ../tls-tunnel.
     const client = new ZooKeeper({
         connect: process.argv[2] ?? "localhost:2181",
         timeout: 10000,

@@ -26,6 +26,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 from support.client import Client
 from support.ensemble import PATIENCE_SECONDS, wait_until
@@ -48,7 +49,7 @@ LANGUAGES = {
 }
 # Less work for Java's compiler, which runs at each start.
 ENVIRONMENT = {**os.environ, "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"}
-# Their clients cannot do TLS.
+# Their clients cannot do TLS, so they connect through examples/tls-tunnel.
 PLAINTEXT = ("node", "c")
 
 
@@ -150,8 +151,17 @@ def new_server(binary, extra):
     return Zkd(binary, extra={**settings, "secureClientPort": str(reserve_port()), **extra})
 
 
-def port_for(language, server):
-    return server.port if language in PLAINTEXT else int(server.extra["secureClientPort"])
+@contextmanager
+def tunnel_to(server):
+    """Gives {language: the port from which it reaches the server's secure port}."""
+    own, secure = reserve_port(), int(server.extra["secureClientPort"])
+    tunnel = subprocess.Popen([os.path.join(COPY, "tls-tunnel"), str(own), "localhost:%d" % secure], stdout=subprocess.DEVNULL,
+                              stderr=subprocess.DEVNULL)
+    try:
+        yield {language: own if language in PLAINTEXT else secure for language in LANGUAGES}
+    finally:
+        tunnel.kill()
+        tunnel.wait()
 
 
 def counter(server):
@@ -215,9 +225,9 @@ def check_watch(start, server):
 
 def check_language(language, binary):
     began = time.monotonic()
-    with new_server(binary, SHORT_SESSIONS) as server:
+    with new_server(binary, SHORT_SESSIONS) as server, tunnel_to(server) as ports:
         def start(name):
-            return Program(language, name, port_for(language, server))
+            return Program(language, name, ports[language])
         for check in (check_lock, check_leader, check_watch):
             check(start, server)
     return "%s: all programs do what they say (%.0f s)" % (language, time.monotonic() - began)
@@ -226,8 +236,8 @@ def check_language(language, binary):
 def check_all_at_once(binary):
     languages = [language for language in LANGUAGES if language != "python"]
     # No session shall expire here.
-    with new_server(binary, {}) as server:
-        programs = [Program(language, "lock", port_for(language, server)) for language in languages]
+    with new_server(binary, {}) as server, tunnel_to(server) as ports:
+        programs = [Program(language, "lock", ports[language]) for language in languages]
         try:
             for program in programs:
                 program.expect_end()
