@@ -89,11 +89,16 @@ class Kafka(Application):
         run.command("format", self.java("kafka.tools.StorageTool", "format", "--cluster-id", cluster, "--config", file))
         process = self.start_server(run, "controller", {**controller, **bridge})
 
-        with run.pause_of("topic", "the migration to KRaft"):
+        # If a topic is half created when the new controller copies the metadata, it later fails to write that topic's partitions, and
+        # then tells the brokers nothing of new leaders.
+        no_topics = run.directory / "no-topics"
+        no_topics.touch()
+        with run.pause_of("message", "the migration to KRaft"):
             for broker in BROKERS:
                 self.restart_broker(run, broker, {"broker.id": broker, "inter.broker.protocol.version": "3.9", **bridge})
             run.wait_until(lambda: MIGRATED in process.log_text(), "the controller has not taken over the metadata")
             run.step("the metadata has moved to KRaft")
+            no_topics.unlink()
             # A broker that stops before it has found the new controller cannot hand its partitions over.
             run.wait_for_work()
             for broker in BROKERS:

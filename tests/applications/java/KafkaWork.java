@@ -18,7 +18,7 @@ import org.apache.kafka.common.serialization.IntegerSerializer;
 /**
  * Sends numbers to a topic and reads them, and creates more topics all the time. KafkaWork BROKERS PARTITIONS
  *
- * <p>Before that it creates another topic with so many partitions.
+ * <p>Before that it creates another topic with so many partitions. While the file "no-topics" exists, it creates none.
  *
  * <p>Prints "done message" for each number that comes back, and "done topic" for each new topic that has a leader. When
  * its input ends, it fails if an acknowledged number or topic is missing.
@@ -113,7 +113,9 @@ class KafkaWork {
         for (; !isOver; count++) {
             createTopic(admin, new NewTopic("topic-" + count, 1, (short) 1));
             System.out.println("done topic");
-            Thread.sleep(PAUSE_MS);
+            do {
+                Thread.sleep(PAUSE_MS);
+            } while (new java.io.File("no-topics").exists() && !isOver);
         }
         Set<String> names = admin.listTopics().names().get();
         for (int number = 0; number < count; number++) {
