@@ -37,8 +37,8 @@ def measure(bench: Bench, rows: list[Row]) -> None:
                     seconds_of(backup)
                     report = beside(server, row, [*backup, "--continuous"], bench.options.seconds * 2)
                 else:
-                    # As long as the backup of a million znodes takes under load.
                     shutil.rmtree(backups, ignore_errors=True)
+                    # As long as the backup of a million znodes takes under load.
                     report = beside(server, row, backup, bench.options.seconds * 11)
                 bench.keep(row, "zkd", number, report | {"znodes": bench.options.znodes}, row.args)
     finally:
