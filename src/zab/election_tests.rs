@@ -237,13 +237,7 @@ fn a_future_voter_has_the_weight_of_the_proposed_configuration() {
         ensemble("server.3=h:5:6\nserver.4=h:7:8\nserver.5=h:9:10\ngroup.1=3:4:5\nweight.3=1\nweight.4=1\nweight.5=0");
     let vote = |leader, zxid| Vote { leader, zxid, round: 1, epoch: 1 };
     let beats = |leader| {
-        let quorums = Quorums {
-            committed: &committed,
-            proposed: None,
-            unconfirmed: Some(&proposed),
-            last_counted: &[],
-            oracle: Oracle::Absent,
-        };
+        let quorums = Quorums { unconfirmed: Some(&proposed), ..quorums(&committed) };
         beats(vote(leader, Zxid::new(1, 6)), vote(2, Zxid::new(1, 5)), quorums)
     };
     assert!(beats(4), "no other server has everything that may be committed");
@@ -356,13 +350,7 @@ fn a_server_without_a_vote_is_answered_only_while_it_is_looking() {
 #[test]
 fn the_round_of_a_future_voter_counts_even_if_it_votes_for_nobody() {
     let (proposed, committed) = (ensemble(3), ensemble(1));
-    let quorums = Quorums {
-        committed: &committed,
-        proposed: Some(&proposed),
-        unconfirmed: None,
-        last_counted: &[],
-        oracle: Oracle::Absent,
-    };
+    let quorums = Quorums { proposed: Some(&proposed), ..quorums(&committed) };
     let mut election = Election::new(Sid(1), ElectionRules::default());
     let own = StateSummary { zxid: Zxid::new(1, 5), epoch: 1 };
     assert_eq!(election.look(at(0), own, quorums), None, "the voters of the proposed configuration have to agree");
@@ -377,13 +365,7 @@ fn the_round_of_a_future_voter_counts_even_if_it_votes_for_nobody() {
 #[test]
 fn a_future_voter_votes_for_itself_in_every_other_round() {
     let (proposed, committed) = (ensemble(3), ensemble(1));
-    let quorums = Quorums {
-        committed: &committed,
-        proposed: Some(&proposed),
-        unconfirmed: None,
-        last_counted: &[],
-        oracle: Oracle::Absent,
-    };
+    let quorums = Quorums { proposed: Some(&proposed), ..quorums(&committed) };
     let mut election = Election::new(Sid(2), ElectionRules::default());
     election.look(at(0), StateSummary { zxid: Zxid::new(1, 6), epoch: 1 }, quorums);
     let behind = Vote { leader: 1, zxid: Zxid::new(1, 5), round: 1, epoch: 1 };
@@ -402,13 +384,7 @@ fn a_future_voter_votes_for_itself_in_every_other_round() {
 #[test]
 fn with_unconfirmed_members_an_election_waits_for_better_votes() {
     let (unconfirmed, committed) = (ensemble(3), ensemble(2));
-    let quorums = Quorums {
-        committed: &committed,
-        proposed: None,
-        unconfirmed: Some(&unconfirmed),
-        last_counted: &[],
-        oracle: Oracle::Absent,
-    };
+    let quorums = Quorums { unconfirmed: Some(&unconfirmed), ..quorums(&committed) };
     let vote = |leader, counter| Vote { leader, zxid: Zxid::new(1, counter), round: 1, epoch: 1 };
     let mut election = Election::new(Sid(2), ElectionRules::default());
     election.look(at(0), StateSummary { zxid: Zxid::new(1, 4), epoch: 1 }, quorums);
