@@ -60,9 +60,10 @@ impl AskedZnode {
                 let owner = with_owner.then(|| ZnodeOwner::from_stored(stored.ephemeral_owner, TtlEncoding::TopByte));
                 Ok(Some(LiveZnode { data, stat, acl, owner }))
             }
+            (Err(error), _) if error.is(ErrorCode::NO_NODE) => Ok(None),
             (_, Err(error)) if with_owner && error.is(ErrorCode::NO_NODE) => Self::ask(client, path).wait(client),
             // It may be deleted between the two reads.
-            (Err(error), _) | (_, Err(error)) if error.is(ErrorCode::NO_NODE) => Ok(None),
+            (_, Err(error)) if error.is(ErrorCode::NO_NODE) => Ok(None),
             (Err(error), _) | (_, Err(error)) => Err(error),
         }
     }
