@@ -6,6 +6,7 @@
 
 use std::io::{self, ErrorKind};
 
+use super::direct_io::BLOCK_BYTES;
 use crate::ids::Zxid;
 use crate::storage::disk::{is_full, temporary_name};
 use crate::storage::log_files::LogFile;
@@ -14,9 +15,11 @@ use crate::storage::txn_log::{HEADER_LENGTH, RECORD_OVERHEAD, put_header, put_re
 /// Txns that are written and flushed together.
 #[derive(Debug)]
 pub(super) struct Batch {
-    /// A file header, which is used if the batch begins a file, and the records.
+    /// Padding, a file header, which is used if the batch begins a file, and the records.
     bytes: Vec<u8>,
-    /// The start of each record in `bytes`.
+    /// The length of the padding.
+    padding: usize,
+    /// The start of each record, counted from the header.
     starts: Vec<usize>,
     first: Zxid,
     last: Zxid,
@@ -24,8 +27,8 @@ pub(super) struct Batch {
 
 impl Batch {
     pub(super) fn new() -> Self {
-        let mut batch = Self { bytes: Vec::new(), starts: Vec::new(), first: Zxid::ZERO, last: Zxid::ZERO };
-        batch.clear();
+        let mut batch = Self { bytes: Vec::new(), padding: 0, starts: Vec::new(), first: Zxid::ZERO, last: Zxid::ZERO };
+        batch.clear(0);
         batch
     }
 
@@ -36,15 +39,19 @@ impl Batch {
             self.first = zxid;
         }
         self.last = zxid;
-        self.starts.push(self.bytes.len());
+        self.starts.push(self.bytes.len() - self.padding);
         self.bytes.reserve(body.len() + RECORD_OVERHEAD);
         put_record(&mut self.bytes, body);
     }
 
-    pub(super) fn clear(&mut self) {
+    /// Begins the batch whose records will be written at `offset`. In memory they get the same place within a block as in the file,
+    /// unless the buffer has to grow. A direct write then needs no copy of them.
+    pub(super) fn clear(&mut self, offset: u64) {
         self.starts.clear();
         self.bytes.clear();
         self.bytes.shrink_to(BUFFER_KEPT_BYTES);
+        self.padding = (offset as usize).wrapping_sub(self.bytes.as_ptr().addr() + HEADER_LENGTH) % BLOCK_BYTES;
+        self.bytes.resize(self.padding, 0);
         put_header(&mut self.bytes);
     }
 
@@ -58,7 +65,7 @@ impl Batch {
 
     /// The total length of the records in bytes.
     pub(super) fn bytes(&self) -> usize {
-        self.bytes.len() - HEADER_LENGTH
+        self.bytes.len() - self.padding - HEADER_LENGTH
     }
 
     pub(super) fn last(&self) -> Zxid {
@@ -160,6 +167,11 @@ impl LogSegments {
         self.open.is_some()
     }
 
+    /// The end of the last record in the open file, in bytes.
+    pub(super) fn end(&self) -> u64 {
+        self.open.as_ref().map_or(0, |segment| segment.end)
+    }
+
     /// The size of the open file with padding, in bytes.
     pub(super) fn size(&self) -> u64 {
         self.open.as_ref().map_or(0, |segment| segment.size)
@@ -189,7 +201,7 @@ impl Segment {
 
     /// Writes the batch at the end of the file. Returns how many bytes were written.
     fn write(&mut self, batch: &Batch) -> Result<u64, WriteError> {
-        let bytes = &batch.bytes[self.skipped()..];
+        let bytes = &batch.bytes[batch.padding + self.skipped()..];
         let mut done = 0;
         while done < bytes.len() {
             let error = match self.out.write_at(&bytes[done..], self.end + done as u64) {
@@ -265,6 +277,19 @@ const BUFFER_KEPT_BYTES: usize = 8 << 20;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn records_have_the_same_place_in_a_block_of_memory_as_in_the_file() {
+        let mut batch = Batch::new();
+        batch.push(Zxid(1), &[0; 3 * BLOCK_BYTES]);
+        for offset in [16, 17, 4095, 4096, 1_000_003] {
+            batch.clear(offset as u64);
+            batch.push(Zxid(offset as i64), b"txn");
+            let records = &batch.bytes[batch.padding + HEADER_LENGTH..];
+            assert_eq!(records.as_ptr().addr() % BLOCK_BYTES, offset % BLOCK_BYTES);
+            assert_eq!(batch.bytes(), 3 + RECORD_OVERHEAD);
+        }
+    }
 
     #[test]
     fn files_grow_as_in_apache() {

@@ -303,7 +303,7 @@ impl LogThread {
         let appended = self.appended.drain(..);
         let waited =
             appended.map(|(at, txns)| WaitedTxns { txns, time: started.saturating_duration_since(at) }).collect();
-        self.batch.clear();
+        self.batch.clear(self.segments.end());
         self.waiting_bytes.fetch_sub(std::mem::take(&mut self.taken_bytes), Ordering::Relaxed);
         self.flushed = Instant::now();
         (self.report)(LogReport::Durable { durable, txns, bytes, took, slow, begins_file, waited });

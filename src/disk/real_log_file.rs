@@ -7,12 +7,12 @@
 //! file has there anyway.
 
 use std::fs::{self, File, OpenOptions};
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, OFlags};
-use rustix::io::Errno;
+use rustix::io::{Errno, pwritev};
 
 use super::atomic_file::sync_open_dir;
 use super::direct_io::{AlignedBuffer, BLOCK_BYTES, is_unsupported, set_direct};
@@ -20,6 +20,8 @@ use super::log_segment::{LogDir, OpenLogFile};
 
 /// The most bytes of one write. A larger batch needs several.
 const STAGED_BYTES_MAX: usize = 1 << 20;
+/// Fewer bytes are always copied: that costs less than a write in three parts.
+const UNCOPIED_BYTES_MIN: usize = 4 * BLOCK_BYTES;
 
 /// A real directory.
 pub(super) struct RealLogDir {
@@ -150,12 +152,14 @@ impl Blocks {
         let taken = &bytes[..bytes.len().min(STAGED_BYTES_MAX - kept)];
         let (begin, length) = (self.end - kept as u64, kept + taken.len());
         let padded = length.next_multiple_of(BLOCK_BYTES);
-        let blocks = self.staged.get(padded)?;
-        blocks[..kept].copy_from_slice(&self.tail);
-        blocks[kept..length].copy_from_slice(taken);
-        blocks[length..].fill(0);
         let written = if begin + padded as u64 <= self.file_bytes {
-            write_blocks(file, blocks, begin)?.min(length).saturating_sub(kept)
+            let [first, aligned, last] = split_aligned(taken, BLOCK_BYTES - kept);
+            let staged = self.staged.get(padded - aligned.len())?;
+            let (before, after) = staged.split_at_mut((kept + first.len()).next_multiple_of(BLOCK_BYTES));
+            before[..kept].copy_from_slice(&self.tail);
+            copy_padded(&mut before[kept..], first);
+            copy_padded(after, last);
+            write_blocks(file, &mut [before, aligned, after].map(IoSlice::new), begin)?.min(length).saturating_sub(kept)
         } else {
             // A whole block would make the file longer.
             set_direct(file, false)?;
@@ -163,23 +167,46 @@ impl Blocks {
             set_direct(file, true)?;
             written?
         };
-        let written_blocks = &blocks[..kept + written];
         self.end += written as u64;
-        self.tail.clear();
-        self.tail.extend_from_slice(&written_blocks[written_blocks.len() / BLOCK_BYTES * BLOCK_BYTES..]);
+        if kept + written >= BLOCK_BYTES {
+            self.tail.clear();
+        }
+        let in_last_block = ((kept + written) % BLOCK_BYTES).min(written);
+        self.tail.extend_from_slice(&taken[written - in_last_block..written]);
         Ok(written)
     }
 }
 
+/// Splits `bytes`, of which the first `to_block` fill a block of the file. The middle part has the whole blocks that the disk can take
+/// from where they are. If there are none, the first part has all bytes.
+fn split_aligned(bytes: &[u8], to_block: usize) -> [&[u8]; 3] {
+    if bytes.len() < UNCOPIED_BYTES_MIN || !(bytes.as_ptr().addr() + to_block).is_multiple_of(BLOCK_BYTES) {
+        return [bytes, &[], &[]];
+    }
+    let (first, rest) = bytes.split_at(to_block);
+    let (aligned, last) = rest.split_at(rest.len() / BLOCK_BYTES * BLOCK_BYTES);
+    [first, aligned, last]
+}
+
+fn copy_padded(out: &mut [u8], bytes: &[u8]) {
+    out[..bytes.len()].copy_from_slice(bytes);
+    out[bytes.len()..].fill(0);
+}
+
 /// Returns how many bytes were written. Returns an error only if nothing was written.
-fn write_blocks(file: &File, blocks: &[u8], begin: u64) -> io::Result<usize> {
-    let mut done = 0;
-    while done < blocks.len() {
-        match file.write_at(&blocks[done..], begin + done as u64) {
+fn write_blocks(file: &File, parts: &mut [IoSlice<'_>], begin: u64) -> io::Result<usize> {
+    // Only the last parts can be empty, and their addresses are not aligned.
+    let count = parts.iter().take_while(|part| !part.is_empty()).count();
+    let (mut parts, mut done) = (&mut parts[..count], 0);
+    while !parts.is_empty() {
+        match pwritev(file, parts, begin + done as u64) {
             Ok(0) => break,
-            Ok(count) => done += count,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) if done == 0 => return Err(error),
+            Ok(count) => {
+                done += count;
+                IoSlice::advance_slices(&mut parts, count);
+            }
+            Err(Errno::INTR) => {}
+            Err(error) if done == 0 => return Err(error.into()),
             Err(_) => break,
         }
     }
@@ -229,6 +256,33 @@ mod tests {
             let (direct, plain) = (write(root.path(), true, &batches), write(root.path(), false, &batches));
             assert_eq!(direct.len(), plain.len(), "{batches:?}");
             assert!(direct == plain, "{batches:?}");
+        }
+    }
+
+    #[test]
+    fn bytes_reach_the_file_from_any_place_in_memory() {
+        const BYTES: usize = 3 << 20;
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut memory = AlignedBuffer::default();
+        let memory = memory.get(BYTES + BLOCK_BYTES).expect("memory");
+        random.fill(memory);
+        assert_eq!(split_aligned(&memory[96..20_000], 4000).map(<[u8]>::len), [4000, 3 * 4096, 3616]);
+        for shift in [0, 1, 512] {
+            let (bytes, file) = (&memory[shift..shift + BYTES], tempfile::NamedTempFile::new().expect("a file"));
+            let _if_supported = set_direct(file.as_file(), true);
+            let mut blocks = Blocks { file_bytes: BYTES as u64, ..Blocks::default() };
+            let lengths = [5 * BLOCK_BYTES, 7, 5 * BLOCK_BYTES - 7, 1, 2, 2 << 20];
+            for length in lengths.into_iter().chain((0..40).map(|_| random.usize(1..40_000))) {
+                let end = blocks.end as usize;
+                let written = blocks.write(file.as_file(), &bytes[end..end + length]).expect("writes");
+                let stored = fs::read(file.path()).expect("reads");
+                let (records, rest) = stored.split_at(end + written);
+                assert!(
+                    written > 0 && records == &bytes[..end + written],
+                    "{length} bytes at {end}, shifted by {shift}"
+                );
+                assert!(rest.iter().all(|byte| *byte == 0));
+            }
         }
     }
 
