@@ -17,6 +17,7 @@ mod learners;
 mod namespaces;
 mod number;
 mod pulse;
+mod sample_batch;
 mod summary;
 mod top_list;
 
@@ -27,6 +28,7 @@ pub use learners::{LearnerMetrics, LearnersMetrics, ObserverConnection};
 pub use namespaces::{CachedNamespace, Namespace, Namespaces, namespace_of};
 pub use number::{format_java_double, format_java_rounded, round_to_4_decimals};
 pub use pulse::Pulse;
+pub use sample_batch::SampleBatch;
 pub use summary::Summary;
 pub use top_list::{Count, TopList};
 
@@ -118,6 +120,8 @@ pub struct Metrics {
     pub own_commits: AtomicU64,
     /// How many txns were made that end a session.
     pub session_ends: AtomicU64,
+    /// How many bytes were written to the log.
+    pub logged_bytes: AtomicU64,
 }
 
 impl Default for Metrics {
@@ -131,6 +135,7 @@ impl Default for Metrics {
             pulse: Pulse::default(),
             own_commits: AtomicU64::new(0),
             session_ends: AtomicU64::new(0),
+            logged_bytes: AtomicU64::new(0),
         }
     }
 }

@@ -62,7 +62,9 @@ impl Summary {
         if value > self.max.load(Relaxed) {
             self.max.fetch_max(value, Relaxed);
         }
-        self.sum.fetch_add(value.wrapping_mul(times), Relaxed);
+        if value > 0 {
+            self.sum.fetch_add(value.wrapping_mul(times), Relaxed);
+        }
         let counts = self.counts.get_or_init(|| (0..BUCKETS).map(|_| AtomicU64::new(0)).collect());
         counts[bucket(value)].fetch_add(times, Relaxed);
     }

@@ -14,7 +14,7 @@ use super::snapshot_schedule::SnapshotSchedule;
 use super::{OracleAnswer, Output, Record, RecoveredState, ReloadedDatabase, SnapshotStart};
 use crate::id_table::IdTable;
 use crate::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
-use crate::metrics::{AdvancedSummary, BasicSummary, Metrics};
+use crate::metrics::{AdvancedSummary, BasicSummary, SampleBatch};
 use crate::pipeline::{
     Applied, ClientConnection, Database, DatabaseBuilder, ForwardedRequests, InFlight, InFlightItem, Origin,
     SharedDatabase, WriteRequest,
@@ -257,8 +257,9 @@ impl Core {
         // Txns may be committed by a quorum without this server, and then they are applied already.
         let applied = self.history.after(before).map(|(zxid, txn)| (*zxid, txn));
         let in_flight = self.in_flight.txns().skip_while(|(zxid, _)| *zxid <= before);
+        let mut ages = SampleBatch::new(&self.rules.metrics, &[AdvancedSummary::proposal_ack_creation_latency]);
         for (zxid, txn) in applied.chain(in_flight).take_while(|(zxid, _)| *zxid <= upto) {
-            observe_age(&self.rules.metrics, &[AdvancedSummary::proposal_ack_creation_latency], now, txn);
+            ages.extend(age_ms(now, txn));
             if self.role_status.mode == Mode::Leader {
                 self.observe_ack(now, self.me(), zxid);
             }
@@ -327,10 +328,9 @@ impl Core {
         let mut database = database.write();
         let history = &mut self.history;
         let metrics = &self.rules.metrics;
-        let keep = |zxid, body: Bytes, time_ms| {
-            if let Some(age_ms) = ms_since(now, time_ms) {
-                latencies.iter().for_each(|latency| metrics.observe(*latency, age_ms));
-            }
+        let mut ages = SampleBatch::new(metrics, latencies);
+        let keep = move |zxid, body: Bytes, time_ms| {
+            ages.extend(ms_since(now, time_ms));
             if keeps {
                 history.push(zxid, body);
             }
@@ -538,15 +538,8 @@ impl Core {
     }
 }
 
-/// Gives metrics the age of a txn, by the clocks of its leader and of this server.
-pub(super) fn observe_age(metrics: &Metrics, latencies: &[AdvancedSummary], now: Now, txn: &[u8]) {
-    if let Some(age_ms) = age_ms(now, txn) {
-        latencies.iter().for_each(|latency| metrics.observe(*latency, age_ms));
-    }
-}
-
 /// The age of a txn. `None` if it comes from the future, because the clocks of two servers differ.
-fn age_ms(now: Now, txn: &[u8]) -> Option<u64> {
+pub(super) fn age_ms(now: Now, txn: &[u8]) -> Option<u64> {
     let (_, TxnHeader { time_ms, .. }) = TxnHeader::decode(txn).ok()?;
     ms_since(now, time_ms)
 }

@@ -18,7 +18,7 @@ use std::task::Waker;
 
 use self::dialling::Dialling;
 use self::observers::Observers;
-use self::serving::Serving;
+use self::serving::{ReceivedPackets, Serving};
 use self::synchronisation::Synchronisation;
 use super::Output;
 use super::clients::Clients;
@@ -221,6 +221,8 @@ impl Learner {
     /// Handles what the leader has sent, as far as that is possible now. It has to wait while the log is being truncated, or
     /// while a snapshot file is written and the next message changes files as well.
     fn handle_inbox(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        let metrics = Arc::clone(&core.rules.metrics);
+        let mut received = ReceivedPackets::new(&metrics);
         while !matches!(self.phase, LearnerPhase::Truncating(_))
             && let Some(message) = self.inbox.pop_front()
         {
@@ -231,7 +233,7 @@ impl Learner {
             match message {
                 LeaderMessage::Database(load) => self.take_database(core, now, *load)?,
                 LeaderMessage::Packet(packet) => match &mut self.phase {
-                    LearnerPhase::Serving(_) => self.serve_packet(core, now, packet, wake)?,
+                    LearnerPhase::Serving(_) => self.serve_packet(core, now, packet, &mut received, wake)?,
                     LearnerPhase::Synchronising(_) => self.synchronise(core, now, packet, wake)?,
                     _ => self.handshake(core, now, packet)?,
                 },

@@ -100,7 +100,9 @@ impl ServerStatistics {
         self.metrics.count(Counter::response_bytes, bytes as u64);
         let bytes = bytes as i64;
         self.response_last.store(bytes, Relaxed);
-        self.response_max.fetch_max(bytes, Relaxed);
+        if bytes > self.response_max.load(Relaxed) {
+            self.response_max.fetch_max(bytes, Relaxed);
+        }
         if bytes < self.response_min.load(Relaxed) || self.response_min.load(Relaxed) == -1 {
             self.response_min.store(bytes, Relaxed);
         }

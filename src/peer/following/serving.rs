@@ -11,9 +11,9 @@ use super::observers::Observers;
 use super::synchronisation::{check_txn, copy};
 use super::{Learner, LearnerPhase};
 use crate::ids::{Epoch, Now, SessionId, Zxid};
-use crate::metrics::{AdvancedSummary, Counter};
+use crate::metrics::{AdvancedSummary, Counter, Metrics, SampleBatch};
 use crate::peer::clients::Clients;
-use crate::peer::core::{Core, Leave, Outcome, observe_age};
+use crate::peer::core::{Core, Leave, Outcome, age_ms};
 use crate::pipeline::{ClientConnection, Origin, SessionRequest, SyncOutcome};
 use crate::storage::log_files::follows;
 use crate::zab::Packet;
@@ -193,20 +193,53 @@ impl Serving {
     }
 }
 
+/// Counts the packets of one input. The metrics get the sums when this is dropped.
+pub(super) struct ReceivedPackets<'a> {
+    metrics: &'a Metrics,
+    proposals: u64,
+    commits: u64,
+    ages: SampleBatch<'a>,
+}
+
+impl<'a> ReceivedPackets<'a> {
+    pub(super) const fn new(metrics: &'a Metrics) -> Self {
+        Self {
+            metrics,
+            proposals: 0,
+            commits: 0,
+            ages: SampleBatch::new(metrics, &[AdvancedSummary::proposal_latency]),
+        }
+    }
+}
+
+impl Drop for ReceivedPackets<'_> {
+    fn drop(&mut self) {
+        self.metrics.count(Counter::learner_proposal_received_count, self.proposals);
+        self.metrics.count(Counter::learner_commit_received_count, self.commits);
+    }
+}
+
 impl Learner {
     /// Handles a packet after UPTODATE.
-    pub(super) fn serve_packet(&mut self, core: &mut Core, now: Now, packet: Packet, wake: &mut Vec<Waker>) -> Outcome {
+    pub(super) fn serve_packet(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        packet: Packet,
+        received: &mut ReceivedPackets<'_>,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
         let LearnerPhase::Serving(serving) = &mut self.phase else { return Ok(()) };
         match packet {
             Packet::Proposal { zxid, txn } => {
-                core.rules.metrics.count(Counter::learner_proposal_received_count, 1);
-                observe_age(&core.rules.metrics, &[AdvancedSummary::proposal_latency], now, &txn);
+                received.proposals += 1;
+                received.ages.extend(age_ms(now, &txn));
                 serving.check_order(core, zxid)?;
                 check_txn(core, &txn, zxid)?;
                 serving.log(core, zxid, copy(&txn));
             }
             Packet::Commit(zxid) => {
-                core.rules.metrics.count(Counter::learner_commit_received_count, 1);
+                received.commits += 1;
                 serving.commit(core, zxid)?;
             }
             Packet::CommitAndActivate { zxid, designated } => {
@@ -216,7 +249,7 @@ impl Learner {
                 self.stay(core, designated)?;
             }
             Packet::Inform { zxid, txn } => {
-                core.rules.metrics.count(Counter::learner_commit_received_count, 1);
+                received.commits += 1;
                 serving.inform(core, zxid, &txn)?;
             }
             Packet::InformAndActivate { zxid, designated, txn } => {

@@ -1,0 +1,61 @@
+//! Adds the samples of many txns to summaries at once.
+
+use super::{AdvancedSummary, Metrics};
+
+/// Counts equal samples that follow each other, and adds them together. The txns of a batch mostly have the same age, and an atomic
+/// addition for each would wait until its data has reached the processor's cache. The last samples are added on drop.
+#[derive(Debug)]
+pub struct SampleBatch<'a> {
+    metrics: &'a Metrics,
+    summaries: &'a [AdvancedSummary],
+    value: u64,
+    times: u64,
+}
+
+impl<'a> SampleBatch<'a> {
+    /// Each of `summaries` gets all samples.
+    #[must_use]
+    pub const fn new(metrics: &'a Metrics, summaries: &'a [AdvancedSummary]) -> Self {
+        Self { metrics, summaries, value: 0, times: 0 }
+    }
+
+    fn flush(&mut self) {
+        let times = std::mem::take(&mut self.times);
+        for summary in self.summaries {
+            self.metrics.advanced(*summary).add_times(self.value, times);
+        }
+    }
+}
+
+impl Extend<u64> for SampleBatch<'_> {
+    fn extend<T: IntoIterator<Item = u64>>(&mut self, samples: T) {
+        for value in samples {
+            if value != self.value {
+                self.flush();
+                self.value = value;
+            }
+            self.times += 1;
+        }
+    }
+}
+
+impl Drop for SampleBatch<'_> {
+    fn drop(&mut self) {
+        self.flush();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_summary_gets_each_sample() {
+        let metrics = Metrics::default();
+        let summaries = [AdvancedSummary::proposal_latency, AdvancedSummary::propagation_latency];
+        SampleBatch::new(&metrics, &summaries).extend([3, 3, 7, 3, 2, 2]);
+        for summary in summaries.map(|summary| metrics.advanced(summary)) {
+            assert_eq!((summary.count(), summary.sum(), summary.min(), summary.max()), (6, 20, 2, 7));
+        }
+    }
+}
