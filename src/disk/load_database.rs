@@ -8,8 +8,8 @@
 //!
 //! | thread | work |
 //! | --- | --- |
-//! | the one that calls [`load_database`] | reads the file, decompresses it, computes its checksums, parses its records, copies name and data of each znode, computes its digest ([`ParsedZnodes`]); afterwards it applies the log |
-//! | `tree-builder` | finds the parent of each znode and adds the znode to the tree and its indexes ([`TreeBuilder`]) |
+//! | the one that calls [`load_database`] | reads the file, decompresses it, computes its checksums, parses its records, copies name and data of each znode ([`ParsedZnodes`]); afterwards it applies the log |
+//! | `tree-builder` | finds the parent of each znode, computes its digest, and adds the znode to the tree and its indexes ([`TreeBuilder`]) |
 //!
 //! Both need about the same time. The second thread starts once
 //! [`BATCH_ZNODES`] znodes are parsed and ends with the snapshot. If the system refuses a thread, the first one does all.
@@ -110,7 +110,7 @@ struct TwoThreadLoader<'a> {
 
 impl<'a> TwoThreadLoader<'a> {
     fn new(loader: &'a mut DatabaseLoader) -> Self {
-        let batch = ParsedZnodes::new(loader.tree_builder().options(), BATCH_ZNODES);
+        let batch = ParsedZnodes::new(BATCH_ZNODES);
         Self { loader, batch, thread: None, began: Instant::now(), snapshot_took: Duration::ZERO }
     }
 

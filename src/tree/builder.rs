@@ -1,15 +1,16 @@
 //! Filling a tree with the znodes of a snapshot.
 //!
 //! The work has two parts, so that two threads can share it ([`crate::disk::load_database`]). [`ParsedZnodes`] does what
-//! needs only the record of a znode: it copies the name and the data and computes the digest. [`TreeBuilder`] does what needs
-//! the tree: it finds the parent and adds the znode to all indexes.
+//! needs only the record of a znode: it copies the name and the data. [`TreeBuilder`] finds the parent, computes the digest and adds
+//! the znode to all indexes.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
 use super::acls::AclId;
+use super::digest::ChildDigests;
 use super::znode_table::{ROOT, Znode, ZnodeId};
-use super::{StoredStat, Tree, TreeOptions, digest};
+use super::{StoredStat, Tree, TreeOptions};
 use crate::path::CONFIG;
 use crate::proto::{AclBytes, READ_ACL};
 
@@ -27,7 +28,6 @@ pub enum SnapshotZnodeError {
 /// Consecutive znodes of a snapshot that are not in the tree yet.
 #[derive(Debug)]
 pub struct ParsedZnodes {
-    with_digest: bool,
     znodes: Vec<ParsedZnode>,
     /// The path of the last znode's parent; empty before the first znode.
     parent: String,
@@ -46,22 +46,20 @@ struct ParsedZnode {
     changed_stat: Option<Box<StoredStat>>,
     /// In bytes; 0 for the root.
     path_length: u32,
-    /// What the znode adds to the tree digest.
-    digest: u32,
 }
 
 impl ParsedZnodes {
-    /// Makes room for `capacity` znodes of a tree with these options.
+    /// Makes room for `capacity` znodes.
     #[must_use]
-    pub fn new(options: TreeOptions, capacity: usize) -> Self {
-        Self { with_digest: options.digest, znodes: Vec::with_capacity(capacity), parent: String::new() }
+    pub fn new(capacity: usize) -> Self {
+        Self { znodes: Vec::with_capacity(capacity), parent: String::new() }
     }
 
     /// Returns the znodes, and begins anew with the same capacity.
     #[must_use]
     pub fn take(&mut self) -> Self {
         let znodes = Vec::with_capacity(self.znodes.capacity());
-        std::mem::replace(self, Self { with_digest: self.with_digest, znodes, parent: String::new() })
+        std::mem::replace(self, Self { znodes, parent: String::new() })
     }
 
     /// How many znodes there are.
@@ -88,7 +86,7 @@ impl ParsedZnodes {
         stat: &StoredStat,
     ) -> Result<(), SnapshotZnodeError> {
         let (parent, name) = split(path)?;
-        let mut parsed = ParsedZnode::new(path, name, data, acl_key, stat, self.with_digest);
+        let mut parsed = ParsedZnode::new(path, name, data, acl_key, stat);
         if !parsed.is_root() && self.parent != parent {
             parent.clone_into(&mut self.parent);
             parsed.parent = Some(parent.into());
@@ -99,13 +97,12 @@ impl ParsedZnodes {
 }
 
 impl ParsedZnode {
-    fn new(path: &str, name: &str, data: Option<&[u8]>, acl_key: i64, stat: &StoredStat, with_digest: bool) -> Self {
+    fn new(path: &str, name: &str, data: Option<&[u8]>, acl_key: i64, stat: &StoredStat) -> Self {
         let StoredStat { czxid, ctime, .. } = *stat;
         let znode = Znode::created(czxid, ctime, name, data);
         let is_changed = *stat != StoredStat::at_creation(czxid, ctime);
-        let digest = if with_digest && digest::covers(path) { digest::of(path, znode.data(), stat) } else { 0 };
         let path_length = u32::try_from(path.len()).unwrap_or(u32::MAX);
-        Self { parent: None, znode, acl_key, changed_stat: is_changed.then(|| Box::new(*stat)), path_length, digest }
+        Self { parent: None, znode, acl_key, changed_stat: is_changed.then(|| Box::new(*stat)), path_length }
     }
 
     const fn is_root(&self) -> bool {
@@ -130,6 +127,8 @@ pub struct TreeBuilder {
     unknown_acls: usize,
     /// The parent of the last znode, by path and place: often the next znode has the same one.
     parent: (Box<str>, ZnodeId),
+    /// For the children of that parent. `None` if they are in no digest.
+    digests: Option<ChildDigests>,
     /// Size of the snapshot in bytes; 0 if it is not known, or the index has its size.
     snapshot_bytes: u64,
     /// Size of the records of all znodes so far, in bytes.
@@ -145,6 +144,7 @@ impl TreeBuilder {
             acls: HashMap::with_hasher(FixedState::with_seed(options.hash_seed)),
             unknown_acls: 0,
             parent: ("/".into(), ROOT),
+            digests: ChildDigests::below("/").filter(|_| options.digest),
             snapshot_bytes: 0,
             znode_bytes: 0,
         }
@@ -186,7 +186,7 @@ impl TreeBuilder {
         stat: &StoredStat,
     ) -> Result<(), SnapshotZnodeError> {
         let (parent, name) = split(path)?;
-        let parsed = ParsedZnode::new(path, name, data, acl_key, stat, self.tree.options.digest);
+        let parsed = ParsedZnode::new(path, name, data, acl_key, stat);
         if !parsed.is_root() && *self.parent.0 != *parent {
             self.go_to(parent.into(), name)?;
         }
@@ -224,6 +224,7 @@ impl TreeBuilder {
         }
         match found {
             Some(id) => {
+                self.digests = ChildDigests::below(&parent).filter(|_| self.tree.options.digest);
                 self.parent = (parent, id);
                 Ok(())
             }
@@ -234,7 +235,7 @@ impl TreeBuilder {
     /// Adds a znode below `self.parent`, or replaces the root.
     fn add(&mut self, parsed: ParsedZnode) {
         let is_root = parsed.is_root();
-        let ParsedZnode { mut znode, acl_key, changed_stat, path_length, digest, .. } = parsed;
+        let ParsedZnode { mut znode, acl_key, changed_stat, path_length, .. } = parsed;
         let stat = changed_stat.map_or_else(|| znode.stat_at_creation(), |stat| *stat);
         let acl = self.find_acl(acl_key);
         if is_root {
@@ -244,6 +245,7 @@ impl TreeBuilder {
         znode.acl = acl;
         let path_length = path_length as usize;
         self.znode_bytes += ZNODE_BYTES + (path_length + znode.data_length()) as u64;
+        let digest = self.digests.as_ref().map_or(0, |digests| digests.of(znode.name_and_data(), &stat));
         self.tree.attach_with_digest(self.parent.1, znode, &stat, path_length, digest);
     }
 

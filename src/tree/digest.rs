@@ -29,6 +29,24 @@ pub(crate) fn of(path: &str, data: Option<&[u8]>, stat: &StoredStat) -> u32 {
     with_stat(with_contents(path, data), stat)
 }
 
+/// Computes the digests of one znode's children. The beginning of their paths is hashed once.
+#[derive(Debug)]
+pub(super) struct ChildDigests(crc32fast::Hasher);
+
+impl ChildDigests {
+    /// `None` if the tree digest does not include these children.
+    pub(super) fn below(parent: &str) -> Option<Self> {
+        (parent != "/zookeeper" && covers(parent)).then(|| Self(with_contents(parent, Some(b"/"))))
+    }
+
+    /// What a child adds to the tree digest.
+    pub(super) fn of(&self, name_and_data: &[u8], stat: &StoredStat) -> u32 {
+        let mut crc = self.0.clone();
+        crc.update(name_and_data);
+        with_stat(crc, stat)
+    }
+}
+
 fn with_contents(path: &str, data: Option<&[u8]>) -> crc32fast::Hasher {
     let mut crc = crc32fast::Hasher::new();
     crc.update(if path == "/" { b"" } else { path.as_bytes() });

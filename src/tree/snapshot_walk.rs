@@ -1,6 +1,6 @@
 //! Iterates over the tree as it was at one zxid, for a snapshot, while writes go on.
 //!
-//! A walk goes through the [`ZnodeTable`](super::znode_table::ZnodeTable) from start to end, a few znodes at a time.
+//! A walk goes through the [`ZnodeTable`] from start to end, a few znodes at a time.
 //! Before a znode changes that the walk has not reached yet, its old record is kept. If a znode is created in a place
 //! that the walk has not reached yet, the walk remembers that the place was empty. So the result is the tree as it was
 //! when the walk began. The cost is that of the znodes that change in the meantime.
@@ -12,7 +12,7 @@ use crate::ids::SessionId;
 use crate::jute::JuteWrite;
 
 use super::Tree;
-use super::znode_table::{ROOT, ZnodeId};
+use super::znode_table::{ROOT, ZnodeId, ZnodeTable};
 
 /// A running walk.
 #[derive(Debug)]
@@ -91,11 +91,12 @@ impl Tree {
         let Some(walk) = self.walk.as_ref().filter(|walk| walk.number == number) else { return WalkProgress::Lost };
         let start = out.len();
         let mut next = walk.next.load(Ordering::Relaxed);
+        let mut path = LastPath::default();
         while next < walk.end && out.len() - start < bytes_max {
             match walk.old_records.get(&next) {
                 Some(Some(record)) => out.extend_from_slice(record),
                 Some(None) => {}
-                None if self.nodes.is_alive(next) => self.put_record(next, out),
+                None if self.nodes.is_alive(next) => self.put_record(next, path.of(&self.nodes, next), out),
                 None => {}
             }
             next += 1;
@@ -117,7 +118,7 @@ impl Tree {
     pub(super) fn preserve(&mut self, id: ZnodeId) {
         if self.needs_old_record(id) {
             let mut record = Vec::new();
-            self.put_record(id, &mut record);
+            self.put_record(id, &self.nodes.path(id), &mut record);
             self.keep(id, Some(record));
         }
     }
@@ -141,11 +142,39 @@ impl Tree {
         })
     }
 
-    fn put_record(&self, id: ZnodeId, out: &mut Vec<u8>) {
+    fn put_record(&self, id: ZnodeId, path: &str, out: &mut Vec<u8>) {
         let znode = self.nodes.get(id);
-        out.ustring(&self.nodes.path(id));
+        out.ustring(path);
         out.buffer(znode.data());
         out.long(znode.acl.file_key());
         self.nodes.stat(id).encode(out);
+    }
+}
+
+/// Builds paths in one buffer. It holds only while the tree does not change.
+#[derive(Default)]
+struct LastPath {
+    path: String,
+    /// The parent of the last znode: the next one often has the same.
+    parent: Option<ZnodeId>,
+    /// Where the name of the last znode begins in `path`.
+    name_start: usize,
+}
+
+impl LastPath {
+    fn of(&mut self, nodes: &ZnodeTable, id: ZnodeId) -> &str {
+        if id == ROOT {
+            return "";
+        }
+        let znode = nodes.get(id);
+        if self.parent.replace(znode.parent()) != Some(znode.parent()) {
+            self.path.clear();
+            self.path.push_str(&nodes.path(znode.parent()));
+            self.path.push('/');
+            self.name_start = self.path.len();
+        }
+        self.path.truncate(self.name_start);
+        self.path.push_str(znode.name());
+        &self.path
     }
 }

@@ -144,6 +144,14 @@ impl Znode {
         &self.bytes[..self.name_end()]
     }
 
+    pub(super) fn name_and_data(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    pub(super) const fn parent(&self) -> ZnodeId {
+        self.parent
+    }
+
     pub(super) const fn czxid(&self) -> i64 {
         self.czxid
     }
