@@ -2,12 +2,19 @@
 
 Log, snapshots and backups are on the same disk. The server writes no snapshots of its own, so that the load without a backup is
 as calm as it can be.
+
+The latency of a disk drifts by more within a minute than a backup adds to it. So two equal servers get the load in short turns,
+and only one of them is backed up. Outside its turns a server is stopped by SIGSTOP, and so is its backup. Their clocks go on: the
+backup speeds up sooner and writes parts of the log more often than it would otherwise.
 """
 
+import itertools
 import shutil
+import signal
 import statistics
 import subprocess
 import time
+from collections import Counter
 from pathlib import Path
 from typing import Any
 
@@ -17,32 +24,45 @@ from .fills import FILL, FILL_SECONDS_MAX
 from .rows import Row
 
 COMMAND_SECONDS_MAX = 600
+TURN_SECONDS = 1
+TURNS_MAX = 3600
+Report = dict[str, Any]
 
 
 def measure(bench: Bench, rows: list[Row]) -> None:
-    server = bench.make("zkd")
-    port = servers.free_port(bench.options.ports)
-    server.extra |= {"admin.enableServer": "true", "admin.serverAddress": "127.0.0.1", "admin.serverPort": port,
-                     "admin.rateLimiterIntervalInMS": 1, "snapCount": 2_000_000_000}
-    backups = server.directory / "backups"
-    backup = [server.binary, "backup", backups, "--server", f"127.0.0.1:{port}"]
+    pair = [bench.make("zkd"), bench.make("zkd")]
     try:
-        server.start()
-        server.run_bench(["fill", "--root", "/filled", "--znodes", str(bench.options.znodes), "--size", "100", *FILL], FILL_SECONDS_MAX)
+        for server in pair:
+            start_filled(bench, server)
         for row in rows:
             for number in range(1, bench.options.rounds + 1):
-                if row.name == "backup-tools":
-                    report = tools(bench, server, backup, backups)
-                elif row.name == "backup-log":
-                    seconds_of(backup)
-                    report = beside(server, row, [*backup, "--continuous"], bench.options.seconds * 2)
-                else:
-                    shutil.rmtree(backups, ignore_errors=True)
-                    # As long as the backup of a million znodes takes under load.
-                    report = beside(server, row, backup, bench.options.seconds * 11)
-                bench.keep(row, "zkd", number, report | {"znodes": bench.options.znodes}, row.args)
+                pair.reverse()
+                bench.keep(row, "zkd", number, one_round(bench, row, *pair) | {"znodes": bench.options.znodes}, row.args)
     finally:
-        server.remove()
+        for server in pair:
+            server.remove()
+
+
+def start_filled(bench: Bench, server: servers.Zkd) -> None:
+    server.extra |= {"admin.enableServer": "true", "admin.serverAddress": "127.0.0.1", "admin.rateLimiterIntervalInMS": 1,
+                     "admin.serverPort": servers.free_port(bench.options.ports), "snapCount": 2_000_000_000}
+    server.start()
+    server.run_bench(["fill", "--root", "/filled", "--znodes", str(bench.options.znodes), "--size", "100", *FILL], FILL_SECONDS_MAX)
+    # The znodes of the load.
+    server.run_bench(["fill", *FILL], FILL_SECONDS_MAX)
+
+
+def one_round(bench: Bench, row: Row, server: servers.Zkd, other: servers.Zkd) -> Report:
+    backups = server.directory / "backups"
+    shutil.rmtree(backups, ignore_errors=True)
+    backup = [server.binary, "backup", backups, "--server", f"127.0.0.1:{server.extra['admin.serverPort']}"]
+    if row.name == "backup-tools":
+        return tools(bench, server, backup, backups)
+    if row.name == "backup-snapshot":
+        return in_turns(server, other, row, backup, TURNS_MAX)
+    seconds_of(backup)
+    # By default, long enough that parts of the log are merged.
+    return in_turns(server, other, row, [*backup, "--continuous"], max(2, round(bench.options.seconds * 9)))
 
 
 def seconds_of(command: list[str | Path], output: Path = Path("/dev/null")) -> float:
@@ -72,30 +92,44 @@ def tools(bench: Bench, server: servers.Zkd, backup: list[str | Path], backups: 
     return report
 
 
-def beside(server: servers.Zkd, row: Row, backup: list[str | Path], seconds: float) -> dict[str, Any]:
-    """Runs the load with the backup, and without it before and afterwards, because the speed of a disk drifts."""
-    def load(seconds: float) -> list[str]:
-        return [*row.args, "--seconds", str(seconds), "--warmup", "1", "--per-second"]
-
-    before = server.run_bench(load(seconds / 4), COMMAND_SECONDS_MAX)
-    generator = server.start_holding(load(seconds))
+def in_turns(server: servers.Zkd, other: servers.Zkd, row: Row, backup: list[str | Path], turns: int) -> Report:
+    """Loads both servers until the backup of the first one has ended, or for so many turns."""
+    during: list[Report] = []
+    without: list[Report] = []
+    for each in (server, other):
+        each.signal(signal.SIGSTOP)
     process = subprocess.Popen(backup, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
-    began = time.time()
     try:
-        during = servers.finish_bench(generator, COMMAND_SECONDS_MAX)
-        is_stopped = "--continuous" in backup and process.poll() is None
-        if is_stopped:
-            process.terminate()
-        _, errors = process.communicate(timeout=COMMAND_SECONDS_MAX)
-        if process.returncode != 0 and not is_stopped:
-            raise RuntimeError(f"exit code {process.returncode} of zkd backup\n{errors[-2000:]}")
+        while len(during) < turns and (not during or process.poll() is None):
+            during.append(turn(server, row, [server.process, process]))
+            without.append(turn(other, row, [other.process]))
+        if process.poll():
+            raise RuntimeError(f"exit code {process.returncode} of zkd backup\n{process.communicate()[1][-2000:]}")
     finally:
-        servers.kill_all([generator, process])
-    after = server.run_bench(load(seconds / 4), COMMAND_SECONDS_MAX)
-    last_written = max(file.stat().st_mtime for file in server.directory.glob("backups/*/manifest.json"))
-    return during | {
-        "backup_seconds": last_written - began,
-        "p99_without_us": (before["p99_us"] + after["p99_us"]) / 2,
-        "quiet_second_p99_us": statistics.median(before["second_p99_us"] + after["second_p99_us"]),
-        "backup_second_p99_us": statistics.median(during["second_p99_us"]),
-    }
+        servers.kill_all([process])
+        for each in (server, other):
+            each.signal(signal.SIGCONT)
+    ratios = [one["p99_us"] / calm["p99_us"] for one, calm in zip(during, without, strict=True)]
+    return {"p99_us": p99(during), "p99_without_us": p99(without), "p99_percent": 100 * p99(during) / p99(without),
+            "turn_percent": 100 * statistics.median(ratios), "turn_p99_us": [one["p99_us"] for one in during],
+            "turn_p99_without_us": [calm["p99_us"] for calm in without]}
+
+
+def turn(server: servers.Zkd, row: Row, processes: list[Any]) -> Report:
+    generator = server.start_bench([*row.args, "--seconds", str(TURN_SECONDS), "--warmup", "0.05", "--histogram"])
+    for process in processes:
+        process.send_signal(signal.SIGCONT)
+    report: Report = servers.finish_bench(generator, COMMAND_SECONDS_MAX)
+    for process in processes:
+        process.send_signal(signal.SIGSTOP)
+    return report
+
+
+def p99(reports: list[Report]) -> float:
+    """Of the requests of all turns together, in µs."""
+    counts: Counter[float] = Counter()
+    for report in reports:
+        counts.update(dict(zip(report["histogram_us"], report["histogram_ops"], strict=True)))
+    latencies, wanted = sorted(counts), 0.99 * counts.total()
+    below = itertools.accumulate(counts[latency] for latency in latencies)
+    return next(latency for latency, count in zip(latencies, below, strict=True) if count >= wanted)

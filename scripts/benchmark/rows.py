@@ -243,10 +243,10 @@ ROBUST = [
 BACKUP_FIGURES = (
     Figure("p99 without it", "p99_without_us", "µs"),
     Figure("p99 with it", "p99_us", "µs"),
-    Figure("p99 of a second without it, median", "quiet_second_p99_us", "µs"),
-    Figure("p99 of a second with it, median", "backup_second_p99_us", "µs"),
+    Figure("p99 with it, of that without", "p99_percent", "%"),
+    Figure("the same for each pair of turns, median", "turn_percent", "%"),
 )
-BACKUP_LOAD = load("get=70,set=30", 48, 1, "--rate", "4000")
+BACKUP_LOAD = load("get=70,set=30", 48, 1, "--rate", "4000", "--filled")
 BACKUP = [
     Row("backup-snapshot", "backup", "a backup of {znodes:,} znodes, beside 70 get : 30 set at 4,000/s", BACKUP_FIGURES, BACKUP_LOAD,
         floor=False),

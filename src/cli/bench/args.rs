@@ -110,6 +110,9 @@ pub struct BenchArgs {
     /// load: also report each second separately, and print a line to standard error when the measurement begins.
     #[arg(long)]
     pub per_second: bool,
+    /// load: also report how many operations had each latency, so that several runs can be added up.
+    #[arg(long)]
+    pub histogram: bool,
     /// idle and watch: number of sessions that are opened at the same time. Apache accepts up to 50.
     #[arg(long, default_value_t = 32)]
     pub opening: usize,

@@ -173,6 +173,9 @@ fn report(args: &BenchArgs, tally: &Tally, elapsed: Duration, before: (Usage, Us
     report.count("depth", args.depth as u64);
     report.count("threads", args.threads as u64);
     tally.report(elapsed, &mut report);
+    if args.histogram {
+        tally.report_histogram(&mut report);
+    }
     if !args.server_pid.is_empty() {
         report.cpu("server", before.0, after.0, tally.count(), elapsed);
         report.memory(before.0, after.0);

@@ -1,5 +1,6 @@
 //! Counts and latencies of the operations that were answered during the measurement.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
@@ -68,6 +69,16 @@ impl Tally {
     /// The number of answers.
     pub(super) fn count(&self) -> u64 {
         self.latencies.iter().flatten().map(Histogram::len).sum()
+    }
+
+    /// Adds all latencies that have occurred to the report, in whole microseconds, and how many operations had each.
+    pub(super) fn report_histogram(&self, report: &mut Report) {
+        let mut counts = BTreeMap::<u64, u64>::new();
+        for bucket in self.latencies.iter().flatten().flat_map(Histogram::iter_recorded) {
+            *counts.entry(bucket.value_iterated_to() / 1000).or_default() += u64::from(bucket.count_at_value());
+        }
+        report.numbers("histogram_us", counts.keys().map(|us| *us as f64));
+        report.numbers("histogram_ops", counts.values().map(|ops| *ops as f64));
     }
 
     /// Adds throughput and latencies to the report: for all operations together, then for each kind if there are several.
