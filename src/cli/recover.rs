@@ -12,7 +12,7 @@ use super::moment_args::show_time;
 use super::restore::{Existing, Target, TargetArgs, load_database, read_history, write_to_all};
 use super::serve::keep_files_private;
 use super::shell::print::print_text;
-use super::watched_disk::WatchedDisk;
+use super::watched_disk::watch_disk;
 use crate::disk::{Directories, ReadOnlyDisk, VERSION_DIR};
 use crate::ids::{Epoch, Zxid};
 use crate::node::read_committed_zxid;
@@ -120,7 +120,7 @@ pub(super) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::FAILURE);
     }
     let disk = ReadOnlyDisk::open(&newest.target.directories)?;
-    let watched = WatchedDisk::new(&disk, "reading", &interrupt);
+    let watched = watch_disk(&disk, "reading", &interrupt);
     let (mut database, _) = load_database(&watched, &FoundMoment::LATEST)?;
     drop(watched);
     let epoch =

@@ -2,6 +2,7 @@
 //! processors from them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use crate::metrics::{BasicSummary, Metrics};
@@ -15,20 +16,30 @@ pub enum BackgroundSpeed {
     SlowWrites,
     /// For the downloads of a backup. Reads take less of a disk's time, but the receiver may compress on the same machine.
     SlowReads,
+    /// For a backup that reads the log, and has to catch up with it however fast it grows.
+    CatchingUp,
 }
 
 impl BackgroundSpeed {
     const fn bytes_per_second(self) -> u64 {
         match self {
-            Self::Normal => 16 << 20,
+            Self::Normal | Self::CatchingUp => 16 << 20,
             Self::SlowWrites => 2 << 20,
             Self::SlowReads => 4 << 20,
         }
     }
+
+    /// After this time the speed has doubled, after twice the time it has tripled, and so on: a large database must not take for ever.
+    const fn doubled_after(self) -> Duration {
+        Duration::from_secs(match self {
+            Self::Normal | Self::CatchingUp => 30,
+            Self::SlowWrites | Self::SlowReads => 120,
+        })
+    }
 }
 
-/// After this time the speed has doubled, after twice the time it has tripled, and so on: a large database must not take for ever.
-const DOUBLED_AFTER: Duration = Duration::from_secs(30);
+/// For each byte that the log grows, so many are read without a rest. A backup has each byte read twice, to find it and to send it.
+const CATCH_UP_FACTOR: u64 = 4;
 /// Clients count as absent if nothing has arrived for this long.
 const QUIET: Duration = Duration::from_millis(100);
 
@@ -36,22 +47,24 @@ const QUIET: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug)]
 pub struct BackgroundPace {
     metrics: Arc<Metrics>,
-    bytes_per_second: u64,
+    speed: BackgroundSpeed,
     began: Instant,
     /// The requests of clients, and the flushes of the log, when they last grew.
     activity: u64,
     active_at: Instant,
     /// When the bytes so far are due.
     due: Instant,
+    /// How much of the log's growth has been spent on reading without a rest, as a value of [`Metrics::logged_bytes`].
+    caught_up: u64,
 }
 
 impl BackgroundPace {
     /// For work that begins `now`.
     #[must_use]
     pub fn new(metrics: &Arc<Metrics>, speed: BackgroundSpeed, now: Instant) -> Self {
-        let bytes_per_second = speed.bytes_per_second();
+        let caught_up = metrics.logged_bytes.load(Relaxed);
         let activity = activity(metrics);
-        Self { metrics: Arc::clone(metrics), bytes_per_second, began: now, activity, active_at: now, due: now }
+        Self { metrics: Arc::clone(metrics), speed, began: now, activity, active_at: now, due: now, caught_up }
     }
 
     /// How long to rest after `bytes` more were written or sent.
@@ -66,8 +79,15 @@ impl BackgroundPace {
             self.due = now;
             return Duration::ZERO;
         }
-        let faster = 1.0 + (now - self.began).as_secs_f64() / DOUBLED_AFTER.as_secs_f64();
-        self.due += Duration::from_secs_f64(bytes as f64 / (self.bytes_per_second as f64 * faster));
+        let mut bytes = bytes as u64;
+        if self.speed == BackgroundSpeed::CatchingUp {
+            let grown =
+                self.metrics.logged_bytes.load(Relaxed).saturating_sub(self.caught_up).min(bytes / CATCH_UP_FACTOR);
+            self.caught_up += grown;
+            bytes -= grown * CATCH_UP_FACTOR;
+        }
+        let faster = 1.0 + (now - self.began).as_secs_f64() / self.speed.doubled_after().as_secs_f64();
+        self.due += Duration::from_secs_f64(bytes as f64 / (self.speed.bytes_per_second() as f64 * faster));
         self.due.saturating_duration_since(now)
     }
 }
@@ -104,8 +124,26 @@ mod tests {
     }
 
     #[test]
+    fn a_backup_reads_the_log_slowly_but_faster_than_it_grows() {
+        for growth_mib in [1.0, 20.0, 500.0] {
+            let (metrics, began) = (Arc::new(Metrics::default()), Instant::now());
+            let (mut pace, mut now) = (BackgroundPace::new(&metrics, BackgroundSpeed::CatchingUp, began), began);
+            for _ in 0..16 * 32 {
+                metrics.count(Counter::op_count_set_data, 1);
+                metrics.logged_bytes.store(((now - began).as_secs_f64() * growth_mib * PIECE as f64) as u64, Relaxed);
+                now += pace.rest_after(PIECE / 32, now);
+            }
+            let read_mib = 16.0 / (now - began).as_secs_f64();
+            assert!(
+                (3.0 * growth_mib..20.0 + 5.0 * growth_mib).contains(&read_mib),
+                "{read_mib} beside {growth_mib} MiB/s"
+            );
+        }
+    }
+
+    #[test]
     fn a_large_database_does_not_take_for_ever() {
-        let (small, large) = (seconds(50, true), seconds(5000, true));
+        let (small, large) = (seconds(200, true), seconds(20_000, true));
         assert!(large < small * 25.0, "a hundred times the size: {small} s, {large} s");
     }
 }

@@ -111,7 +111,12 @@ impl ServerBackups {
             tree: data.tree,
             is_standalone: settings.ensemble.is_none(),
             restoring: Mutex::new(()),
-            stored: StoredBackups::new(Arc::clone(&data.disk), owner.clone(), settings.recovery.body_bytes_max),
+            stored: StoredBackups::new(
+                Arc::clone(&data.disk),
+                owner.clone(),
+                Arc::clone(&view.metrics),
+                settings.recovery.body_bytes_max,
+            ),
             history_changed: Arc::default(),
         }
     }

@@ -191,7 +191,8 @@ pub(super) fn log_reports(
     let (metrics, statistics) = (Arc::clone(&view.metrics), Arc::clone(&view.statistics));
     let (last_logged, owner, failures) = (Arc::clone(last_logged), owner.clone(), failures.clone());
     Arc::new(move |report| match report {
-        LogReport::Durable { durable, txns, took, begins_file, waited, .. } => {
+        LogReport::Durable { durable, txns, bytes, took, begins_file, waited, .. } => {
+            metrics.logged_bytes.fetch_add(bytes as u64, Relaxed);
             last_logged.note_logged(durable.zxid());
             if begins_file {
                 last_logged.write_on_thread();

@@ -5,13 +5,16 @@ use std::fs::File;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
 use super::owner::OwnerHandle;
 use crate::admin::{BackupError, FilePart, StoredSnapshot, StoredTxns};
-use crate::disk::RealDisk;
+use crate::disk::{BackgroundPace, BackgroundSpeed, ObservedDisk, RealDisk};
 use crate::ids::Zxid;
+use crate::metrics::Metrics;
 use crate::peer::HistoryExtent;
 use crate::storage::snapshot_files::{list_snapshots, looks_complete};
 use crate::storage::txn_log::{LogError, LogFault};
@@ -23,18 +26,21 @@ const ANSWER_BYTES: u64 = 16 << 20;
 const ATTEMPTS: usize = 3;
 /// How many positions in the log are remembered: one for each backup that follows the log.
 const POSITIONS_MAX: usize = 16;
+/// After this time a search in a long file goes on at full speed: the caller waits for the beginning of the answer.
+const SLOW_SEARCH_MAX: Duration = Duration::from_secs(15);
 
 pub(super) struct StoredBackups {
     disk: Arc<RealDisk>,
     owner: OwnerHandle,
+    metrics: Arc<Metrics>,
     body_bytes_max: usize,
     /// Where the last answers have ended. The next request of the same caller begins there, and not at the start of the file.
     positions: Mutex<VecDeque<RecordPosition>>,
 }
 
 impl StoredBackups {
-    pub(super) fn new(disk: Arc<RealDisk>, owner: OwnerHandle, body_bytes_max: usize) -> Self {
-        Self { disk, owner, body_bytes_max, positions: Mutex::default() }
+    pub(super) fn new(disk: Arc<RealDisk>, owner: OwnerHandle, metrics: Arc<Metrics>, body_bytes_max: usize) -> Self {
+        Self { disk, owner, metrics, body_bytes_max, positions: Mutex::default() }
     }
 
     /// Opens the snapshot of this zxid, or the newest one.
@@ -61,10 +67,11 @@ impl StoredBackups {
             return Err(BackupError::NotInHistory(why));
         }
         let history = KnownHistory { upto: applied.min(durable), last_txns: epochs.last_txns() };
+        let disk = self.slow_disk();
         for _ in 0..ATTEMPTS {
             let position = self.positions.lock().iter().find(|position| position.zxid == after).cloned();
             let (max, body_max) = (ANSWER_BYTES, self.body_bytes_max);
-            match find_txns_after(&*self.disk, after, &history, position.as_ref(), max, body_max) {
+            match find_txns_after(&disk, after, &history, position.as_ref(), max, body_max) {
                 Ok(TxnsAfter::Found(part)) => match open_records(self.disk.log_dir(), &part) {
                     Err(error) if error.kind() == ErrorKind::NotFound => {}
                     records => {
@@ -90,6 +97,18 @@ impl StoredBackups {
             }
         }
         Err(BackupError::LogGap(after))
+    }
+
+    /// The log is not in the page cache, so a search competes with its flushes for the disk.
+    fn slow_disk(&self) -> ObservedDisk<'_> {
+        let began = Instant::now();
+        let mut pace = BackgroundPace::new(&self.metrics, BackgroundSpeed::CatchingUp, began);
+        ObservedDisk::new(&*self.disk, move |bytes| {
+            if began.elapsed() < SLOW_SEARCH_MAX {
+                thread::sleep(pace.rest_after(bytes, Instant::now()));
+            }
+            Ok(())
+        })
     }
 
     fn extent(&self) -> Result<HistoryExtent, BackupError> {

@@ -343,7 +343,8 @@ const CHECKSUM_LENGTH: usize = 8 + FILE_END.len();
 const LAST_ZXID_LENGTH: usize = 8 + CHECKSUM_LENGTH;
 /// Room for three checksums, a zxid, and a digest as long as its text form can be.
 const TRAILER_LENGTH_MAX: usize = 256;
-const PENDING_BYTES_MAX: usize = 256 << 10;
+/// Small pieces are joined up to this size. With more, a snapshot that is written slowly would reach the disk in bursts.
+const PENDING_BYTES_MAX: usize = 16 << 10;
 
 #[cfg(test)]
 mod tests {

@@ -49,13 +49,12 @@ pub(super) struct FileContent {
     /// How many bytes are still to be sent.
     left: u64,
     reading: Option<JoinHandle<io::Result<Bytes>>>,
-    /// `None`: as fast as possible.
-    pace: Option<BackgroundPace>,
+    pace: BackgroundPace,
     rest: Option<Pin<Box<Sleep>>>,
 }
 
 impl Content {
-    pub(super) fn files(head: Option<Bytes>, parts: Vec<FilePart>, pace: Option<BackgroundPace>) -> Self {
+    pub(super) fn files(head: Option<Bytes>, parts: Vec<FilePart>, pace: BackgroundPace) -> Self {
         let head_bytes = head.as_ref().map_or(0, |head| head.len() as u64);
         let left = head_bytes + parts.iter().map(|part| part.end - part.start).sum::<u64>();
         Self::Files(FileContent { head, parts: parts.into(), left, reading: None, pace, rest: None })
@@ -83,8 +82,8 @@ impl FileContent {
             if part.start >= part.end {
                 self.parts.pop_front();
             }
-            let rest = self.pace.as_mut().map(|pace| pace.rest_after(piece.len(), Instant::now()));
-            self.rest = rest.filter(|rest| !rest.is_zero()).map(|rest| Box::pin(sleep(rest)));
+            let rest = self.pace.rest_after(piece.len(), Instant::now());
+            self.rest = (!rest.is_zero()).then(|| Box::pin(sleep(rest)));
         }
         Poll::Ready(Some(piece))
     }

@@ -13,20 +13,20 @@ use super::backups::{BackupError, BackupService, StoredSnapshot, StoredTxns};
 use super::content::{Content, FilePart};
 use super::port::reply;
 use super::server::parameter;
-use crate::disk::BackgroundPace;
+use crate::disk::{BackgroundPace, BackgroundSpeed};
 use crate::ids::Zxid;
 use crate::storage::txn_log::put_header;
 
 /// The longest that a request may wait for the next txn.
 const WAIT_MAX_SECONDS: u64 = 60;
-/// A backup that lacks so many bytes of the log gets them at full speed: it must keep up, however fast the log grows.
+/// A backup that lacks so many bytes of the log gets them faster than the log grows.
 const BEHIND_BYTES: u64 = 8 << 20;
 
 /// Answers `txn_log?after=ZXID&wait=SECONDS`.
 pub(super) async fn txn_log<B>(
     backups: &Arc<dyn BackupService>,
     request: &Request<B>,
-    pace: BackgroundPace,
+    pace: impl FnOnce(BackgroundSpeed) -> BackgroundPace,
 ) -> Result<Response<Content>, BackupError> {
     let after = zxid(request, "after")?
         .ok_or_else(|| invalid("after is missing: txn_log?after=0x… returns the transactions after this zxid"))?;
@@ -53,11 +53,11 @@ pub(super) async fn txn_log<B>(
     }
 }
 
-fn txns_answer(txns: StoredTxns, pace: BackgroundPace) -> Response<Content> {
+fn txns_answer(txns: StoredTxns, pace: impl FnOnce(BackgroundSpeed) -> BackgroundPace) -> Response<Content> {
     let mut head = BytesMut::new();
     put_header(&mut head);
     let bytes: u64 = txns.records.iter().map(|part| part.end - part.start).sum();
-    let pace = (bytes < BEHIND_BYTES).then_some(pace);
+    let pace = pace(if bytes < BEHIND_BYTES { BackgroundSpeed::SlowReads } else { BackgroundSpeed::CatchingUp });
     let mut response = Response::new(Content::files(Some(head.freeze()), txns.records, pace));
     response.headers_mut().insert(CONTENT_TYPE, OCTETS);
     set_header(&mut response, "first_zxid", &txns.first.to_string());
@@ -69,7 +69,7 @@ fn txns_answer(txns: StoredTxns, pace: BackgroundPace) -> Response<Content> {
 pub(super) async fn snapshot_file<B>(
     backups: &Arc<dyn BackupService>,
     request: &Request<B>,
-    pace: BackgroundPace,
+    pace: impl FnOnce(BackgroundSpeed) -> BackgroundPace,
 ) -> Result<Response<Content>, BackupError> {
     let zxid = zxid(request, "zxid")?;
     let StoredSnapshot { name, file, bytes, zxid } = run(backups, move |backups| backups.stored_snapshot(zxid)).await?;
@@ -78,7 +78,8 @@ pub(super) async fn snapshot_file<B>(
         Some(start) if start >= bytes => reply(StatusCode::RANGE_NOT_SATISFIABLE, None, ""),
         start => {
             let part = FilePart { file: Arc::new(file), start: start.unwrap_or(0), end: bytes };
-            let mut response = Response::new(Content::files(None::<Bytes>, vec![part], Some(pace)));
+            let mut response =
+                Response::new(Content::files(None::<Bytes>, vec![part], pace(BackgroundSpeed::SlowReads)));
             response.headers_mut().insert(CONTENT_TYPE, OCTETS);
             response
         }

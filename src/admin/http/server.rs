@@ -315,7 +315,7 @@ impl Admin {
         tracing::info!(to = %caller.from, %zxid, bytes, is_streamed, "took a snapshot for the admin server");
         let mut response = if is_streamed {
             let part = FilePart { file: Arc::new(file), start: 0, end: bytes };
-            let mut response = Response::new(Content::files(None, vec![part], Some(self.pace(speed))));
+            let mut response = Response::new(Content::files(None, vec![part], self.pace(speed)));
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
             response
         } else {
@@ -339,7 +339,7 @@ impl Admin {
         if let Some(refusal) = self.switched_off(command) {
             return refusal.answer(command);
         }
-        let pace = self.pace(BackgroundSpeed::SlowReads);
+        let pace = |speed| self.pace(speed);
         let answer = if matches!(command.action, Action::TxnLog) {
             txn_log(&self.backups, request, pace).await
         } else {

@@ -14,7 +14,7 @@ use super::moment_args::{MomentArgs, show_time};
 use super::serve::keep_files_private;
 use super::shell::print::print_text;
 use super::source::SourceArgs;
-use super::watched_disk::WatchedDisk;
+use super::watched_disk::watch_disk;
 use crate::auth::AuthRules;
 use crate::disk::{VERSION_DIR, load_database_until};
 use crate::ids::Zxid;
@@ -56,7 +56,7 @@ pub(super) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     }
     let moment = args.moment.moment();
     let source = args.source.open_at(&moment)?;
-    let disk = WatchedDisk::new(&*source, "reading", &interrupt);
+    let disk = watch_disk(&*source, "reading", &interrupt);
     let found = find_moment(&disk, &moment)?;
     let (mut database, read) = load_database(&disk, &found)?;
     drop(disk);

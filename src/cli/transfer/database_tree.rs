@@ -3,7 +3,7 @@
 use super::{SYSTEM_NAME, child_path};
 use crate::cli::interrupt::Interrupt;
 use crate::cli::restore::load_database;
-use crate::cli::watched_disk::WatchedDisk;
+use crate::cli::watched_disk::watch_disk;
 use crate::ids::Zxid;
 use crate::offline::{Moment, find_moment};
 use crate::pipeline::Database;
@@ -15,7 +15,7 @@ use crate::tree::{Tree, TtlEncoding, ZnodeOwner, ZnodeRef};
 /// # Errors
 /// If the files are damaged or have no such moment.
 pub(super) fn load(disk: &dyn Disk, moment: &Moment, interrupt: &Interrupt) -> anyhow::Result<(Database, Zxid)> {
-    let disk = WatchedDisk::new(disk, "reading", interrupt);
+    let disk = watch_disk(disk, "reading", interrupt);
     let (database, read) = load_database(&disk, &find_moment(&disk, moment)?)?;
     Ok((database, read.last_zxid))
 }
