@@ -113,6 +113,7 @@ pub fn buffer(input: &[u8]) -> Parsed<'_, Option<&[u8]>> {
 ///
 /// # Errors
 /// See [`buffer`].
+#[inline]
 pub fn ustring(input: &[u8]) -> Parsed<'_, Option<Cow<'_, str>>> {
     let (input, value) = buffer(input)?;
     Ok((input, value.map(decode_utf8)))

@@ -66,16 +66,20 @@ impl Stat {
 
     /// Encodes the record.
     pub fn encode(&self, out: &mut impl BufMut) {
-        out.long(self.czxid);
-        out.long(self.mzxid);
-        out.long(self.ctime);
-        out.long(self.mtime);
-        out.int(self.version);
-        out.int(self.cversion);
-        out.int(self.aversion);
-        out.long(self.ephemeral_owner);
-        out.int(self.data_length);
-        out.int(self.num_children);
-        out.long(self.pzxid);
+        // So the room in `out` is checked once, and not for each field.
+        let mut bytes = [0; 68];
+        let mut rest = &mut bytes[..];
+        rest.long(self.czxid);
+        rest.long(self.mzxid);
+        rest.long(self.ctime);
+        rest.long(self.mtime);
+        rest.int(self.version);
+        rest.int(self.cversion);
+        rest.int(self.aversion);
+        rest.long(self.ephemeral_owner);
+        rest.int(self.data_length);
+        rest.int(self.num_children);
+        rest.long(self.pzxid);
+        out.put_slice(&bytes);
     }
 }
