@@ -83,7 +83,10 @@ def check(binary, server):
         return "[zk: %s(CONNECTED) %d] " % (address, count)
 
     greeting = shell.wait_for(prompt(0))
-    assert "Welcome to ZooKeeper!" in greeting and "state:SyncConnected" in greeting, greeting
+    assert "Welcome to ZooKeeper!" in greeting, greeting
+    # The event is printed before or after the first prompt.
+    if "state:SyncConnected" not in greeting:
+        shell.wait_for("state:SyncConnected")
 
     shell.run("et /apple" + CTRL_A + "g", "data of /apple\r\n")
     shell.wait_for(prompt(1))
