@@ -61,7 +61,6 @@ def one_round(bench: Bench, row: Row, server: servers.Zkd, other: servers.Zkd) -
     if row.name == "backup-snapshot":
         return in_turns(server, other, row, backup, TURNS_MAX)
     seconds_of(backup)
-    # By default, long enough that parts of the log are merged.
     return in_turns(server, other, row, [*backup, "--continuous"], max(2, round(bench.options.seconds * 9)))
 
 

@@ -1,4 +1,4 @@
-//! Slows down the writing and copying of snapshots while clients send requests. At full speed, it would keep disk and
+//! Slows down the writing of snapshots and the reads of backups while clients send requests. At full speed, it would keep disk and
 //! processors from them.
 
 use std::sync::Arc;

@@ -20,7 +20,7 @@ use super::log_segment::{LogDir, OpenLogFile};
 
 /// The most bytes of one write. A larger batch needs several.
 const STAGED_BYTES_MAX: usize = 1 << 20;
-/// Fewer bytes are always copied: that costs less than a write in three parts.
+/// Fewer bytes are always copied. At least two blocks, so that a write in three parts has a middle part.
 const UNCOPIED_BYTES_MIN: usize = 4 * BLOCK_BYTES;
 
 /// A real directory.
