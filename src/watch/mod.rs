@@ -5,6 +5,7 @@
 //! millions of watches: a path is stored once for both of them, and a watch costs a few bytes on either side (`cargo
 //! bench --bench watch_memory` prints how many).
 
+mod packed_map;
 mod table;
 
 pub use table::{WatchModes, WatchSummary, WatchTable};

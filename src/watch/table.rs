@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 
 use foldhash::fast::FixedState;
-use hashbrown::hash_map::Entry;
-use hashbrown::{HashMap, HashSet, HashTable};
+use hashbrown::{HashSet, HashTable};
 
+use super::packed_map::PackedMap;
 use super::{WatchKind, WatcherId};
 use crate::path;
 use crate::proto::WatcherType;
@@ -40,166 +40,41 @@ impl WatchModes {
 
 type PathId = u32;
 
+/// The watchers of one path in one table.
 #[derive(Debug, Default)]
-enum Watchers {
-    #[default]
-    None,
-    One(WatcherId, WatchModes),
-    Many(Box<HashMap<WatcherId, WatchModes, FixedState>>),
-}
+struct Watchers(PackedMap<{ WatchModes::ANY.0.count_ones() }>);
 
 impl Watchers {
     fn get(&self, watcher: WatcherId) -> WatchModes {
-        match self {
-            Self::None => WatchModes(0),
-            Self::One(one, modes) => {
-                if *one == watcher {
-                    *modes
-                } else {
-                    WatchModes(0)
-                }
-            }
-            Self::Many(many) => many.get(&watcher).copied().unwrap_or_default(),
-        }
+        WatchModes(self.0.get(watcher.0))
     }
 
-    /// Adds modes. Returns whether the watcher is new here.
-    fn add(&mut self, watcher: WatcherId, modes: WatchModes) -> bool {
-        match self {
-            Self::None => {
-                *self = Self::One(watcher, modes);
-                true
-            }
-            Self::One(one, old) if *one == watcher => {
-                old.0 |= modes.0;
-                false
-            }
-            Self::One(one, old) => {
-                let mut many = HashMap::with_capacity_and_hasher(3, FixedState::default());
-                many.insert(*one, *old);
-                many.insert(watcher, modes);
-                *self = Self::Many(Box::new(many));
-                true
-            }
-            Self::Many(many) => match many.entry(watcher) {
-                Entry::Occupied(mut old) => {
-                    old.get_mut().0 |= modes.0;
-                    false
-                }
-                Entry::Vacant(new) => {
-                    new.insert(modes);
-                    true
-                }
-            },
-        }
+    /// Adds modes. Returns those that the watcher had before.
+    fn add(&mut self, watcher: WatcherId, modes: WatchModes) -> WatchModes {
+        WatchModes(self.0.add(watcher.0, modes.0))
     }
 
-    /// Removes modes. Returns whether the watcher has none left here.
-    fn remove(&mut self, watcher: WatcherId, modes: WatchModes) -> bool {
-        match self {
-            Self::None => false,
-            Self::One(one, old) => {
-                if *one != watcher {
-                    return false;
-                }
-                *old = old.without(modes);
-                let gone = old.is_none();
-                if gone {
-                    *self = Self::None;
-                }
-                gone
-            }
-            Self::Many(many) => {
-                let Entry::Occupied(mut old) = many.entry(watcher) else { return false };
-                let left = old.get().without(modes);
-                if !left.is_none() {
-                    *old.get_mut() = left;
-                    return false;
-                }
-                old.remove();
-                if many.is_empty() {
-                    *self = Self::None;
-                }
-                true
-            }
-        }
+    /// Removes modes. Returns those that the watcher had before.
+    fn remove(&mut self, watcher: WatcherId, modes: WatchModes) -> WatchModes {
+        WatchModes(self.0.remove(watcher.0, modes.0))
     }
 
-    fn is_none(&self) -> bool {
-        matches!(self, Self::None)
+    const fn is_none(&self) -> bool {
+        self.0.is_empty()
     }
 
     fn len(&self) -> usize {
-        match self {
-            Self::None => 0,
-            Self::One(..) => 1,
-            Self::Many(many) => many.len(),
-        }
+        self.0.len()
     }
 
     fn for_each(&self, mut each: impl FnMut(WatcherId, WatchModes)) {
-        match self {
-            Self::None => {}
-            Self::One(watcher, modes) => each(*watcher, *modes),
-            Self::Many(many) => many.iter().for_each(|(watcher, modes)| each(*watcher, *modes)),
-        }
+        self.0.iter().for_each(|(watcher, modes)| each(WatcherId(watcher), WatchModes(modes)));
     }
 }
 
-/// The paths that one watcher watches.
-#[derive(Debug, Default)]
-enum WatchedPaths {
-    #[default]
-    None,
-    One(PathId),
-    Many(Box<HashSet<PathId, FixedState>>),
-}
-
-impl WatchedPaths {
-    fn add(&mut self, id: PathId) {
-        match self {
-            Self::None => *self = Self::One(id),
-            Self::One(one) if *one == id => {}
-            Self::One(one) => *self = Self::Many(Box::new([*one, id].into_iter().collect())),
-            Self::Many(many) => {
-                many.insert(id);
-            }
-        }
-    }
-
-    fn remove(&mut self, id: PathId) {
-        match self {
-            Self::None => {}
-            Self::One(one) => {
-                if *one == id {
-                    *self = Self::None;
-                }
-            }
-            Self::Many(many) => {
-                many.remove(&id);
-                if many.is_empty() {
-                    *self = Self::None;
-                }
-            }
-        }
-    }
-
-    fn len(&self) -> usize {
-        match self {
-            Self::None => 0,
-            Self::One(_) => 1,
-            Self::Many(many) => many.len(),
-        }
-    }
-
-    fn all(self) -> Vec<PathId> {
-        match self {
-            Self::None => Vec::new(),
-            Self::One(one) => vec![one],
-            Self::Many(many) => many.into_iter().collect(),
-        }
-    }
-}
+/// The paths that one watcher watches: their ids have the value [`WATCHED`].
+type WatchedPaths = PackedMap<1>;
+const WATCHED: u8 = 1;
 
 #[derive(Debug, Default)]
 struct WatchedPath {
@@ -253,19 +128,18 @@ impl WatchTable {
     /// Adds a watch.
     pub fn add(&mut self, kind: WatchKind, path: &str, watcher: WatcherId, modes: WatchModes) {
         let id = self.add_path(path);
-        let watchers = self.paths[id as usize].watchers(kind);
-        let was_recursive = watchers.get(watcher).intersects(WatchModes::RECURSIVE);
-        if watchers.add(watcher, modes) {
+        let before = self.paths[id as usize].watchers(kind).add(watcher, modes);
+        if before.is_none() {
             self.total += 1;
         }
-        if modes.intersects(WatchModes::RECURSIVE) && !was_recursive {
+        if modes.intersects(WatchModes::RECURSIVE) && !before.intersects(WatchModes::RECURSIVE) {
             self.recursive += 1;
         }
         let number = watcher.0 as usize;
         if number >= self.by_watcher.len() {
             self.by_watcher.resize_with(number + 1, WatchedPaths::default);
         }
-        self.by_watcher[number].add(id);
+        self.by_watcher[number].add(id, WATCHED);
     }
 
     /// Triggers the watches on `path` in one table: appends each watcher to `triggered` once, and removes the one-shot
@@ -346,7 +220,7 @@ impl WatchTable {
     /// Removes all watches of a closed connection.
     pub fn remove_watcher(&mut self, watcher: WatcherId) {
         let paths = self.by_watcher.get_mut(watcher.0 as usize).map(std::mem::take).unwrap_or_default();
-        for id in paths.all() {
+        for (id, _) in paths.iter() {
             self.remove_modes(id, WatchKind::Data, watcher, WatchModes::ANY);
             self.remove_modes(id, WatchKind::Child, watcher, WatchModes::ANY);
             self.remove_if_unwatched(id);
@@ -445,18 +319,22 @@ impl WatchTable {
     /// Removes modes of one watcher in one table.
     fn remove_modes(&mut self, id: PathId, kind: WatchKind, watcher: WatcherId, modes: WatchModes) {
         let watched = &mut self.paths[id as usize];
-        let watchers = watched.watchers(kind);
-        if modes.intersects(WatchModes::RECURSIVE) && watchers.get(watcher).intersects(WatchModes::RECURSIVE) {
+        let (watchers, other_table) = match kind {
+            WatchKind::Data => (&mut watched.data, &watched.child),
+            WatchKind::Child => (&mut watched.child, &watched.data),
+        };
+        let before = watchers.remove(watcher, modes);
+        if modes.intersects(WatchModes::RECURSIVE) && before.intersects(WatchModes::RECURSIVE) {
             self.recursive -= 1;
         }
-        if watchers.remove(watcher, modes) {
-            self.total -= 1;
+        if before.is_none() || !before.without(modes).is_none() {
+            return;
         }
-        if watched.data.get(watcher).is_none()
-            && watched.child.get(watcher).is_none()
+        self.total -= 1;
+        if other_table.get(watcher).is_none()
             && let Some(paths) = self.by_watcher.get_mut(watcher.0 as usize)
         {
-            paths.remove(id);
+            paths.remove(id, WATCHED);
         }
     }
 
@@ -484,7 +362,7 @@ mod tests {
 
     impl WatchTable {
         fn watches_of_all(&self) -> usize {
-            self.by_watcher.iter().filter(|paths| !matches!(paths, WatchedPaths::None)).count()
+            self.by_watcher.iter().filter(|paths| !paths.is_empty()).count()
         }
     }
 
@@ -527,6 +405,17 @@ mod tests {
         assert_eq!(fire(&mut watches, WatchKind::Child, "/v/p/x"), []);
         assert!(watches.remove("/v/p", A, WatcherType::PersistentRecursive));
         assert_eq!((watches.recursive, fire(&mut watches, WatchKind::Data, "/v/p")), (0, vec![]));
+    }
+
+    #[test]
+    fn a_watch_in_the_other_table_stays_until_its_watcher_leaves() {
+        let mut watches = WatchTable::default();
+        watches.add(WatchKind::Data, "/a", A, WatchModes::ONE_SHOT);
+        watches.add(WatchKind::Child, "/a", A, WatchModes::ONE_SHOT);
+        assert_eq!(fire(&mut watches, WatchKind::Data, "/a"), [A]);
+        assert_eq!((watches.len(), watches.most(1)), (1, vec![(A, 1)]));
+        watches.remove_watcher(A);
+        assert!(watches.is_empty() && watches.index.is_empty());
     }
 
     #[test]
