@@ -25,7 +25,9 @@ pub(super) fn merge_log(objects: &Objects, folder: &str, manifest: &Manifest) ->
     if bytes > MERGED_BYTES_MAX || parts.iter().any(|part| leading_zeros(part) != level) {
         return Ok(None);
     }
-    let mut packer = Packer::new(Vec::new());
+    let (first, last) = (&parts[0], &parts[MERGED_PARTS - 1]);
+    let name = first.name.replacen("log.", "log.0", 1);
+    let mut packer = Packer::new(objects.upload_log(folder, &name)?);
     for (index, part) in parts.iter().enumerate() {
         let mut log = UnpackedLog::new(open_part(objects, folder, part, false)?, folder, part);
         if index > 0 {
@@ -34,10 +36,8 @@ pub(super) fn merge_log(objects: &Objects, folder: &str, manifest: &Manifest) ->
         }
         io::copy(&mut log, &mut packer)?;
     }
-    let (bytes, packed) = packer.finish()?;
-    let (first, last) = (&parts[0], &parts[MERGED_PARTS - 1]);
-    let name = first.name.replacen("log.", "log.0", 1);
-    objects.put(folder, &name, bytes)?;
+    let (upload, packed) = packer.finish()?;
+    upload.finish()?;
     let merged = part(name, packed, first.after, (first.first_zxid, last.last_zxid), last.time);
     Ok(Some(manifest.with_merged(MERGED_PARTS, merged)))
 }

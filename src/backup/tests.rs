@@ -14,6 +14,7 @@ use crate::ids::{SessionId, Zxid};
 use crate::offline::{Moment, find_moment};
 use crate::proto::{AclBytes, OPEN_ACL, OpCode};
 use crate::storage::compression::Compression;
+use crate::storage::disk::temporary_name;
 use crate::storage::read_until::each_txn;
 use crate::storage::snapshot::{SnapshotWriter, Trailer};
 use crate::storage::snapshot_body::{put_count, put_terminator, put_znode};
@@ -206,6 +207,7 @@ fn a_writer_continues_where_another_one_has_ended() {
         fs::write(unfinished.join(name), "part of a file").expect("written");
     }
     fs::write(path.join("0000000000000005/manifest.json#1"), "{").expect("written");
+    fs::write(path.join("0000000000000005").join(temporary_name("log.a.gz")), "begun").expect("written");
     let mut writer = BackupWriter::open(address).expect("nobody else");
     writer.remove_leftovers().expect("removed");
     assert!(!unfinished.exists());

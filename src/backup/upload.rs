@@ -1,8 +1,10 @@
 //! Writes and removes files of a backup location.
 
+use std::error::Error;
 use std::fs;
 use std::io::{self, Write};
 use std::mem;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,18 +31,25 @@ impl Objects {
 
     /// Begins to write a large file. There is none until [`Upload::finish`] returns.
     pub(super) fn upload(&self, folder: &str, name: &str) -> io::Result<Upload> {
-        // Backups are often on the disk of a server. `NewFile` writes so that the server's log hardly notices it.
         if let Some(location) = &self.directory {
-            let directory = location.join(folder);
-            fs::create_dir_all(&directory)?;
+            fs::create_dir_all(location.join(folder))?;
             sync_dir(location)?;
-            return Ok(Upload::File(NewFile::create(&directory, name)?));
+            return Upload::file(location, folder, name);
         }
         let begun = self.runtime.block_on(self.store.put_multipart(&self.path(folder, name)));
         let upload = begun.map_err(|error| cannot_write(folder, name, &error))?;
         let (folder, name) = (folder.to_owned(), name.to_owned());
         let runtime = Arc::clone(&self.runtime);
         Ok(Upload::Object(ObjectUpload { upload: Some(upload), piece: Vec::new(), folder, name, runtime }))
+    }
+
+    /// Begins to write a part of the log into a folder that exists. There is none until [`Upload::finish`] returns.
+    pub(super) fn upload_log(&self, folder: &str, name: &str) -> io::Result<Upload> {
+        let Some(location) = &self.directory else {
+            let (folder, name) = (folder.to_owned(), name.to_owned());
+            return Ok(Upload::SmallObject { objects: self.clone(), folder, name, bytes: Vec::new() });
+        };
+        Upload::file(location, folder, name)
     }
 
     /// The names of all files in a folder, and how long ago each was written.
@@ -70,10 +79,11 @@ impl Objects {
         let Some(directory) = &self.directory else { return Ok(()) };
         for entry in fs::read_dir(directory.join(folder))? {
             let entry = entry?;
-            // While the local store writes a file, its name ends in # and a number.
+            // While the local store writes a file, its name ends in # and a number. `NewFile` puts a word in front.
             let name = entry.file_name();
             let number = name.to_str().and_then(|name| name.rsplit_once('#')).map(|(_, number)| number);
-            if number.is_some_and(|number| number.bytes().all(|b| b.is_ascii_digit())) {
+            let is_temporary = name.to_str().is_some_and(|name| name.starts_with("tmp.log."));
+            if is_temporary || number.is_some_and(|number| number.bytes().all(|b| b.is_ascii_digit())) {
                 fs::remove_file(entry.path())?;
             }
         }
@@ -85,15 +95,35 @@ impl Objects {
 
 /// A file that is being written. If this is dropped before it is finished, nothing stays.
 pub(super) enum Upload {
-    File(NewFile),
+    /// Backups are often on the disk of a server. [`NewFile`] writes in small pieces, which the server's log hardly notices.
+    File {
+        file: NewFile,
+        folder: String,
+        name: String,
+    },
     Object(ObjectUpload),
+    /// It is sent to the bucket in one request at the end.
+    SmallObject {
+        objects: Objects,
+        folder: String,
+        name: String,
+        bytes: Vec<u8>,
+    },
 }
 
 impl Upload {
+    fn file(location: &Path, folder: &str, name: &str) -> io::Result<Self> {
+        let file = NewFile::create(&location.join(folder), name).map_err(|error| cannot_write(folder, name, &error))?;
+        Ok(Self::File { file, folder: folder.to_owned(), name: name.to_owned() })
+    }
+
     /// Makes the file visible, as a whole.
     pub(super) fn finish(self) -> io::Result<()> {
         match self {
-            Self::File(file) => file.finish().map(drop),
+            Self::File { file, folder, name } => {
+                file.finish().map(drop).map_err(|error| cannot_write(&folder, &name, &error))
+            }
+            Self::SmallObject { objects, folder, name, bytes } => objects.put(&folder, &name, bytes),
             Self::Object(upload) => upload.finish(),
         }
     }
@@ -102,7 +132,8 @@ impl Upload {
 impl Write for Upload {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
-            Self::File(file) => file.write(bytes),
+            Self::File { file, folder, name } => file.write(bytes).map_err(|error| cannot_write(folder, name, &error)),
+            Self::SmallObject { bytes: collected, .. } => collected.write(bytes),
             Self::Object(upload) => upload.write(bytes),
         }
     }
@@ -164,6 +195,6 @@ impl Drop for ObjectUpload {
     }
 }
 
-fn cannot_write(folder: &str, name: &str, error: &object_store::Error) -> io::Error {
+fn cannot_write(folder: &str, name: &str, error: &dyn Error) -> io::Error {
     io::Error::other(format!("cannot write {folder}/{name}: {error}"))
 }

@@ -14,6 +14,7 @@ use super::manifest::{MANIFEST, MANIFEST_BYTES_MAX, Manifest, Part};
 use super::merge::merge_log;
 use super::objects::is_bucket;
 use super::pack::{Packed, Packer};
+use super::upload::Upload;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::AclBytes;
 use crate::storage::compression::Compression;
@@ -23,7 +24,7 @@ use crate::storage::snapshot_body::SnapshotSink;
 use crate::storage::snapshot_files::SnapshotFile;
 use crate::storage::txn_log::{LogError, LogFault, LogReader, LogStep, put_header, put_record};
 use crate::tree::StoredStat;
-use crate::txn::LogEntry;
+use crate::txn::{LogEntry, TxnHeader};
 
 /// A part of the log ends after about as many bytes.
 const LOG_BYTES_MAX: u64 = 32 << 20;
@@ -129,10 +130,11 @@ impl BackupWriter {
     pub fn add_log(&mut self, source: impl Read, until: Option<Zxid>) -> Result<Option<Part>, WriteError> {
         let Some(backup) = &self.current else { return Ok(None) };
         let after = backup.manifest().log_end();
-        let Some((part, packed)) = pack_log(source, after, until)? else { return Ok(None) };
+        let begin = |name: &str| self.location.objects.upload_log(backup.name(), name);
+        let Some((part, upload)) = pack_log(source, after, until, begin)? else { return Ok(None) };
         let (folder, mut manifest) = (backup.name().to_owned(), backup.manifest().clone());
         self.refuse_other_writer(backup)?;
-        self.location.objects.put(&folder, &part.name, packed)?;
+        upload.finish()?;
         manifest.add(part.clone());
         if let Some(merged) = merge_log(&self.location.objects, &folder, &manifest)? {
             manifest = merged;
@@ -227,40 +229,55 @@ fn lock_directory(path: &str) -> Result<Option<File>, WriteError> {
     Ok(None)
 }
 
-/// Packs a part of a log file in memory. Returns `None` if it has no txn after `after`.
-fn pack_log(source: impl Read, after: Zxid, until: Option<Zxid>) -> Result<Option<(Part, Vec<u8>)>, WriteError> {
+/// Packs a part of a log file into the upload that `begin` makes for its name. Returns `None` if it has no txn after `after`.
+fn pack_log(
+    source: impl Read,
+    after: Zxid,
+    until: Option<Zxid>,
+    begin: impl FnOnce(&str) -> io::Result<Upload>,
+) -> Result<Option<(Part, Upload)>, WriteError> {
     let mut reader = LogReader::open(source, "the log that the server sent", RECORD_BYTES_MAX)?;
-    let mut packer = Packer::new(Vec::new());
-    let mut record = Vec::new();
+    let Some(first) = next_txn(&mut reader, after, until)? else { return Ok(None) };
+    let name = LogFile::new(first.zxid).name + Compression::Gz.suffix();
+    let mut packer = Packer::new(begin(&name)?);
+    let (mut last, mut record) = (first, Vec::new());
     put_header(&mut record);
-    let (mut first, mut last, mut time_ms) = (None, after, 0);
-    while packer.unpacked_bytes() < LOG_BYTES_MAX {
-        match reader.advance() {
-            Ok(LogStep::Record) => {}
-            // The connection was lost. The next request continues after the last whole txn.
-            Err(LogError { fault: LogFault::Io(_), .. }) if first.is_some() => break,
-            Ok(LogStep::End | LogStep::Torn) => break,
-            Err(error) => return Err(error.into()),
-        }
-        let entry = LogEntry::decode(reader.body()).map_err(|error| reader.fault(LogFault::Record(error)))?;
-        let zxid = entry.header.zxid;
-        if until.is_some_and(|until| zxid > until) {
-            break;
-        }
-        if !follows(last, zxid) {
-            return Err(reader.fault(LogFault::Gap { previous: last, found: zxid }).into());
-        }
-        (last, time_ms) = (zxid, entry.header.time_ms);
-        first.get_or_insert(zxid);
+    loop {
         put_record(&mut record, reader.body());
         packer.write_all(&record)?;
         record.clear();
+        if packer.unpacked_bytes() >= LOG_BYTES_MAX {
+            break;
+        }
+        match next_txn(&mut reader, last.zxid, until) {
+            Ok(Some(next)) => last = next,
+            // If the connection was lost, the next request continues after the last whole txn.
+            Ok(None) | Err(LogError { fault: LogFault::Io(_), .. }) => break,
+            Err(error) => return Err(error.into()),
+        }
     }
-    let Some(first) = first else { return Ok(None) };
-    let (bytes, packed) = packer.finish()?;
-    let name = LogFile::new(first).name + Compression::Gz.suffix();
-    let time = Timestamp::from_millisecond(time_ms).unwrap_or_default();
-    Ok(Some((part(name, packed, Some(after), (first, last), time), bytes)))
+    let (upload, packed) = packer.finish()?;
+    let time = Timestamp::from_millisecond(last.time_ms).unwrap_or_default();
+    Ok(Some((part(name, packed, Some(after), (first.zxid, last.zxid), time), upload)))
+}
+
+/// Goes to the txn that follows `previous`. Returns `None` at the end of the log, or after `until`.
+fn next_txn(
+    reader: &mut LogReader<impl Read>,
+    previous: Zxid,
+    until: Option<Zxid>,
+) -> Result<Option<TxnHeader>, LogError> {
+    if reader.advance()? != LogStep::Record {
+        return Ok(None);
+    }
+    let header = LogEntry::decode(reader.body()).map_err(|error| reader.fault(LogFault::Record(error)))?.header;
+    if until.is_some_and(|until| header.zxid > until) {
+        return Ok(None);
+    }
+    if !follows(previous, header.zxid) {
+        return Err(reader.fault(LogFault::Gap { previous, found: header.zxid }));
+    }
+    Ok(Some(header))
 }
 
 /// The entry of a manifest for a file that was packed.

@@ -8,6 +8,7 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
+use std::sync::Once;
 
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::io::Errno;
@@ -91,7 +92,11 @@ fn tolerate(error: io::Error) -> io::Result<()> {
     if !is_unsupported(&error) {
         return Err(error);
     }
-    tracing::info!(%error, "this file system does not support direct writes (O_DIRECT): the server writes through the page cache");
+    // A backup writes a file every few seconds.
+    static LOGGED: Once = Once::new();
+    LOGGED.call_once(|| {
+        tracing::info!(%error, "this file system does not support direct writes (O_DIRECT): the server writes through the page cache");
+    });
     Ok(())
 }
 
