@@ -4,12 +4,12 @@ use std::io;
 
 use super::interrupt::Interrupt;
 use super::progress::{Progress, Unit};
-use crate::disk::ObservedDisk;
+use crate::disk::ReportingDisk;
 use crate::storage::Disk;
 
-pub(super) fn watch_disk<'d>(disk: &'d dyn Disk, action: &str, interrupt: &Interrupt) -> ObservedDisk<'d> {
+pub(super) fn watch_disk<'d>(disk: &'d dyn Disk, action: &str, interrupt: &Interrupt) -> ReportingDisk<'d> {
     let (mut progress, interrupt) = (Progress::start(action, Unit::Bytes, None), interrupt.clone());
-    ObservedDisk::new(disk, move |bytes| {
+    ReportingDisk::new(disk, move |bytes| {
         progress.add(bytes as u64);
         interrupt.check().map_err(io::Error::other)
     })

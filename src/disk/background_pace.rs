@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::metrics::{BasicSummary, Metrics};
@@ -23,23 +24,25 @@ pub enum BackgroundSpeed {
 impl BackgroundSpeed {
     const fn bytes_per_second(self) -> u64 {
         match self {
-            Self::Normal | Self::CatchingUp => 16 << 20,
+            Self::Normal => 16 << 20,
             Self::SlowWrites => 2 << 20,
-            Self::SlowReads => 4 << 20,
+            Self::SlowReads | Self::CatchingUp => 4 << 20,
         }
     }
 
     /// After this time the speed has doubled, after twice the time it has tripled, and so on: a large database must not take for ever.
     const fn doubled_after(self) -> Duration {
         Duration::from_secs(match self {
-            Self::Normal | Self::CatchingUp => 30,
-            Self::SlowWrites | Self::SlowReads => 120,
+            Self::Normal => 30,
+            Self::SlowWrites | Self::SlowReads | Self::CatchingUp => 120,
         })
     }
 }
 
 /// For each byte that the log grows, so many are read without a rest. A backup has each byte read twice, to find it and to send it.
 const CATCH_UP_FACTOR: u64 = 4;
+/// One rest is for at most so many bytes.
+const STEP_BYTES: usize = 32 << 10;
 /// Clients count as absent if nothing has arrived for this long.
 const QUIET: Duration = Duration::from_millis(100);
 
@@ -65,6 +68,13 @@ impl BackgroundPace {
         let caught_up = metrics.logged_bytes.load(Relaxed);
         let activity = activity(metrics);
         Self { metrics: Arc::clone(metrics), speed, began: now, activity, active_at: now, due: now, caught_up }
+    }
+
+    /// Rests after `bytes` more were read, in short steps: what the log grows meanwhile shortens the rest.
+    pub fn sleep_after(&mut self, bytes: usize) {
+        for done in (0..bytes).step_by(STEP_BYTES) {
+            thread::sleep(self.rest_after(STEP_BYTES.min(bytes - done), Instant::now()));
+        }
     }
 
     /// How long to rest after `bytes` more were written or sent.
@@ -125,17 +135,18 @@ mod tests {
 
     #[test]
     fn a_backup_reads_the_log_slowly_but_faster_than_it_grows() {
-        for growth_mib in [1.0, 20.0, 500.0] {
+        // At 500 MiB/s, two rests take half of the time in which the log grows by one answer.
+        for (growth_mib, factor) in [(1.0, 3.0), (20.0, 3.0), (200.0, 3.0), (500.0, 2.0)] {
             let (metrics, began) = (Arc::new(Metrics::default()), Instant::now());
             let (mut pace, mut now) = (BackgroundPace::new(&metrics, BackgroundSpeed::CatchingUp, began), began);
-            for _ in 0..16 * 32 {
+            for _ in 0..16 * PIECE / STEP_BYTES {
                 metrics.count(Counter::op_count_set_data, 1);
                 metrics.logged_bytes.store(((now - began).as_secs_f64() * growth_mib * PIECE as f64) as u64, Relaxed);
-                now += pace.rest_after(PIECE / 32, now);
+                now += pace.rest_after(STEP_BYTES, now);
             }
             let read_mib = 16.0 / (now - began).as_secs_f64();
             assert!(
-                (3.0 * growth_mib..20.0 + 5.0 * growth_mib).contains(&read_mib),
+                (factor * growth_mib..5.0 + 5.0 * growth_mib).contains(&read_mib),
                 "{read_mib} beside {growth_mib} MiB/s"
             );
         }

@@ -11,6 +11,7 @@ use crate::ids::Zxid;
 use crate::storage::disk::{is_full, temporary_name};
 use crate::storage::log_files::LogFile;
 use crate::storage::txn_log::{HEADER_LENGTH, RECORD_OVERHEAD, put_header, put_record};
+use crate::storage::txns_after::RecordPosition;
 
 /// Txns that are written and flushed together.
 #[derive(Debug)]
@@ -170,6 +171,16 @@ impl LogSegments {
     /// The end of the last record in the open file, in bytes.
     pub(super) fn end(&self) -> u64 {
         self.open.as_ref().map_or(0, |segment| segment.end)
+    }
+
+    /// Where the first txn is of the batch that was just appended.
+    pub(super) fn position_of(&self, batch: &Batch) -> Option<RecordPosition> {
+        let segment = self.open.as_ref()?;
+        Some(RecordPosition {
+            zxid: batch.first,
+            file: segment.name.clone(),
+            offset: segment.end - batch.bytes() as u64,
+        })
     }
 
     /// The size of the open file with padding, in bytes.

@@ -20,6 +20,7 @@ use super::log_segment::{Batch, LogDir, LogSegments, WriteError};
 use super::real_log_file::RealLogDir;
 use crate::ids::Zxid;
 use crate::storage::Durable;
+use crate::storage::txns_after::RecordPosition;
 
 /// The settings of the log writer.
 #[derive(Clone, Copy, Debug)]
@@ -79,6 +80,8 @@ pub enum LogReport {
         begins_file: bool,
         /// How long the txns waited before that.
         waited: Vec<WaitedTxns>,
+        /// Where its first txn is. Only one batch in each MiB of a file tells it.
+        position: Option<RecordPosition>,
     },
     /// The file is larger than `size_limit_bytes`; its size in bytes. Reported once for each file.
     SizeLimit(u64),
@@ -303,10 +306,12 @@ impl LogThread {
         let appended = self.appended.drain(..);
         let waited =
             appended.map(|(at, txns)| WaitedTxns { txns, time: started.saturating_duration_since(at) }).collect();
+        let passes_mark = self.segments.end() % POSITION_EVERY_BYTES < bytes as u64;
+        let position = passes_mark.then(|| self.segments.position_of(&self.batch)).flatten();
         self.batch.clear(self.segments.end());
         self.waiting_bytes.fetch_sub(std::mem::take(&mut self.taken_bytes), Ordering::Relaxed);
         self.flushed = Instant::now();
-        (self.report)(LogReport::Durable { durable, txns, bytes, took, slow, begins_file, waited });
+        (self.report)(LogReport::Durable { durable, txns, bytes, took, slow, begins_file, waited, position });
         if self.options.size_limit_bytes.is_some_and(|limit| size > limit) && !self.size_limit_reported {
             self.size_limit_reported = true;
             (self.report)(LogReport::SizeLimit(size));
@@ -358,6 +363,7 @@ impl LogThread {
 
 /// A batch with more bytes than this is complete. The txns of one command stay together.
 const BATCH_BYTES_MAX: usize = 4 << 20;
+const POSITION_EVERY_BYTES: u64 = 1 << 20;
 const WAIT_TIMES: WaitTimes = WaitTimes { full_retry: Duration::from_millis(500), stop_max: Duration::from_secs(5) };
 
 #[cfg(test)]

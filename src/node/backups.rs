@@ -113,6 +113,7 @@ impl ServerBackups {
             restoring: Mutex::new(()),
             stored: StoredBackups::new(
                 Arc::clone(&data.disk),
+                Arc::clone(&data.log_index),
                 owner.clone(),
                 Arc::clone(&view.metrics),
                 settings.recovery.body_bytes_max,

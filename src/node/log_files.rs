@@ -183,15 +183,19 @@ fn sync_bytes_max(disk: &dyn Disk, factor: f64) -> io::Result<u64> {
 pub(super) fn log_reports(
     settings: &Settings,
     view: &ServerView,
-    last_logged: &Arc<LastLoggedFile>,
+    data: &ServerData,
     owner: &OwnerHandle,
     failures: &mpsc::Sender<String>,
 ) -> LogReports {
     let slow_ms = settings.log.fsync_warning_ms;
     let (metrics, statistics) = (Arc::clone(&view.metrics), Arc::clone(&view.statistics));
-    let (last_logged, owner, failures) = (Arc::clone(last_logged), owner.clone(), failures.clone());
+    let (last_logged, index) = (Arc::clone(&data.last_logged), Arc::clone(&data.log_index));
+    let (owner, failures) = (owner.clone(), failures.clone());
     Arc::new(move |report| match report {
-        LogReport::Durable { durable, txns, bytes, took, begins_file, waited, .. } => {
+        LogReport::Durable { durable, txns, bytes, took, begins_file, waited, position, .. } => {
+            if let Some(position) = position {
+                index.note_written(position);
+            }
             metrics.logged_bytes.fetch_add(bytes as u64, Relaxed);
             last_logged.note_logged(durable.zxid());
             if begins_file {

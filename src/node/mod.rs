@@ -11,6 +11,7 @@ mod http_ports;
 mod kerberos_keys;
 mod last_logged;
 mod log_files;
+mod log_index;
 mod member_files;
 mod memory;
 mod oracle_file;

@@ -72,7 +72,7 @@ impl Server {
         let ensemble_ports = EnsemblePorts::open(settings, &tls_keys, &data, &owner, &threads)?;
         let view = server_view(settings, started_ms, &data.database, metrics, clock, &owner, tls_keys.all());
         watch_oracle(settings, &view.clock, &owner)?;
-        let log_reports = log_reports(settings, &view, &data.last_logged, &owner, &failure_sender);
+        let log_reports = log_reports(settings, &view, &data, &owner, &failure_sender);
         let log = LogFiles::open(settings, &data, log_reports)?;
         let clients = client_context(settings, &view, &owner);
         let (client_port, listening) = listen_for_clients(settings, &tls_keys, &clients, &threads)?;

@@ -7,6 +7,7 @@ use parking_lot::RwLock;
 
 use super::clock::millis;
 use super::last_logged::LastLoggedFile;
+use super::log_index::LogIndex;
 use super::recovery_advice::recovery_advice;
 use super::restart_files::{CommittedZxidFile, read_restart_files};
 use super::server_error::ServerError;
@@ -35,6 +36,7 @@ pub(super) struct ServerData {
     pub(super) database: SharedDatabase,
     pub(super) snapshots: SnapshotWriter,
     pub(super) last_logged: Arc<LastLoggedFile>,
+    pub(super) log_index: Arc<LogIndex>,
     pub(super) committed_zxid: CommittedZxidFile,
 }
 
@@ -93,7 +95,7 @@ impl ServerData {
             record,
         };
         let committed_zxid = CommittedZxidFile::new(disk.snapshot_dir().to_owned(), committed);
-        Ok((Self { disk, tree, database, snapshots, last_logged, committed_zxid }, state))
+        Ok((Self { disk, tree, database, snapshots, last_logged, log_index: Arc::default(), committed_zxid }, state))
     }
 }
 

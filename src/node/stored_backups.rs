@@ -1,31 +1,26 @@
 //! What is already on this server's disk, for backups: snapshot files, and the committed txns of the log.
 
-use std::collections::VecDeque;
 use std::fs::File;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
-
+use super::log_index::LogIndex;
 use super::owner::OwnerHandle;
 use crate::admin::{BackupError, FilePart, StoredSnapshot, StoredTxns};
-use crate::disk::{BackgroundPace, BackgroundSpeed, ObservedDisk, RealDisk};
+use crate::disk::{BackgroundPace, BackgroundSpeed, RealDisk, ReportingDisk};
 use crate::ids::Zxid;
 use crate::metrics::Metrics;
 use crate::peer::HistoryExtent;
 use crate::storage::snapshot_files::{list_snapshots, looks_complete};
 use crate::storage::txn_log::{LogError, LogFault};
-use crate::storage::txns_after::{KnownHistory, LogPart, RecordPosition, TxnsAfter, find_txns_after};
+use crate::storage::txns_after::{KnownHistory, LogPart, TxnsAfter, find_txns_after};
 
 /// About how many bytes of txns one answer has.
 const ANSWER_BYTES: u64 = 16 << 20;
 /// How often a search begins again because autopurge has removed a file meanwhile.
 const ATTEMPTS: usize = 3;
-/// How many positions in the log are remembered: one for each backup that follows the log.
-const POSITIONS_MAX: usize = 16;
 /// After this time a search in a long file goes on at full speed: the caller waits for the beginning of the answer.
 const SLOW_SEARCH_MAX: Duration = Duration::from_secs(15);
 
@@ -34,13 +29,18 @@ pub(super) struct StoredBackups {
     owner: OwnerHandle,
     metrics: Arc<Metrics>,
     body_bytes_max: usize,
-    /// Where the last answers have ended. The next request of the same caller begins there, and not at the start of the file.
-    positions: Mutex<VecDeque<RecordPosition>>,
+    index: Arc<LogIndex>,
 }
 
 impl StoredBackups {
-    pub(super) fn new(disk: Arc<RealDisk>, owner: OwnerHandle, metrics: Arc<Metrics>, body_bytes_max: usize) -> Self {
-        Self { disk, owner, metrics, body_bytes_max, positions: Mutex::default() }
+    pub(super) fn new(
+        disk: Arc<RealDisk>,
+        index: Arc<LogIndex>,
+        owner: OwnerHandle,
+        metrics: Arc<Metrics>,
+        body_bytes_max: usize,
+    ) -> Self {
+        Self { disk, owner, metrics, body_bytes_max, index }
     }
 
     /// Opens the snapshot of this zxid, or the newest one.
@@ -69,7 +69,7 @@ impl StoredBackups {
         let history = KnownHistory { upto: applied.min(durable), last_txns: epochs.last_txns() };
         let disk = self.slow_disk();
         for _ in 0..ATTEMPTS {
-            let position = self.positions.lock().iter().find(|position| position.zxid == after).cloned();
+            let position = self.index.at_or_before(after);
             let (max, body_max) = (ANSWER_BYTES, self.body_bytes_max);
             match find_txns_after(&disk, after, &history, position.as_ref(), max, body_max) {
                 Ok(TxnsAfter::Found(part)) => match open_records(self.disk.log_dir(), &part) {
@@ -77,7 +77,7 @@ impl StoredBackups {
                     records => {
                         let records = records.map_err(failed)?;
                         let (first, last) = (part.first, part.last.zxid);
-                        self.remember(after, part.last);
+                        self.index.note_sent(after, part.last);
                         return Ok(Some(StoredTxns { first, last, records }));
                     }
                 },
@@ -100,12 +100,12 @@ impl StoredBackups {
     }
 
     /// The log is not in the page cache, so a search competes with its flushes for the disk.
-    fn slow_disk(&self) -> ObservedDisk<'_> {
+    fn slow_disk(&self) -> ReportingDisk<'_> {
         let began = Instant::now();
         let mut pace = BackgroundPace::new(&self.metrics, BackgroundSpeed::CatchingUp, began);
-        ObservedDisk::new(&*self.disk, move |bytes| {
+        ReportingDisk::new(&*self.disk, move |bytes| {
             if began.elapsed() < SLOW_SEARCH_MAX {
-                thread::sleep(pace.rest_after(bytes, Instant::now()));
+                pace.sleep_after(bytes);
             }
             Ok(())
         })
@@ -115,15 +115,6 @@ impl StoredBackups {
         let not_now = |why: &str| BackupError::NotNow(why.to_owned());
         let extent = self.owner.inspect(|peer| peer.history_extent()).ok_or_else(|| not_now("the server stops"))?;
         extent.ok_or_else(|| not_now("this server does not serve with a quorum, or keeps nothing on disk"))
-    }
-
-    fn remember(&self, after: Zxid, last: RecordPosition) {
-        let mut positions = self.positions.lock();
-        positions.retain(|position| position.zxid != after && position.zxid != last.zxid);
-        if positions.len() == POSITIONS_MAX {
-            positions.pop_front();
-        }
-        positions.push_back(last);
     }
 }
 

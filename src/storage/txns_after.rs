@@ -75,7 +75,7 @@ pub struct RecordPosition {
 }
 
 /// Finds txns after `after` with together about `bytes_max` bytes, but at least one. `position` can say where the txn `after`
-/// is; without it, the search begins at the start of a file.
+/// or an earlier one is; without it, the search begins at the start of a file.
 ///
 /// # Errors
 /// Damage in the log, and errors of the disk.
@@ -98,12 +98,15 @@ pub fn find_txns_after(
         Search { after, history, snapshots, bytes_max, previous: None, part: None, bytes: 0, is_full: false };
     let mut files = files.iter();
     while let Some(file) = files.next() {
-        let mut reader = match position.and_then(|position| continue_after(disk, position, after, body_bytes_max)) {
-            Some(reader) if reader.file() == file.name => {
-                search.previous = Some(after);
-                reader
-            }
-            _ => open(disk, file, body_bytes_max)?,
+        let mut reader = if let Some(position) = position
+            && position.file == file.name
+            && position.zxid <= after
+            && let Some(reader) = go_to(disk, position, body_bytes_max)
+        {
+            search.previous = Some(position.zxid);
+            reader
+        } else {
+            open(disk, file, body_bytes_max)?
         };
         if let Some(result) = search.read(&mut reader, &files)? {
             return Ok(result);
@@ -119,14 +122,12 @@ fn open(disk: &dyn Disk, file: &LogFile, body_bytes_max: usize) -> Result<Reader
     LogReader::open(source, &file.name, body_bytes_max)
 }
 
-/// Goes to the txn `after`, if it is at `position`. The file may have been truncated or removed since the position was noted.
-fn continue_after(disk: &dyn Disk, position: &RecordPosition, after: Zxid, body_bytes_max: usize) -> Option<Reader> {
-    if position.zxid != after {
-        return None;
-    }
+/// Goes to a txn, if it is still there. The file may have been truncated or removed since the position was noted.
+fn go_to(disk: &dyn Disk, position: &RecordPosition, body_bytes_max: usize) -> Option<Reader> {
     let source = disk.open(Dir::Logs, &position.file, position.offset).ok()?;
     let mut reader = LogReader::continue_at(source, position.offset, &position.file, body_bytes_max);
-    let is_there = matches!(reader.advance(), Ok(LogStep::Record)) && reader.zxid().is_ok_and(|zxid| zxid == after);
+    let is_there =
+        matches!(reader.advance(), Ok(LogStep::Record)) && reader.zxid().is_ok_and(|zxid| zxid == position.zxid);
     is_there.then_some(reader)
 }
 
@@ -391,6 +392,19 @@ mod tests {
         assert_eq!(all.concat(), [(1, 1), (1, 2), (1, 3), (1, 4), (1, 5), (2, 1)]);
         let one = find(&disk, (1, 1), &known, 1);
         assert_eq!(found(&disk, &one), [(1, 2)], "there is always one");
+    }
+
+    #[test]
+    fn the_position_of_any_txn_leads_to_the_same_result() {
+        let disk = log(&[&[(1, 1), (1, 2), (1, 3), (3, 1)], &[(3, 2), (3, 3)]]);
+        let known = history((3, 3), &[]);
+        for before in [(1, 0), (1, 1), (1, 2), (1, 3), (3, 1), (3, 2)] {
+            let TxnsAfter::Found(LogPart { last, .. }) = find(&disk, before, &known, 1) else { panic!("{before:?}") };
+            for after in (0..4).flat_map(|epoch| (0..5).map(move |counter| (epoch, counter))) {
+                let result = find_txns_after(&disk, zxid(after), &known, Some(&last), ALL, 1 << 20);
+                assert_eq!(result.expect("a sound log"), find(&disk, after, &known, ALL), "{after:?} from {last:?}");
+            }
+        }
     }
 
     #[test]

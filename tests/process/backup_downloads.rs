@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::FileExt;
 use std::thread;
 
 use zkd::ids::Zxid;
@@ -74,6 +75,19 @@ fn a_backup_follows_the_log_while_clients_write() {
 
     let answer = get(address, "txn_log?after=0x1f5&wait=1");
     assert_eq!((answer.status, answer.header("last_zxid")), (204, Some("0x1f5")));
+}
+
+#[test]
+fn the_end_of_a_long_file_is_found_without_reading_its_beginning() {
+    let server = Server::standalone(ADMIN_SERVER);
+    let (mut client, data) = (server.connect(), "x".repeat(100_000));
+    client.create("/a", "").expect("created");
+    let zxids: Vec<_> = (0..30).map(|_| Zxid(client.set("/a", &data).expect("set").mzxid)).collect();
+    // A search that came by here would fail.
+    let log = fs::File::options().write(true).open(server.data_dir().join("version-2/log.1")).expect("the log");
+    log.write_all_at(b"damage", 50_000).expect("written");
+    assert_eq!(txns_after(admin_address(&server), zxids[25]), zxids[26..]);
+    assert_eq!(get(admin_address(&server), "txn_log?after=0x5").status, 410);
 }
 
 #[test]

@@ -10,24 +10,24 @@ use crate::storage::{Dir, Disk};
 type OnRead = Arc<Mutex<dyn FnMut(usize) -> io::Result<()> + Send>>;
 
 /// Passes everything on to another disk.
-pub(crate) struct ObservedDisk<'d> {
+pub(crate) struct ReportingDisk<'d> {
     disk: &'d dyn Disk,
     on_read: OnRead,
 }
 
-impl<'d> ObservedDisk<'d> {
+impl<'d> ReportingDisk<'d> {
     /// `on_read` gets the number of bytes after each read. If it fails, so does the read.
     pub(crate) fn new(disk: &'d dyn Disk, on_read: impl FnMut(usize) -> io::Result<()> + Send + 'static) -> Self {
         Self { disk, on_read: Arc::new(Mutex::new(on_read)) }
     }
 }
 
-struct ObservedReader {
+struct ReportingReader {
     source: Box<dyn Read + Send>,
     on_read: OnRead,
 }
 
-impl Read for ObservedReader {
+impl Read for ReportingReader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let count = self.source.read(out)?;
         self.on_read.lock()(count)?;
@@ -35,7 +35,7 @@ impl Read for ObservedReader {
     }
 }
 
-impl Disk for ObservedDisk<'_> {
+impl Disk for ReportingDisk<'_> {
     fn names(&self, dir: Dir) -> io::Result<Vec<String>> {
         self.disk.names(dir)
     }
@@ -46,7 +46,7 @@ impl Disk for ObservedDisk<'_> {
 
     fn open(&self, dir: Dir, name: &str, offset: u64) -> io::Result<Box<dyn Read + Send>> {
         let source = self.disk.open(dir, name, offset)?;
-        Ok(Box::new(ObservedReader { source, on_read: Arc::clone(&self.on_read) }))
+        Ok(Box::new(ReportingReader { source, on_read: Arc::clone(&self.on_read) }))
     }
 
     fn replace(&self, dir: Dir, name: &str, fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<u64> {
