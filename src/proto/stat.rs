@@ -4,7 +4,9 @@ use bytes::BufMut;
 
 use crate::jute::{JuteWrite, Parsed, int, long};
 
-/// The Stat record that clients get (CL-54). It has 68 bytes.
+const ENCODED_BYTES: usize = 68;
+
+/// The Stat record that clients get (CL-54).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stat {
     /// Zxid of its creation.
@@ -67,7 +69,7 @@ impl Stat {
     /// Encodes the record.
     pub fn encode(&self, out: &mut impl BufMut) {
         // So the room in `out` is checked once, and not for each field.
-        let mut bytes = [0; 68];
+        let mut bytes = [0; ENCODED_BYTES];
         let mut rest = &mut bytes[..];
         rest.long(self.czxid);
         rest.long(self.mzxid);
