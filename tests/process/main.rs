@@ -7,6 +7,7 @@
 mod admin_http;
 mod backup;
 mod backup_downloads;
+mod bench;
 mod clickhouse;
 mod client_library;
 mod crashes;

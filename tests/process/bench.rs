@@ -1,0 +1,21 @@
+//! The report of `zkd bench`.
+
+use std::process::Command;
+
+use crate::support::Server;
+
+#[test]
+fn the_histogram_has_the_operations_of_all_kinds() {
+    let server = Server::standalone("");
+    let output = Command::new(env!("CARGO_BIN_EXE_zkd"))
+        .args("bench load --ops get=1,set=1 --connections 2 --count 50 --znodes 5 --json --histogram".split(' '))
+        .args(["--server", &server.client_address().to_string()])
+        .output()
+        .expect("zkd runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    let numbers = |key: &str| -> Vec<f64> { serde_json::from_value(report[key].clone()).expect("numbers") };
+    let (latencies, counts) = (numbers("histogram_us"), numbers("histogram_ops"));
+    assert!(!latencies.is_empty() && latencies.is_sorted() && latencies.len() == counts.len(), "{report}");
+    assert_eq!(Some(counts.iter().sum()), report["ops"].as_f64());
+}
