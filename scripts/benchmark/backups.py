@@ -60,8 +60,11 @@ def one_round(bench: Bench, row: Row, server: servers.Zkd, other: servers.Zkd) -
         return tools(bench, server, backup, backups)
     if row.name == "backup-snapshot":
         return in_turns(server, other, row, backup, TURNS_MAX)
+    turns = max(2, round(bench.options.seconds * 9))
+    if row.name == "backup-none":
+        return in_turns(server, other, row, ["sleep", str(TURNS_MAX)], turns)
     seconds_of(backup)
-    return in_turns(server, other, row, [*backup, "--continuous"], max(2, round(bench.options.seconds * 9)))
+    return in_turns(server, other, row, [*backup, "--continuous"], turns)
 
 
 def seconds_of(command: list[str | Path], output: Path = Path("/dev/null")) -> float:

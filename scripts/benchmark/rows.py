@@ -252,6 +252,7 @@ BACKUP = [
         floor=False),
     Row("backup-log", "backup", "a continuous backup of the log, beside 70 get : 30 set at 4,000/s", BACKUP_FIGURES, BACKUP_LOAD,
         floor=False),
+    Row("backup-none", "backup", "no backup: how much two equal servers differ", BACKUP_FIGURES, BACKUP_LOAD, floor=False),
     Row("backup-tools", "backup", "{znodes:,} znodes of 100 bytes", tuple(Figure(title, f"{key}_seconds", "s") for key, title in [
         ("cp", "cp of the snapshot, and sync"), ("backup", "zkd backup"), ("restore", "zkd restore"), ("export", "zkd export"),
         ("export_files", "zkd export from the data directory"), ("import", "zkd import")]), floor=False),
