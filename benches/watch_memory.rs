@@ -16,15 +16,16 @@ fn resident_bytes() -> u64 {
 }
 
 #[expect(clippy::print_stdout, reason = "it is there to print")]
-fn measure(shape: &str, paths: u32) {
+fn measure(shape: &str, paths: u32, connections: u32) {
     let before = resident_bytes();
     let mut watches = WatchTable::new(1);
     let watchers = REGISTRATIONS / paths;
-    for path in 0..paths {
-        let path = format!("/service/registry/instance-{path:010}");
+    let groups = connections / watchers;
+    for number in 0..paths {
+        let path = format!("/service/registry/instance-{number:010}");
         for watcher in 0..watchers {
-            // Watchers of a path are spread over the connections, as clients of a real service are.
-            watches.add(WatchKind::Data, &path, WatcherId(watcher), WatchModes::ONE_SHOT);
+            // With many groups, neither the watchers of a path nor the paths of a watcher have neighbouring numbers.
+            watches.add(WatchKind::Data, &path, WatcherId(watcher * groups + number % groups), WatchModes::ONE_SHOT);
         }
     }
     let bytes = resident_bytes() - before;
@@ -34,15 +35,16 @@ fn measure(shape: &str, paths: u32) {
 
 fn main() {
     let shapes = [
-        ("1 path with 10,000,000 watchers", 1),
-        ("1,000 paths with 10,000 watchers", 1000),
-        ("100,000 paths with 100 watchers", 100_000),
-        ("1,000,000 paths with 10 watchers", 1_000_000),
+        ("1 path with 10,000,000 watchers", 1, 10_000_000),
+        ("1,000 paths with 10,000 watchers", 1000, 10_000),
+        ("100,000 paths with 100 watchers", 100_000, 100),
+        ("1,000,000 paths with 10 watchers", 1_000_000, 10),
+        ("1,000,000 paths with 10 of 1,000 watchers", 1_000_000, 1000),
     ];
     match std::env::args().nth(1).and_then(|shape| shape.parse::<usize>().ok()) {
         Some(shape) => {
-            if let Some((name, paths)) = shapes.get(shape) {
-                measure(name, *paths);
+            if let Some((name, paths, connections)) = shapes.get(shape) {
+                measure(name, *paths, *connections);
             }
         }
         // Each shape in a process of its own: an allocator does not give back all that it had.
