@@ -105,6 +105,11 @@ pub const CONFIG: &str = "/zookeeper/config";
 /// If getACL has this before a path, the Stat in the answer has the stored owner, which tells containers and TTLs. Other servers than
 /// zkd answer that there is no such znode.
 pub const STORED_OWNER: &str = "/zookeeper/stored-owner";
+/// If a part of a multi has this before its path, setData names the version that the znode gets, and create names the sequence number
+/// that its parent has reached. Other leaders than zkd answer that there is no such znode.
+pub const RAISE_COUNTER: &str = "/zookeeper/raise-counter";
+/// No counter of sequence numbers is raised above this. It overflows at 2^31, and the znode is of no use from then on.
+pub const NEXT_SEQUENCE_MAX: i32 = 2_000_000_000;
 
 #[cfg(test)]
 mod tests {

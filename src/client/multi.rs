@@ -1,10 +1,13 @@
 //! Several operations in one transaction.
 
+use std::borrow::Cow;
+
 use super::error::ClientError;
 use super::operations::CreateMode;
 use super::path::validate;
 use crate::jute::{JuteError, JuteWrite, int, text};
-use crate::proto::{AclBytes, ErrorCode, MultiHeader, OpCode, Stat};
+use crate::path::RAISE_COUNTER;
+use crate::proto::{AclBytes, ErrorCode, MultiHeader, OPEN_ACL, OpCode, Stat};
 
 /// One operation of [`super::Client::multi`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -43,6 +46,20 @@ pub enum Op<'a> {
         /// The expected version of its data, -1 for any.
         version: i32,
     },
+    /// Replaces the data of a znode, and raises its version. Only zkd can do this: see [`RAISE_COUNTER`].
+    SetDataWithVersion {
+        /// Its path.
+        path: &'a str,
+        /// The new data; `None` is null.
+        data: Option<&'a [u8]>,
+        /// The version that it gets.
+        version: i32,
+    },
+    /// Creates an empty znode, after whose number the sequence numbers of its parent go on. Only zkd can do this.
+    CreateWithSequenceNumber {
+        /// Its path, which ends in ten digits.
+        path: &'a str,
+    },
 }
 
 impl<'a> Op<'a> {
@@ -51,7 +68,19 @@ impl<'a> Op<'a> {
             Self::Create { path, .. }
             | Self::Delete { path, .. }
             | Self::SetData { path, .. }
-            | Self::Check { path, .. } => path,
+            | Self::Check { path, .. }
+            | Self::SetDataWithVersion { path, .. }
+            | Self::CreateWithSequenceNumber { path } => path,
+        }
+    }
+
+    /// `path` with the prefix that this operation needs.
+    pub(super) fn with_prefix<'p>(&self, path: &'p str) -> Cow<'p, str> {
+        match self {
+            Self::SetDataWithVersion { .. } | Self::CreateWithSequenceNumber { .. } => {
+                [RAISE_COUNTER, path.trim_end_matches('/')].concat().into()
+            }
+            Self::Create { .. } | Self::Delete { .. } | Self::SetData { .. } | Self::Check { .. } => path.into(),
         }
     }
 
@@ -59,7 +88,8 @@ impl<'a> Op<'a> {
         match self {
             Self::Create { mode, .. } => mode.op(),
             Self::Delete { .. } => OpCode::DELETE,
-            Self::SetData { .. } => OpCode::SET_DATA,
+            Self::SetData { .. } | Self::SetDataWithVersion { .. } => OpCode::SET_DATA,
+            Self::CreateWithSequenceNumber { .. } => OpCode::CREATE,
             Self::Check { .. } => OpCode::CHECK,
         }
     }
@@ -75,7 +105,8 @@ impl<'a> Op<'a> {
     pub(super) fn put_record(&self, out: &mut Vec<u8>) {
         match self {
             Self::Create { data, acl, mode, .. } => mode.put_record(out, *data, *acl),
-            Self::SetData { data, version, .. } => {
+            Self::CreateWithSequenceNumber { .. } => CreateMode::Persistent.put_record(out, None, OPEN_ACL),
+            Self::SetData { data, version, .. } | Self::SetDataWithVersion { data, version, .. } => {
                 out.buffer(*data);
                 out.int(*version);
             }

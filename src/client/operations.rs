@@ -183,6 +183,12 @@ impl Client {
         self.ask(OpCode::GET_ACL, WatchChange::None, path, |_| (), decode_acl_and_stat)
     }
 
+    /// As [`Client::get_acl`], for a path of the server.
+    pub fn get_acl_outside_chroot(&self, path: &str) -> Pending<(Vec<Acl<'static>>, Stat)> {
+        let answer = self.send(OpCode::GET_ACL, WatchChange::None, |out| out.ustring(path));
+        Pending::new(answer, Some(path), decode_acl_and_stat)
+    }
+
     /// As [`Client::get_acl`], but the Stat has the owner as the server stores it. Only zkd knows this: see [`STORED_OWNER`].
     pub fn get_acl_and_stored_owner(&self, path: &str) -> Pending<(Vec<Acl<'static>>, Stat)> {
         if let Err(error) = validate(path) {
@@ -219,12 +225,12 @@ impl Client {
         let answer = self.send(OpCode::MULTI, WatchChange::None, |out| {
             for op in ops {
                 MultiHeader { op: op.code(), done: false, error: -1 }.encode(out);
-                out.ustring(&self.server_path(op.path()));
+                out.ustring(&op.with_prefix(&self.server_path(op.path())));
                 op.put_record(out);
             }
             MultiHeader::END.encode(out);
         });
-        let paths: Vec<_> = ops.iter().map(|op| op.path().to_owned()).collect();
+        let paths: Vec<_> = ops.iter().map(|op| op.with_prefix(op.path()).into_owned()).collect();
         Pending::new(answer, None, move |record| decode_results(record, &paths))
     }
 

@@ -3,6 +3,7 @@
 
 mod clickhouse;
 mod multi;
+mod raised_counters;
 mod unsafe_for_apache;
 
 use std::borrow::Cow;

@@ -3,15 +3,19 @@
     export_import.py --zkd target/release/zkd
 
 A subtree with all kinds of znodes goes from Apache to zkd and back to Apache, from server to server and from
-data directories. What arrives must be the same. Takes about 15 seconds.
+data directories. What arrives must be the same. An Apache follower must apply the versions and
+sequence numbers that a zkd leader has raised for an import. Takes about 30 seconds.
 """
 import os
+import re
 import subprocess
 import sys
 import tempfile
 
 from support.client import Client
-from support.codes import CONTAINER, EPHEMERAL, TTL
+from support.codes import CONTAINER, EPHEMERAL, SEQUENTIAL, TTL
+from support.ensemble import Ensemble, apache39
+from support.ensemble import zkd as zkd_kind
 from support.program import argument_parser
 from support.request_bodies import create_body
 from support.servers import Apache39, Zkd
@@ -39,6 +43,10 @@ def fill(client):
     client.create("/app/secret", b"s", 0, [(ALL, "auth", ""), (READ, "ip", "10.0.0.0/8")])
     client.create("/app/secret/below", b"s", 0, [(ALL, "auth", "")])
     client.create("/app/read-only", b"r", 0, [(READ, "world", "anyone")])
+    client.create("/app/queue")
+    for _ in range(3):
+        client.delete(client.create("/app/queue/item-", b"", SEQUENTIAL))
+        client.set("/app/queue", b"changed")
     client.create("/app/many")
     for number in range(MANY):
         client.create("/app/many/%d" % number, b"%d" % number)
@@ -65,6 +73,26 @@ def require_same(what, found, expected):
         sys.exit("%s: expected %d lines, found %d" % (what, expected.count("\n"), found.count("\n")))
 
 
+def without_counters(lines):
+    return re.sub(r',"(version|next_sequence)":\d+', "", lines)
+
+
+def check_apache_follower(binary, lines):
+    with Ensemble([apache39, zkd_kind(binary), zkd_kind(binary)], extra=SETTINGS) as ensemble:
+        ensemble.make_last_member_lead()
+        follower = ensemble[1]
+        address = "127.0.0.1:%d" % follower.port
+        assert run_import(binary, lines, address, "--to", "/app") == 0, "the import through Apache has failed"
+        found = export(binary, address, "/app/queue")
+        assert '"version":3,"next_sequence":3' in found, found
+        assert follower.mntr()["digest_mismatches_count"] == "0", "Apache has another digest than its leader"
+        # After a restart, the numbers come from the logs.
+        ensemble.make_last_member_lead()
+        created = ensemble.with_client(follower, lambda client: client.create("/app/queue/item-", b"", SEQUENTIAL))
+        assert created == "/app/queue/item-0000000003", created
+        ensemble.assert_no_errors()
+
+
 def main():
     args = argument_parser(__doc__).parse_args()
     with Apache39(extra=SETTINGS) as apache, Zkd(args.zkd, extra=SETTINGS) as zkd:
@@ -84,10 +112,14 @@ def main():
         for server, address in ((zkd, zkd_address), (apache, apache_address)):
             code = run_import(args.zkd, whole, address, "--to", "/copies/1", "--parents")
             assert code == 0, "the import into %s ended with %d" % (server.name, code)
-            require_same("the copy on " + server.name, export(args.zkd, server.data_dir, "/copies/1"), whole)
+            copy = export(args.zkd, server.data_dir, "/copies/1")
+            # Apache cannot raise counters.
+            compared = (copy, whole) if server is zkd else map(without_counters, (copy, whole))
+            require_same("the copy on " + server.name, *compared)
             differs = run_import(args.zkd, whole, address, "--to", "/copies/1", "--diff", "--delete", *AUTH)
             assert differs == 0, "--diff on %s ended with %d" % (server.name, differs)
         client.close_session()
+    check_apache_follower(args.zkd, whole)
     print("%d znodes went from Apache to zkd and back" % (whole.count("\n") - 1))
 
 

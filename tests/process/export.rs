@@ -27,28 +27,28 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-fn address(server: &Server) -> String {
+pub(crate) fn address(server: &Server) -> String {
     server.client_address().to_string()
 }
 
-fn client(server: &Server) -> Client {
+pub(crate) fn client(server: &Server) -> Client {
     let client = Client::start(Options::new(address(server).parse().expect("valid")), drop).expect("a thread");
     assert!(client.wait_until_connected());
     client
 }
 
 /// The lines of an export, without the first one, which names the source and the time.
-fn znodes(export: &str) -> Vec<&str> {
+pub(crate) fn znodes(export: &str) -> Vec<&str> {
     export.lines().skip(1).collect()
 }
 
 /// A file for an import.
-struct ImportFile {
+pub(crate) struct ImportFile {
     directory: TempDir,
 }
 
 impl ImportFile {
-    fn new(text: impl AsRef<[u8]>) -> Self {
+    pub(crate) fn new(text: impl AsRef<[u8]>) -> Self {
         let file = Self { directory: tempfile::tempdir().expect("a directory") };
         fs::write(file.path(), text).expect("written");
         file
@@ -58,7 +58,7 @@ impl ImportFile {
         self.directory.path().join("znodes.jsonl")
     }
 
-    fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         self.path().display().to_string()
     }
 }
@@ -112,7 +112,7 @@ fn a_subtree_is_the_same_after_a_round_trip() {
     let expected: Vec<_> = znodes(&exported).into_iter().filter(|line| !line.contains("end_of")).collect();
     assert_eq!(visible, expected);
     let below_chroot = succeed(&["export", &format!("{source}/app/jobs")]);
-    assert!(below_chroot.contains(r#"{"path":"/","data":"","container":true}"#), "{below_chroot}");
+    assert!(below_chroot.contains(r#"{"path":"/","data":"","container":true,"next_sequence":1}"#), "{below_chroot}");
     assert!(seen.contains(r#"{"path":"/lock","data":"session","ephemeral":true}"#), "{seen}");
     let copy = ImportFile::new(&seen);
     succeed(&["import", &copy.name(), "--server", &address(&to), "--to", "/copies/1", "--parents"]);
@@ -226,7 +226,7 @@ fn assert_complete(server: &Server) {
     let exported = succeed(&["export", &server.data_dir().display().to_string(), "/many"]);
     let znodes = znodes(&exported);
     assert_eq!(znodes.len(), MANY + 2);
-    let is_final = |line: &&str| line.ends_with(r#""acl":["digest:bob:hash=:cdrwa"]}"#);
+    let is_final = |line: &&str| line.contains(r#""acl":["digest:bob:hash=:cdrwa"]"#);
     assert_eq!(znodes.iter().filter(|line| is_final(line)).count(), MANY + 1, "the ACLs are those of the file");
 }
 
@@ -276,7 +276,7 @@ fn export_and_import_work_in_pipes() {
     let mut export = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("zkd starts");
     let mut first = String::new();
     BufReader::with_capacity(64, export.stdout.take().expect("a pipe")).read_line(&mut first).expect("a line");
-    assert!(first.starts_with("{\"zkd_export_format\":1,"), "{first}");
+    assert!(first.starts_with("{\"zkd_export_format\":2,"), "{first}");
     let mut errors = String::new();
     export.stderr.take().expect("a pipe").read_to_string(&mut errors).expect("text");
     assert_eq!((export.wait().expect("a child").success(), errors.as_str()), (true, ""));

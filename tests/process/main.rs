@@ -12,6 +12,8 @@ mod clickhouse;
 mod client_library;
 mod crashes;
 mod export;
+mod export_counters;
+mod export_from_keeper;
 mod file_descriptors;
 mod keytabs;
 mod metrics_https;

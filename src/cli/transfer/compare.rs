@@ -8,6 +8,7 @@ use clap::ValueEnum;
 use super::acl_text::entry_text;
 use super::connect::explain;
 use super::export::{hides_hashes, is_open};
+use super::format::Counters;
 use super::identities::{IMPORT_USER, Identities};
 use super::import_file::ImportFile;
 use super::live_znode::{AskedZnode, LiveZnode, ReadAhead, exists};
@@ -85,7 +86,7 @@ pub(super) fn compare(
         progress.add(1);
         let path = path_below(root, &znode.path);
         if !root_exists {
-            return comparison.decide(line, &path, znode.acl.as_deref(), &[Difference::Missing]);
+            return comparison.decide(line, &path, znode.acl.as_deref(), znode.counters, &[Difference::Missing]);
         }
         while asked.len() >= read_ahead.limit() {
             if let Some(compared) = asked.pop_front() {
@@ -96,6 +97,7 @@ pub(super) fn compare(
             line,
             data: znode.data.map(Cow::into_owned),
             acl: znode.acl.map(|acl| acl.into_iter().map(owned).collect()),
+            counters: znode.counters,
             asked: AskedZnode::ask(client, path),
         });
         Ok(())
@@ -111,6 +113,7 @@ struct Compared {
     line: usize,
     data: Option<Vec<u8>>,
     acl: Option<Vec<Acl<'static>>>,
+    counters: Counters,
     asked: AskedZnode,
 }
 
@@ -125,7 +128,7 @@ struct Comparison<'a> {
 impl Comparison<'_> {
     /// Waits for the server's znode. Returns how many bytes its data has.
     fn finish(&mut self, compared: Compared) -> anyhow::Result<usize> {
-        let Compared { line, data, acl, asked } = compared;
+        let Compared { line, data, acl, counters, asked } = compared;
         let path = asked.path.clone();
         let client = self.target.client;
         let mut bytes = 0;
@@ -144,7 +147,7 @@ impl Comparison<'_> {
             Err(error) if error.is(ErrorCode::NO_AUTH) => vec![Difference::Unreadable],
             Err(error) => return Err(explain(client, error)),
         };
-        self.decide(line, &path, acl.as_deref(), &differences)?;
+        self.decide(line, &path, acl.as_deref(), counters, &differences)?;
         Ok(bytes)
     }
 
@@ -153,6 +156,7 @@ impl Comparison<'_> {
         line: usize,
         path: &str,
         acl: Option<&[Acl<'_>]>,
+        counters: Counters,
         differences: &[Difference],
     ) -> anyhow::Result<()> {
         let steps = &mut self.steps[line];
@@ -162,7 +166,7 @@ impl Comparison<'_> {
                 self.counts.missing += 1;
                 steps.add(Steps::CREATE);
                 let needed = if steps.has(Steps::HAS_CHILDREN) { Perms::READ | Perms::CREATE } else { Perms::READ };
-                if !self.target.identities.have(needed, acl) {
+                if !self.target.identities.have(needed | counters.needed_perms(), acl) {
                     steps.add(Steps::SET_ACL);
                 }
             }

@@ -11,9 +11,10 @@ use jiff::Timestamp;
 
 use super::connect::{connect, explain};
 use super::database_tree;
-use super::format::{self, FORMAT, Header, Lifetime, Znode};
+use super::format::{self, Counters, FORMAT, Header, Lifetime, Znode};
 use super::identities::AuthArgs;
 use super::live_znode::{AskedZnode, LiveZnode};
+use super::server_kind::ServerKind;
 use super::server_tree::ServerTree;
 use crate::cli::client_args::ClientArgs;
 use crate::cli::interrupt::{Interrupt, is_interrupted};
@@ -113,7 +114,8 @@ fn export_database(args: &ExportArgs, interrupt: Interrupt) -> anyhow::Result<()
     let mut write = |path: &str, znode: ZnodeRef<'_>| {
         let lifetime = lifetime(database_tree::owner(znode));
         let acl = znode.acl();
-        output.write(path, znode.data(), (acl != OPEN_ACL).then(|| acl.entries()), lifetime)
+        let counters = Counters::of_zookeeper(&znode.stat());
+        output.write(path, znode.data(), (acl != OPEN_ACL).then(|| acl.entries()), lifetime, counters)
     };
     write(&args.path, root)?;
     database_tree::each_below(tree, &args.path, write)?;
@@ -132,6 +134,7 @@ const fn lifetime(owner: ZnodeOwner) -> Lifetime {
 }
 
 fn export_server(args: &ExportArgs, client: &Client, interrupt: Interrupt) -> anyhow::Result<()> {
+    let kind = ServerKind::ask(client);
     let root =
         AskedZnode::ask_with_owner(client, args.path.clone()).wait(client).map_err(|error| explain(client, error))?;
     let Some(root) = root else { bail!("{} does not exist in {}", args.path, args.source) };
@@ -140,12 +143,12 @@ fn export_server(args: &ExportArgs, client: &Client, interrupt: Interrupt) -> an
     }
     let num_children = root.stat.num_children;
     let mut output = Output::start(args, None, None, interrupt)?;
-    output.write_live(&args.path, root)?;
-    let mut tree = ServerTree::below(client, &args.path, num_children).with_owners();
+    output.write_live(&args.path, root, kind)?;
+    let mut tree = ServerTree::below(client, kind, &args.path, num_children).with_owners();
     let mut unreadable = 0u64;
     while let Some((path, znode)) = tree.next()? {
         match znode {
-            Ok(znode) if !hides_hashes(&znode.acl) => output.write_live(&path, znode)?,
+            Ok(znode) if !hides_hashes(&znode.acl) => output.write_live(&path, znode, kind)?,
             Err(error) if !error.is(ErrorCode::NO_AUTH) => return Err(explain(client, error)),
             _ if args.skip_unreadable => {
                 unreadable += 1;
@@ -204,13 +207,19 @@ impl<'a> Output<'a> {
         Ok(Self { args, out, progress, interrupt, written: 0, ephemerals: 0, lacks_owners: false })
     }
 
-    fn write_live(&mut self, path: &str, znode: LiveZnode) -> anyhow::Result<()> {
+    fn write_live(&mut self, path: &str, znode: LiveZnode, kind: ServerKind) -> anyhow::Result<()> {
         self.lacks_owners |= znode.owner.is_none();
         let lifetime = match znode.stat.ephemeral_owner {
             0 => znode.owner.map_or(Lifetime::Persistent, lifetime),
             _ => Lifetime::Ephemeral,
         };
-        self.write(path, znode.data.as_deref(), Some(znode.acl).filter(|acl| !is_open(acl)), lifetime)
+        self.write(
+            path,
+            znode.data.as_deref(),
+            Some(znode.acl).filter(|acl| !is_open(acl)),
+            lifetime,
+            kind.counters(&znode.stat),
+        )
     }
 
     fn write(
@@ -219,6 +228,7 @@ impl<'a> Output<'a> {
         data: Option<&[u8]>,
         acl: Option<Vec<Acl<'_>>>,
         lifetime: Lifetime,
+        counters: Counters,
     ) -> anyhow::Result<()> {
         self.interrupt.check()?;
         self.progress.add(1);
@@ -233,7 +243,7 @@ impl<'a> Output<'a> {
         };
         self.written += 1;
         let data = data.map(Cow::Borrowed);
-        Ok(Znode { path: Cow::Borrowed(path), data, acl, lifetime }.write(&mut self.out)?)
+        Ok(Znode { path: Cow::Borrowed(path), data, acl, lifetime, counters }.write(&mut self.out)?)
     }
 
     fn finish(mut self) -> anyhow::Result<()> {

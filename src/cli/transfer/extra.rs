@@ -4,6 +4,7 @@ use std::collections::{HashSet, VecDeque};
 
 use super::compare::Target;
 use super::connect::explain;
+use super::server_kind::ServerKind;
 use super::server_tree::ServerTree;
 use super::survey::Survey;
 use crate::cli::interrupt::Interrupt;
@@ -23,7 +24,7 @@ pub(super) fn find_extra(target: &Target<'_>, survey: &Survey, interrupt: &Inter
     let root_stat = client.exists(root, Watch::No).wait().map_err(|error| explain(client, error))?;
     let Some(root_stat) = root_stat else { return Ok(Vec::new()) };
     let (mut extra, mut kept) = (Vec::new(), HashSet::new());
-    let mut tree = ServerTree::below(client, root, root_stat.num_children);
+    let mut tree = ServerTree::below(client, ServerKind::ask(client), root, root_stat.num_children);
     while let Some((path, znode)) = tree.next()? {
         interrupt.check()?;
         let is_ephemeral = znode.map_err(|error| explain(client, error))?.stat.ephemeral_owner != 0;

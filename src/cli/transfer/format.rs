@@ -1,18 +1,19 @@
 //! The file format of exports: JSON Lines, one znode a line, parents before children.
 //!
 //! ```text
-//! {"zkd_export_format":1,"source":"zk1:2181","path":"/app","time":"2026-12-20T10:15:00Z"}
+//! {"zkd_export_format":2,"source":"zk1:2181","path":"/app","time":"2026-12-20T10:15:00Z"}
 //! {"path":"/","data":"The exported znode itself is always /."}
 //! {"path":"/mode","data":"fast","acl":["world:anyone:r","digest:bob:WMhuRHN9ZBJcsOhQx+LNvXSnNCE=:cdrwa"]}
 //! {"path":"/key","data_base64":"3q2+7w=="}
 //! {"path":"/null"}
-//! {"path":"/jobs","data":"","container":true}
+//! {"path":"/jobs","data":"","container":true,"version":3,"next_sequence":42}
 //! {"path":"/jobs/1","data":"","ttl_ms":60000}
 //! {"end_of_export":true,"znodes":6}
 //! ```
 //!
 //! The last line shows that the export was not cut short. The number in it is for readers: it may be wrong after the file was edited.
-//! Files that people write by hand need neither the first nor the last line.
+//! Files that people write by hand need neither the first nor the last line. Format 1 is the same without `version` and
+//! `next_sequence`.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
@@ -24,11 +25,11 @@ use serde::{Deserialize, Serialize};
 
 use super::acl_text;
 use crate::cli::safe_text::json_line;
-use crate::proto::Acl;
+use crate::proto::{Acl, Perms, Stat};
 use crate::tree::TTL_MAX_MS;
 
 /// The number of the format that this program writes, and the newest that it reads.
-pub(super) const FORMAT: u32 = 1;
+pub(super) const FORMAT: u32 = 2;
 
 /// The first line.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -70,6 +71,29 @@ pub(super) enum Lifetime {
     Ephemeral,
 }
 
+/// The numbers of a znode that applications rely on. Both are 0 for a new znode.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Counters {
+    /// The version of its data.
+    pub(super) version: i32,
+    /// The number that its next child gets, if that is a sequential znode.
+    pub(super) next_sequence: i32,
+}
+
+impl Counters {
+    /// ZooKeeper numbers children by counting their creations. `cversion` counts creations and deletions, and may overflow.
+    pub(super) const fn of_zookeeper(stat: &Stat) -> Self {
+        let creations = stat.cversion.wrapping_add(stat.num_children).cast_unsigned() / 2;
+        Self { version: stat.version, next_sequence: creations.cast_signed() }
+    }
+
+    /// What an import needs on a znode to raise its counters to these.
+    pub(super) fn needed_perms(self) -> Perms {
+        let for_version = if self.version > 0 { Perms::WRITE } else { Perms(0) };
+        if self.next_sequence > 0 { for_version | Perms::CREATE | Perms::DELETE } else { for_version }
+    }
+}
+
 /// A znode in a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Znode<'a> {
@@ -80,6 +104,7 @@ pub(super) struct Znode<'a> {
     /// `None` allows everything to everybody.
     pub(super) acl: Option<Vec<Acl<'a>>>,
     pub(super) lifetime: Lifetime,
+    pub(super) counters: Counters,
 }
 
 /// What a line contains.
@@ -127,6 +152,10 @@ struct ZnodeFields<'a> {
     ttl_ms: Option<i64>,
     #[serde(default, skip_serializing_if = "is_false")]
     ephemeral: bool,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    version: i32,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    next_sequence: i32,
 }
 
 /// An export has a list, because ids of the scheme x509 contain commas. People may also write one text, as in the shell.
@@ -139,6 +168,10 @@ enum AclField {
 
 const fn is_false(value: &bool) -> bool {
     !*value
+}
+
+const fn is_zero(value: &i32) -> bool {
+    *value == 0
 }
 
 impl Header {
@@ -175,6 +208,8 @@ impl Znode<'_> {
             container: self.lifetime == Lifetime::Container,
             ttl_ms: if let Lifetime::TtlMs(ttl_ms) = self.lifetime { Some(ttl_ms) } else { None },
             ephemeral: self.lifetime == Lifetime::Ephemeral,
+            version: self.counters.version,
+            next_sequence: self.counters.next_sequence,
         };
         write_line(&fields, out)
     }
@@ -221,7 +256,8 @@ impl<'a> Line<'a> {
             (false, Some(_), false) => return Err(LineError::Ttl),
             _ => return Err(LineError::TwoLifetimes),
         };
-        Ok(Self::Znode(Znode { path: fields.path, data, acl, lifetime }))
+        let counters = Counters { version: fields.version, next_sequence: fields.next_sequence };
+        Ok(Self::Znode(Znode { path: fields.path, data, acl, lifetime, counters }))
     }
 
     /// `None` if the line is neither the first nor the last one of an export.
@@ -248,7 +284,6 @@ fn decode_base64(text: &str) -> Result<Vec<u8>, base64::DecodeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proto::Perms;
 
     fn written(znode: &Znode<'_>) -> String {
         let mut line = Vec::new();
@@ -257,7 +292,13 @@ mod tests {
     }
 
     fn znode(path: &'static str, data: Option<&'static [u8]>) -> Znode<'static> {
-        Znode { path: path.into(), data: data.map(Cow::Borrowed), acl: None, lifetime: Lifetime::Persistent }
+        Znode {
+            path: path.into(),
+            data: data.map(Cow::Borrowed),
+            acl: None,
+            lifetime: Lifetime::Persistent,
+            counters: Counters::default(),
+        }
     }
 
     fn refusal(line: &str) -> String {
@@ -290,6 +331,15 @@ mod tests {
     }
 
     #[test]
+    fn the_next_sequence_number_is_found_after_cversion_has_overflowed() {
+        for (created, num_children) in [(0, 0), (5, 5), (5, 0), (120, 3), (1_500_000_000, 7)] {
+            let cversion = i32::wrapping_mul(created, 2).wrapping_sub(num_children);
+            let stat = Stat { cversion, num_children, ..Stat::default() };
+            assert_eq!(Counters::of_zookeeper(&stat).next_sequence, created);
+        }
+    }
+
+    #[test]
     fn a_wrong_line_is_explained() {
         for (line, reason) in [
             ("{", "EOF while parsing an object at character 1"),
@@ -303,7 +353,7 @@ mod tests {
             (r#"{"path":"/a","acl":["world:anyone"]}"#, "does not have the form"),
             (r#"{"path":"/a","ttl_ms":0}"#, "ttl_ms must be between 1 and"),
             (r#"{"path":"/a","ttl_ms":1,"container":true}"#, "either a container"),
-            (r#"{"zkd_export_format":2,"path":"/"}"#, "format 2 is newer than this zkd"),
+            (r#"{"zkd_export_format":3,"path":"/"}"#, "format 3 is newer than this zkd"),
         ] {
             assert!(refusal(line).contains(reason), "{line}: {}", refusal(line));
         }
@@ -363,6 +413,7 @@ mod tests {
             data: random.choice(data).expect("three").map(Cow::Owned),
             acl: (!acl.is_empty()).then_some(acl),
             lifetime: random.choice(lifetimes).expect("four"),
+            counters: Counters { version: random.i32(0..3), next_sequence: random.i32(0..3) },
         }
     }
 }

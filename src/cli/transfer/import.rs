@@ -34,7 +34,8 @@ If an import is interrupted, run it again: znodes that are already there with th
 --on-conflict says.\n\n\
 The whole file is checked before anything is written. ACLs that would keep the import from its work are set at the end; until then they \
 also have an entry for the user zkd-import, whose password only somebody with the file can know.\n\n\
-Existing znodes keep their kind: clients cannot see which are containers or have a TTL.\n\n\
+Existing znodes keep their kind: clients cannot see which are containers or have a TTL. If a zkd leads the ensemble, versions and \
+sequence numbers are raised to those of the file; --diff does not show that.\n\n\
 Exit codes: 0 done, or --diff has found no difference; 1 failed, or --diff has found differences; 2 the command line is invalid, or \
 --diff has failed.\n\n\
 Examples:\n  \
@@ -124,27 +125,26 @@ impl Import<'_> {
         }
         self.prepare_parents()?;
         let mut total = Written::default();
-        let (counts, deleted) = loop {
+        let (counts, counters, deleted) = loop {
             let counts = self.compare()?;
             let extra = self.find_extra()?;
-            let mut progress = Progress::start("importing", Unit::Znodes, Some(counts.missing));
+            let progress = Progress::start("importing", Unit::Znodes, Some(counts.missing));
             let (written, outcome) = write(
                 &mut self.file,
                 &self.survey,
                 &self.target,
                 &digest_id(credentials.as_bytes()),
-                (&mut progress, &self.interrupt),
+                (progress, &self.interrupt),
             );
-            drop(progress);
             total.znodes += written.znodes;
             total.acls += written.acls;
             let outcome = outcome.and_then(|()| delete_extra(self.target.client, &extra, &self.interrupt));
             match outcome {
-                Ok(()) => break (counts, extra.len() as u64),
+                Ok(()) => break (counts, written.counters, extra.len() as u64),
                 // Without progress, the next attempt would fail in the same way.
                 Err(error)
                     if is_lost(&error)
-                        && written.znodes + written.acls > 0
+                        && written.znodes + written.counters.raised + written.acls > 0
                         && self.target.client.wait_until_connected() =>
                 {
                     print_error_line("zkd: the connection was lost; the import goes on with another one");
@@ -169,6 +169,14 @@ impl Import<'_> {
         let notes = notes.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}"));
         let (written, root) = (total.znodes, self.target.root);
         print_error_line(format!("zkd: wrote {written} znodes to {root}{}", notes.collect::<String>()));
+        if let Some(reason) = counters.reason {
+            print_error_line(format!(
+                "zkd: {} znodes have a lower version or next_sequence than in the file: {}. If such a znode has sequential \
+                 children, new ones can sort before them or fail",
+                counters.refused,
+                Safe(&reason)
+            ));
+        }
         Ok(ExitCode::SUCCESS)
     }
 

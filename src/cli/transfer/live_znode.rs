@@ -2,7 +2,7 @@
 
 use super::connect::{explain, is_connection_lost};
 use crate::client::{Client, ClientError, Pending, Watch};
-use crate::proto::{Acl, ErrorCode, Stat};
+use crate::proto::{Acl, ErrorCode, OPEN_ACL, Stat};
 use crate::tree::{TtlEncoding, ZnodeOwner};
 
 /// How often a read is repeated after the connection was lost.
@@ -58,6 +58,8 @@ impl AskedZnode {
         match (data, acl) {
             (Ok((data, stat)), Ok((acl, stored))) => {
                 let owner = with_owner.then(|| ZnodeOwner::from_stored(stored.ephemeral_owner, TtlEncoding::TopByte));
+                // ClickHouse Keeper stores no entry for `world:anyone`.
+                let acl = if acl.is_empty() { OPEN_ACL.entries() } else { acl };
                 Ok(Some(LiveZnode { data, stat, acl, owner }))
             }
             (Err(error), _) if error.is(ErrorCode::NO_NODE) => Ok(None),

@@ -5,11 +5,12 @@
 //!
 //! 1. [`survey`] checks every line. A wrong line is reported before anything is written.
 //! 2. [`compare`] reads what the server has, and decides for each znode what to do.
-//! 3. [`write`] creates and changes znodes, then sets ACLs that would have kept the import from its work.
+//! 3. [`write`] creates and changes znodes, raises their [`counters`], then sets ACLs that would have kept the import from its work.
 
 mod acl_text;
 mod compare;
 mod connect;
+mod counters;
 mod database_tree;
 mod export;
 mod extra;
@@ -18,6 +19,7 @@ mod identities;
 mod import;
 mod import_file;
 mod live_znode;
+mod server_kind;
 mod server_tree;
 mod survey;
 mod write;

@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 
 use super::connect::{explain, is_connection_lost};
 use super::live_znode::{AskZnode, AskedZnode, LiveZnode, ReadAhead, repeat};
-use super::{SYSTEM_NAME, SYSTEM_PATH, child_path};
+use super::server_kind::ServerKind;
+use super::{SYSTEM_PATH, child_path};
 use crate::client::{Client, ClientError, Pending, Watch};
 use crate::proto::{ErrorCode, Stat};
 
@@ -31,8 +32,8 @@ pub(super) struct ServerTree<'a> {
 struct Family {
     parent: String,
     count: i32,
-    /// Whether one of them is `/zookeeper`, which is left out.
-    has_system_znode: bool,
+    /// Those of the server itself, which are left out.
+    system_names: &'static [&'static str],
     names: Names,
     /// Those that were asked for, in order.
     asked: VecDeque<AskedZnode>,
@@ -48,10 +49,12 @@ enum Names {
 }
 
 impl<'a> ServerTree<'a> {
-    /// Begins with the children of `root`, except for the znode `/zookeeper` of the servers themselves.
-    pub(super) fn below(client: &'a Client, root: &str, num_children: i32) -> Self {
+    /// Begins with the children of `root`, except for the znodes of the server itself.
+    pub(super) fn below(client: &'a Client, kind: ServerKind, root: &str, num_children: i32) -> Self {
         let mut family = Family::new(root.to_owned(), num_children);
-        family.has_system_znode = root == "/" && client.server_path(SYSTEM_PATH) == SYSTEM_PATH;
+        if root == "/" && client.server_path(SYSTEM_PATH) == SYSTEM_PATH {
+            family.system_names = kind.system_names();
+        }
         Self { client, families: vec![family], read_ahead: ReadAhead::new(), asked: 0, ask_znode: AskedZnode::ask }
     }
 
@@ -124,14 +127,7 @@ impl<'a> ServerTree<'a> {
 
 impl Family {
     const fn new(parent: String, count: i32) -> Self {
-        Self {
-            parent,
-            count,
-            has_system_znode: false,
-            names: Names::Unknown,
-            asked: VecDeque::new(),
-            below: Vec::new(),
-        }
+        Self { parent, count, system_names: &[], names: Names::Unknown, asked: VecDeque::new(), below: Vec::new() }
     }
 
     /// Asks for up to `count` more znodes.
@@ -177,9 +173,7 @@ impl Family {
                 return Err(error.context(context));
             }
         };
-        if self.has_system_znode {
-            names.retain(|name| name != SYSTEM_NAME);
-        }
+        names.retain(|name| !self.system_names.contains(&name.as_str()));
         self.names = Names::Known(names.into_iter());
         Ok(())
     }

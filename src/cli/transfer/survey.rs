@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use anyhow::{Context, bail};
 use aws_lc_rs::digest::{self, SHA256};
 
-use super::format::{Header, Line};
+use super::format::{Counters, Header, Line};
 use super::identities::Identities;
 use super::import_file::{ImportFile, checked, place};
 use crate::cli::interrupt::Interrupt;
@@ -45,11 +45,13 @@ impl Steps {
 pub(super) struct Survey {
     pub(super) header: Option<Header>,
     pub(super) znodes: u64,
+    /// How many of them have a version or a sequence number.
+    pub(super) znodes_with_counters: u64,
     /// For each line, by its number.
     pub(super) steps: Vec<Steps>,
     /// Parents that the file does not have, and the first line that needs each.
     pub(super) missing_parents: HashMap<String, usize>,
-    /// Whether some ACL may forbid the import to read a znode, or to create its children.
+    /// Whether some ACL may forbid the import to read a znode, to create its children, or to raise its counters.
     pub(super) has_strict_acls: bool,
     /// A hash of all lines but the first. Only somebody who has the file knows it.
     pub(super) fingerprint: String,
@@ -67,6 +69,7 @@ impl Survey {
         let mut survey = Self {
             header: None,
             znodes: 0,
+            znodes_with_counters: 0,
             steps: Vec::new(),
             missing_parents: HashMap::new(),
             has_strict_acls: false,
@@ -111,7 +114,9 @@ impl Survey {
             Line::End => return Ok(true),
             Line::Znode(znode) => {
                 let znode = checked(znode, identities)?;
-                self.has_strict_acls |= !identities.have(Perms::READ | Perms::CREATE, znode.acl.as_deref());
+                let needed = Perms::READ | Perms::CREATE | znode.counters.needed_perms();
+                self.has_strict_acls |= !identities.have(needed, znode.acl.as_deref());
+                self.znodes_with_counters += u64::from(znode.counters != Counters::default());
                 self.add(number, &znode.path)?;
             }
         }

@@ -1,10 +1,11 @@
-//! The third pass: creates and changes znodes, then sets the ACLs that had to wait.
+//! The third pass: creates and changes znodes, raises their counters, then sets the ACLs that had to wait.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use super::compare::Target;
 use super::connect::explain;
+use super::counters::{RaisedCounters, raise_counters};
 use super::format::{Lifetime, Znode};
 use super::identities::digest_entry;
 use super::import_file::ImportFile;
@@ -27,9 +28,10 @@ const ACLS_IN_FLIGHT: usize = 1000;
 const REQUEST_BYTES_DEFAULT: usize = 0xf_ffff;
 
 /// What was written before the end or an error.
-#[derive(Clone, Copy, Default, Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Written {
     pub(super) znodes: u64,
+    pub(super) counters: RaisedCounters,
     pub(super) acls: u64,
 }
 
@@ -42,7 +44,7 @@ pub(super) fn write(
     survey: &Survey,
     target: &Target<'_>,
     import_id: &str,
-    (progress, interrupt): (&mut Progress, &Interrupt),
+    (mut progress, interrupt): (Progress, &Interrupt),
 ) -> (Written, anyhow::Result<()>) {
     let mut written = Written::default();
     let mut writer = Writer { client: target.client, batch: Batch::default(), in_flight: VecDeque::new() };
@@ -71,10 +73,11 @@ pub(super) fn write(
             Err(_) => {}
         }
     }
-    if sent.is_ok() {
-        sent = set_acls(file, survey, target, &mut written.acls);
-    }
-    (written, sent)
+    drop(progress);
+    let outcome = sent
+        .and_then(|()| raise_counters(file, survey, target, interrupt, &mut written.counters))
+        .and_then(|()| set_acls(file, survey, target, &mut written.acls));
+    (written, outcome)
 }
 
 /// Sets the ACLs that had to wait. This takes seconds, so it is not interrupted.

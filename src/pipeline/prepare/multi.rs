@@ -65,7 +65,10 @@ impl TxnPreparer {
                 if create.op == OpCode::CREATE_IF_NOT_EXISTS {
                     return self.create_if_not_exists(context, create, (mode, kind), out);
                 }
-                self.create(context, create, (mode, kind), out)?;
+                match self.create(context, create, (mode, kind), out) {
+                    Err(ErrorCode::NO_NODE) => self.create_with_sequence_number(context, create, (mode, kind), out)?,
+                    created => created?,
+                }
                 // Apache 3.8.0 cannot read create2 inside a multi, so it is logged as create (storage.md 2.3).
                 Ok(match kind {
                     CreateKind::Persistent | CreateKind::Ephemeral => OpCode::CREATE,
@@ -78,7 +81,10 @@ impl TxnPreparer {
                 Ok(OpCode::DELETE)
             }
             MultiOp::SetData(set_data) => {
-                self.set_data(context, set_data, out)?;
+                match self.set_data(context, set_data, out) {
+                    Err(ErrorCode::NO_NODE) => self.set_data_with_version(context, set_data, out)?,
+                    set => set?,
+                }
                 Ok(OpCode::SET_DATA)
             }
             MultiOp::Check(check) if check.condition == Condition::Exists => {
