@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
 
 use zkd::ids::{Sid, Zxid};
 use zkd::jute::JuteWrite;
-use zkd::proto::{OpCode, Stat};
+use zkd::proto::{Acl, AclBytes, OPEN_ACL, OpCode, Perms, Stat};
 
 use crate::support::{Client, Ensemble, Server, eventually, succeed, zkd};
 
@@ -44,10 +44,13 @@ fn change_something(client: &mut Client, random: &mut fastrand::Rng, deletes: u3
     // Most of these fail, because a parent is missing or has children; that is fine.
     let _ = match random.u32(0..10) {
         kind if kind < deletes => client.delete(&path),
-        9 => {
+        8 | 9 => {
+            let id = format!("10.0.0.{}", random.u8(..));
+            let mut acl = OPEN_ACL.entries();
+            acl.push(Acl { perms: Perms(random.i32(1..32)), scheme: Some("ip".into()), id: Some(id.into()) });
             let mut body = Vec::new();
             body.ustring(&path);
-            zkd::proto::OPEN_ACL.as_bytes().iter().for_each(|byte| body.push(*byte));
+            body.extend(AclBytes::encode_list(&acl));
             body.int(-1);
             client.request(OpCode::SET_ACL, &body).map(drop)
         }
@@ -95,6 +98,7 @@ fn every_znode_is_restored_as_a_client_had_seen_it() {
         restored.start();
         let found = read_all(&mut restored.connect(), "/data");
         assert!(expected.len() > 5, "{} znodes are too few for this test", expected.len());
+        assert!(expected.values().any(|(_, _, acl)| !acl.starts_with(OPEN_ACL.as_bytes())), "all ACLs are the same");
         assert_eq!(&found, expected, "after {zxid}");
     }
     // The client has seen txns that were not restored, and continues its session all the same.
@@ -169,7 +173,19 @@ fn an_ensemble_goes_on_with_the_disk_of_one_survivor() {
         acknowledged += 49;
         Some(client)
     });
-    [first, lost].into_iter().for_each(|sid| ensemble[sid].kill());
+    // The others die under load. Each acknowledged write is on both of their disks.
+    let (mut writer, written) = (ensemble[first].connect(), AtomicU32::new(0));
+    writer.create("/load", "0").expect("created");
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            for number in (1..1_000_000).take_while(|number| writer.set("/load", &number.to_string()).is_ok()) {
+                written.store(number, Ordering::Relaxed);
+            }
+        });
+        eventually("some writes", || (written.load(Ordering::Relaxed) >= 50).then_some(()));
+        [first, lost].into_iter().for_each(|sid| ensemble[sid].kill());
+    });
+    let written = written.into_inner();
     let version_2 = |ensemble: &Ensemble, sid| ensemble[sid].data_dir().join("version-2");
     fs::remove_dir_all(version_2(&ensemble, lost)).expect("removed");
 
@@ -194,6 +210,8 @@ fn an_ensemble_goes_on_with_the_disk_of_one_survivor() {
         let mut client = ensemble[sid].connect();
         client.sync().expect("there is a leader");
         assert_eq!(client.get("/counter").expect("there").0, acknowledged.to_string(), "server {}", sid.0);
+        let found: u32 = client.get("/load").expect("there").0.parse().expect("a number");
+        assert!([written, written + 1].contains(&found), "{found} after {written} acknowledged writes");
     }
     let mut newest = newest;
     newest.reconnect(ensemble[lost].client_address()).expect("the session goes on");
