@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, Hasher};
+use std::ops::Range;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
@@ -32,6 +33,9 @@ const ANNEX_CHUNK: usize = 1024;
 
 /// The index has room for this many znodes from the beginning.
 const INDEX_MIN: usize = 28;
+
+/// While the index grows, each new znode moves at least so many places into the larger index.
+const MOVED_PLACES_MIN: u32 = 64;
 
 /// Room for at most this many znodes is made in advance, whatever the size of a snapshot suggests.
 const ZNODES_EXPECTED_MAX: usize = 1 << 26;
@@ -174,7 +178,19 @@ pub(crate) struct ZnodeTable {
     free: BTreeSet<ZnodeId>,
     extras: ZnodeExtras,
     index: HashTable<ZnodeId>,
+    previous_index: Option<PreviousIndex>,
     hasher: FixedState,
+}
+
+/// An index that has become full. Its znodes move to the larger one step by step: millions at once would stop all requests.
+#[derive(Debug)]
+struct PreviousIndex {
+    /// Never changed. An entry of a deleted znode does no harm, because a look-up compares parent and name.
+    entries: HashTable<ZnodeId>,
+    /// The places whose znodes may be missing in the larger index.
+    unmoved: Range<ZnodeId>,
+    /// How many places move with each new znode.
+    step: u32,
 }
 
 impl ZnodeTable {
@@ -186,6 +202,7 @@ impl ZnodeTable {
             free: BTreeSet::new(),
             extras: ZnodeExtras::default(),
             index: HashTable::new(),
+            previous_index: None,
             hasher: FixedState::with_seed(hash_seed),
         };
         let id = nodes.place(root, None);
@@ -226,7 +243,17 @@ impl ZnodeTable {
             let znode = self.get(id);
             znode.parent == parent && znode.name_bytes() == name
         };
-        self.index.find(hash, found).copied()
+        match self.index.find(hash, found) {
+            Some(&id) => Some(id),
+            None if self.previous_index.is_some() => self.unmoved_child(parent, name),
+            None => None,
+        }
+    }
+
+    #[cold]
+    fn unmoved_child(&self, parent: ZnodeId, name: &[u8]) -> Option<ZnodeId> {
+        let found = |&id: &ZnodeId| (self.get(id).parent, self.get(id).name_bytes()) == (parent, name);
+        self.previous_index.as_ref()?.entries.find(hash(&self.hasher, parent, name), found).copied()
     }
 
     /// Finds the znode at `path`. The empty path is the root, too (semantics.md 1.1).
@@ -256,13 +283,40 @@ impl ZnodeTable {
         for id in (ROOT + 1..end).filter(|&id| self.is_alive(id)) {
             index.insert_unique(hash(id), id, |&id| hash(id));
         }
-        self.index = index;
+        (self.index, self.previous_index) = (index, None);
+    }
+
+    /// Begins a larger index. All znodes will have moved to it before it is full.
+    fn begin_larger_index(&mut self) {
+        let larger = HashTable::with_capacity((2 * self.index.len()).max(INDEX_MIN));
+        let room = (larger.capacity() - self.index.len()) as u32;
+        let step = self.used.div_ceil(room).max(MOVED_PLACES_MIN);
+        let entries = std::mem::replace(&mut self.index, larger);
+        self.previous_index = Some(PreviousIndex { entries, unmoved: ROOT + 1..self.used, step });
+    }
+
+    /// Moves the next znodes to the larger index, in the order of their memory.
+    fn move_to_larger_index(&mut self) {
+        let Some(mut previous) = self.previous_index.take() else { return };
+        for id in previous.unmoved.by_ref().take(previous.step as usize) {
+            if self.is_alive(id) {
+                let hash = |&id: &ZnodeId| rehash(&self.chunks, &self.hasher, id);
+                // A new znode that has got a free place is there already.
+                self.index.entry(hash(&id), |&other| other == id, hash).or_insert(id);
+            }
+        }
+        if !previous.unmoved.is_empty() {
+            self.previous_index = Some(previous);
+        }
     }
 
     /// Adds a child. The caller knows that the parent has no child of this name.
     pub(crate) fn insert(&mut self, parent: ZnodeId, znode: Znode) -> ZnodeId {
-        if self.index.len() == self.index.capacity() {
-            self.grow_index((2 * self.index.len()).max(INDEX_MIN), self.used);
+        if self.index.len() == self.index.capacity() && self.previous_index.is_none() {
+            self.begin_larger_index();
+        }
+        if self.previous_index.is_some() {
+            self.move_to_larger_index();
         }
         let hash = hash(&self.hasher, parent, znode.name_bytes());
         let id = self.link(parent, znode);
@@ -575,6 +629,33 @@ mod tests {
             assert_eq!(is_there, i >= 3000 || i % 2 == 1, "{i}");
         }
         assert_eq!(nodes.index.len(), 7500);
+    }
+
+    #[test]
+    fn znodes_come_and_go_while_the_index_grows_in_small_steps() {
+        let (mut nodes, mut random) = (ZnodeTable::new(1, znode("")), fastrand::Rng::with_seed(1));
+        let (mut expected, mut steps_while_growing) = (vec![None; 30_000], 0);
+        for _ in 0..60_000 {
+            let (number, indexed) = (random.usize(..expected.len()), nodes.index.len());
+            let name = number.to_string();
+            assert_eq!(nodes.child(ROOT, &name), expected[number], "{name}");
+            expected[number] = match expected[number] {
+                Some(id) => {
+                    nodes.remove(id);
+                    None
+                }
+                None => Some(nodes.insert(ROOT, znode(&name))),
+            };
+            assert_eq!(nodes.child(ROOT, &name), expected[number], "{name}");
+            match &nodes.previous_index {
+                Some(previous) => {
+                    steps_while_growing += 1;
+                    assert!(nodes.index.len() <= indexed + 65 && previous.step == MOVED_PLACES_MIN);
+                }
+                None => assert_eq!(nodes.index.len(), nodes.len() - 1, "each znode is indexed once"),
+            }
+        }
+        assert!(steps_while_growing > 200, "{steps_while_growing}");
     }
 
     #[test]
