@@ -116,7 +116,7 @@ impl Outbox {
         let Some(packets) = self.to_learners.get_mut(&link) else { return };
         packets.reserve(txns.iter().map(|(_, txn)| txn.len() + PACKET_OVERHEAD_BYTES).sum());
         for &(zxid, txn) in txns {
-            Packet::Proposal { zxid, txn: txn.clone() }.encode(packets);
+            Packet::encode_proposal(zxid, txn, packets);
         }
     }
 

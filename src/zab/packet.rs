@@ -245,7 +245,7 @@ impl Packet {
     pub fn encode(&self, out: &mut impl BufMut) {
         match self {
             Self::Request(request) => put_request(request, out),
-            Self::Proposal { zxid, txn } => put(out, PROPOSAL, *zxid, Some(txn)),
+            Self::Proposal { zxid, txn } => Self::encode_proposal(*zxid, txn, out),
             Self::Ack(zxid) => put(out, ACK, *zxid, None),
             Self::Commit(zxid) => put(out, COMMIT, *zxid, None),
             Self::Ping(zxid) => put(out, PING, *zxid, None),
@@ -302,6 +302,11 @@ impl Packet {
             Self::DuplicateMyid => put(out, DUPLICATE_MYID, Zxid(-1), None),
             Self::Unknown(kind) => put(out, *kind, Zxid::ZERO, None),
         }
+    }
+
+    /// Appends the bytes of a [`Packet::Proposal`], without another reference to the txn.
+    pub fn encode_proposal(zxid: Zxid, txn: &[u8], out: &mut impl BufMut) {
+        put(out, PROPOSAL, zxid, Some(txn));
     }
 
     /// The packet's bytes.

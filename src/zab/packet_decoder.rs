@@ -1,6 +1,6 @@
 //! Turns the bytes of a quorum connection into packets. On the learner's side also into the snapshot that a leader sends.
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 
 use super::packet::{Packet, PacketError, Reader, SNAPSHOT_SIGNATURE};
 use crate::ids::Zxid;
@@ -154,7 +154,7 @@ fn take_packets(
     while more {
         match Packet::decode(&bytes, reader, field_bytes_max)? {
             Some((length, packet)) => {
-                bytes = bytes.slice(length..);
+                bytes.advance(length);
                 more = take(packet);
             }
             None => break,

@@ -5,10 +5,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::Waker;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use super::observers::Observers;
-use super::synchronisation::{check_txn, copy};
+use super::synchronisation::check_txn;
 use super::{Learner, LearnerPhase};
 use crate::ids::{Epoch, Now, SessionId, Zxid};
 use crate::metrics::{AdvancedSummary, Counter, Metrics, SampleBatch};
@@ -23,6 +23,8 @@ const PONG_SESSIONS_MAX: usize = 100_000;
 /// How often a leader hears of a follower at least, ms: also while the follower's disk is behind, and it reads no pings. A
 /// leader that hears no quorum gives up its role.
 const SPEAK_EVERY_MS: u64 = 500;
+/// Received txns are copied into buffers of this size, one after the other.
+const ARENA_BYTES: usize = 64 * 1024;
 
 /// A learner that serves clients.
 #[derive(Debug)]
@@ -37,6 +39,8 @@ pub(super) struct Serving {
     pub(super) observers: Option<Observers>,
     /// When a follower tells the leader next that it is there.
     speak_at_ms: u64,
+    /// The rest of the buffer that the last txn was copied to.
+    arena: BytesMut,
 }
 
 impl Serving {
@@ -48,6 +52,7 @@ impl Serving {
             clients: Clients::new(core),
             observers: None,
             speak_at_ms: now.steady_ms + SPEAK_EVERY_MS,
+            arena: BytesMut::new(),
         }
     }
 
@@ -62,6 +67,19 @@ impl Serving {
         if self.acknowledges {
             core.outbox.ack_when_synced(zxid);
         }
+    }
+
+    /// Copies a txn out of the buffer in which it was received, which may be large and nearly empty. Small txns share their
+    /// memory: that saves two allocations for each.
+    fn copy(&mut self, txn: &[u8]) -> Bytes {
+        if txn.len() > ARENA_BYTES / 8 {
+            return Bytes::copy_from_slice(txn);
+        }
+        if self.arena.capacity() < txn.len() {
+            self.arena = BytesMut::with_capacity(ARENA_BYTES);
+        }
+        self.arena.extend_from_slice(txn);
+        self.arena.split().freeze()
     }
 
     /// No COMMIT will come for what is committed already.
@@ -84,10 +102,10 @@ impl Serving {
     }
 
     /// INFORM: an observer gets a txn together with its commit.
-    fn inform(&self, core: &mut Core, zxid: Zxid, txn: &Bytes) -> Outcome {
+    fn inform(&mut self, core: &mut Core, zxid: Zxid, txn: &Bytes) -> Outcome {
         self.check_order(core, zxid)?;
         check_txn(core, txn, zxid)?;
-        core.log(zxid, copy(txn), Origin::NoClientRecorded);
+        core.log(zxid, self.copy(txn), Origin::NoClientRecorded);
         core.commit(zxid);
         Ok(())
     }
@@ -236,7 +254,8 @@ impl Learner {
                 received.ages.extend(age_ms(now, &txn));
                 serving.check_order(core, zxid)?;
                 check_txn(core, &txn, zxid)?;
-                serving.log(core, zxid, copy(&txn));
+                let txn = serving.copy(&txn);
+                serving.log(core, zxid, txn);
             }
             Packet::Commit(zxid) => {
                 received.commits += 1;

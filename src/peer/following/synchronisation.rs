@@ -325,6 +325,6 @@ pub(super) fn check_txn(core: &mut Core, txn: &[u8], zxid: Zxid) -> Outcome {
 }
 
 /// Copies a txn: a slice would keep the whole buffer in memory in which the txn was received.
-pub(super) fn copy(txn: &Bytes) -> Bytes {
+fn copy(txn: &Bytes) -> Bytes {
     Bytes::copy_from_slice(txn)
 }

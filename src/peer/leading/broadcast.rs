@@ -186,7 +186,7 @@ impl Leader {
     }
 
     fn commit_upto(&mut self, core: &mut Core, upto: Zxid) {
-        self.send_commits(core, upto, |zxid, txn| (Packet::Commit(zxid), Packet::Inform { zxid, txn }));
+        self.send_commits(core, upto, Packet::Commit, |zxid, txn| Packet::Inform { zxid, txn });
         core.commit(upto.max(core.committed));
     }
 
@@ -206,25 +206,28 @@ impl Leader {
             broadcast.replaced = Some(Replaced { successor, until_ms: now.steady_ms + core.leave_patience_ms() });
         }
         let designated = leader.0.into();
-        self.send_commits(core, reconfig, |zxid, txn| {
-            let commit = Packet::CommitAndActivate { zxid, designated };
-            (commit, Packet::InformAndActivate { zxid, designated, txn })
-        });
+        let commit = |zxid| Packet::CommitAndActivate { zxid, designated };
+        self.send_commits(core, reconfig, commit, |zxid, txn| Packet::InformAndActivate { zxid, designated, txn });
         core.commit(reconfig);
         self.report_status(core);
     }
 
-    /// Tells learners what is newly committed: followers get the first of the two packets, observers the second, which holds
-    /// the txn.
-    fn send_commits(&mut self, core: &mut Core, upto: Zxid, packets: impl Fn(Zxid, Bytes) -> (Packet, Packet)) {
+    /// Tells learners what is newly committed: followers get a `commit`, observers an `inform`, which holds the txn.
+    fn send_commits(
+        &mut self,
+        core: &mut Core,
+        upto: Zxid,
+        commit: impl Fn(Zxid) -> Packet,
+        inform: impl Fn(Zxid, Bytes) -> Packet,
+    ) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
         let (committed, mut count) = (core.committed, 0);
         for (zxid, txn) in core.in_flight.txns().filter(|(zxid, _)| *zxid > committed && *zxid <= upto) {
             count += 1;
-            let (commit, inform) = packets(zxid, txn.clone());
+            let commit = commit(zxid);
             for learner in self.learners.values_mut().filter(|learner| learner.is_forwarded_to()) {
                 if learner.is_observer() {
-                    core.outbox.send_to_learner(learner.link, &inform);
+                    core.outbox.send_to_learner(learner.link, &inform(zxid, txn.clone()));
                 } else {
                     learner.send_commit(&mut core.outbox, &commit);
                 }
