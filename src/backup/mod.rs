@@ -13,6 +13,7 @@
 
 mod backup_disk;
 mod choose;
+mod idle_work;
 mod location;
 mod manifest;
 mod merge;

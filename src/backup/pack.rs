@@ -6,14 +6,22 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use sha2::{Digest, Sha256};
 
+use super::idle_work::IdleWork;
 use super::part::hexadecimal;
 
 /// Packing must keep up with a disk, and higher levels save little with such data.
 const LEVEL: Compression = Compression::fast();
+/// So many bytes are packed at a time: enough that starting a thread for them costs little.
+const PIECE_BYTES: usize = 128 << 10;
 
 /// Packs what is written to it.
 pub(super) struct Packer<W: Write> {
-    encoder: GzEncoder<Measured<W>>,
+    out: W,
+    /// What is not packed yet.
+    piece: Vec<u8>,
+    /// It writes to memory. An idle thread must not write files: it could hold a lock of the file system for long.
+    encoder: GzEncoder<Measured>,
+    idle: IdleWork,
     unpacked_bytes: u64,
 }
 
@@ -26,8 +34,8 @@ pub(super) struct Packed {
 
 impl<W: Write> Packer<W> {
     pub(super) fn new(out: W) -> Self {
-        let out = Measured { out, bytes: 0, hash: Sha256::new() };
-        Self { encoder: GzEncoder::new(out, LEVEL), unpacked_bytes: 0 }
+        let encoder = GzEncoder::new(Measured::default(), LEVEL);
+        Self { out, piece: Vec::new(), encoder, idle: IdleWork::default(), unpacked_bytes: 0 }
     }
 
     /// How many bytes were written to it.
@@ -35,40 +43,55 @@ impl<W: Write> Packer<W> {
         self.unpacked_bytes
     }
 
-    pub(super) fn finish(self) -> io::Result<(W, Packed)> {
-        let Measured { out, bytes, hash } = self.encoder.finish()?;
+    pub(super) fn finish(mut self) -> io::Result<(W, Packed)> {
+        self.encoder.write_all(&self.piece)?;
+        let Measured { unwritten, bytes, hash } = self.encoder.finish()?;
+        self.out.write_all(&unwritten)?;
         let sha256 = hexadecimal(&hash.finalize());
-        Ok((out, Packed { bytes, unpacked_bytes: self.unpacked_bytes, sha256 }))
+        Ok((self.out, Packed { bytes, unpacked_bytes: self.unpacked_bytes, sha256 }))
+    }
+
+    fn pack_piece(&mut self) -> io::Result<()> {
+        self.idle.run(|| self.encoder.write_all(&self.piece))?;
+        self.piece.clear();
+        self.out.write_all(&std::mem::take(&mut self.encoder.get_mut().unwritten))
     }
 }
 
 impl<W: Write> Write for Packer<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let count = self.encoder.write(bytes)?;
+        if self.piece.len() == PIECE_BYTES {
+            self.pack_piece()?;
+        }
+        let count = bytes.len().min(PIECE_BYTES - self.piece.len());
+        self.piece.extend_from_slice(&bytes[..count]);
         self.unpacked_bytes += count as u64;
         Ok(count)
     }
 
+    /// Only [`Packer::finish`] completes the file.
     fn flush(&mut self) -> io::Result<()> {
-        self.encoder.flush()
+        Ok(())
     }
 }
 
-struct Measured<W> {
-    out: W,
+/// Takes the packed bytes, and computes their length and checksum.
+#[derive(Default)]
+struct Measured {
+    unwritten: Vec<u8>,
     bytes: u64,
     hash: Sha256,
 }
 
-impl<W: Write> Write for Measured<W> {
+impl Write for Measured {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let count = self.out.write(bytes)?;
-        self.hash.update(&bytes[..count]);
-        self.bytes += count as u64;
-        Ok(count)
+        self.unwritten.extend_from_slice(bytes);
+        self.hash.update(bytes);
+        self.bytes += bytes.len() as u64;
+        Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.out.flush()
+        Ok(())
     }
 }
