@@ -8,7 +8,7 @@ use crate::support::{Ensemble, Server, succeed, zkd};
 
 /// Creates a sequential child of `parent`, and returns its path.
 pub(crate) fn enqueue(client: &Client, parent: &str) -> String {
-    client.create(&format!("{parent}/item-"), None, CreateMode::PersistentSequential).wait().expect("created").0
+    client.create(&format!("{parent}/item-"), None, CreateMode::PersistentSequential).wait().expect("created")
 }
 
 pub(crate) fn version(client: &Client, path: &str) -> i32 {
