@@ -77,17 +77,26 @@ def without_counters(lines):
     return re.sub(r',"(version|next_sequence)":\d+', "", lines)
 
 
+def restart(ensemble, member):
+    """Afterwards the member follows."""
+    member.stop()
+    ensemble.wait_for_roles(ensemble.running())
+    member.launch()
+    ensemble.wait_for_roles()
+
+
 def check_apache_follower(binary, lines):
     with Ensemble([apache39, zkd_kind(binary), zkd_kind(binary)], extra=SETTINGS) as ensemble:
-        ensemble.make_last_member_lead()
         follower = ensemble[1]
+        if ensemble.wait_for_roles() is follower:
+            restart(ensemble, follower)
         address = "127.0.0.1:%d" % follower.port
         assert run_import(binary, lines, address, "--to", "/app") == 0, "the import through Apache has failed"
         found = export(binary, address, "/app/queue")
         assert '"version":3,"next_sequence":3' in found, found
         assert follower.mntr()["digest_mismatches_count"] == "0", "Apache has another digest than its leader"
-        # After a restart, the numbers come from the logs.
-        ensemble.make_last_member_lead()
+        restart(ensemble, follower)
+        assert export(binary, address, "/app/queue") == found, "Apache has read other numbers from its log"
         created = ensemble.with_client(follower, lambda client: client.create("/app/queue/item-", b"", SEQUENTIAL))
         assert created == "/app/queue/item-0000000003", created
         ensemble.assert_no_errors()
