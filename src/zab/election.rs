@@ -293,6 +293,8 @@ impl Election {
 
     fn receive_looking(&mut self, now: Now, from: Sid, vote: Vote, quorums: Quorums<'_>) -> Option<Vote> {
         let search = self.search.as_mut()?;
+        let is_stalled = search.resend_after_ms > 2 * self.rules.resend_min_ms;
+        let ties = if is_stalled { Ties::AlsoLastCounted } else { Ties::VotersInForce };
         // If the server has changed its vote, it may return to the earlier one, and then needs the answer again.
         search.answered.retain(|sid, answered| *sid != from || *answered == vote);
         if vote.round < self.round {
@@ -317,7 +319,7 @@ impl Election {
             search.votes.clear();
             let own = search.own;
             let initial = self.initial(own, quorums);
-            let better = names_somebody && beats(vote, initial, quorums);
+            let better = names_somebody && beats(vote, initial, quorums, ties);
             let search = self.search.as_mut()?;
             search.proposal = if better { vote } else { initial };
             // Each round gets its full time. Otherwise several future voters would keep ending each other's rounds.
@@ -328,11 +330,11 @@ impl Election {
             return self.propose(now, quorums);
         }
         search.votes.insert(from, heard);
-        if beats(vote, search.proposal, quorums) {
+        if beats(vote, search.proposal, quorums, ties) {
             search.proposal = vote;
             return self.propose(now, quorums);
         }
-        if beats(search.proposal, vote, quorums) {
+        if beats(search.proposal, vote, quorums, ties) {
             // The server may have missed this vote: it came to the round later, or still followed a leader. Votes are sent
             // again only much later.
             self.answer(from, vote, quorums);
@@ -448,9 +450,19 @@ fn names_voter(vote: Vote, quorums: Quorums<'_>) -> bool {
     u8::try_from(vote.leader).is_ok_and(|sid| quorums.may_lead(Sid(sid)))
 }
 
+/// Which servers win against others with the same history, whatever their ids are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Ties {
+    /// So a member that was removed from the server lines does not lead without need.
+    VotersInForce,
+    /// While server lines are edited, members have different voters in force, and can split evenly between two servers. If an
+    /// election does not end, the voters that the last leader counted rank equal, and all members compare ids alike.
+    AlsoLastCounted,
+}
+
 /// Whether a vote is better than another (EN-05). A server with weight 0 never leads. A server that is a voter only in a
 /// proposed configuration loses against an equal one in force: the others may not know of it.
-fn beats(new: Vote, current: Vote, quorums: Quorums<'_>) -> bool {
+fn beats(new: Vote, current: Vote, quorums: Quorums<'_>, ties: Ties) -> bool {
     let known = || {
         [Some(quorums.committed), quorums.proposed, quorums.unconfirmed]
             .into_iter()
@@ -459,8 +471,12 @@ fn beats(new: Vote, current: Vote, quorums: Quorums<'_>) -> bool {
     };
     let weight_of = |sid| known().find(|members| members.is_voter(sid)).map_or(0, |members| members.weight(sid));
     let weight = u8::try_from(new.leader).map_or(0, |sid| weight_of(Sid(sid)));
-    let last_counted = |vote: Vote| u8::try_from(vote.leader).is_ok_and(|sid| quorums.committed.is_voter(Sid(sid)));
-    let rank = |vote: Vote| (vote.epoch, vote.zxid, last_counted(vote), vote.leader);
+    let was_counted =
+        |sid| ties == Ties::AlsoLastCounted && quorums.last_counted.iter().any(|members| members.is_voter(sid));
+    let wins_ties = |vote: Vote| {
+        u8::try_from(vote.leader).map(Sid).is_ok_and(|sid| quorums.committed.is_voter(sid) || was_counted(sid))
+    };
+    let rank = |vote: Vote| (vote.epoch, vote.zxid, wins_ties(vote), vote.leader);
     weight != 0 && rank(new) > rank(current)
 }
 
