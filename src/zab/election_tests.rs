@@ -210,10 +210,11 @@ fn votes_are_compared_by_epoch_then_zxid_then_server_id() {
     let vote = |epoch, zxid, leader| Vote { leader, zxid, round: 1, epoch };
     let order =
         [vote(1, Zxid::new(1, 5), 3), vote(1, Zxid::new(1, 6), 1), vote(1, Zxid::new(1, 6), 2), vote(2, Zxid::ZERO, 1)];
+    let beats = |new, current| beats(new, current, quorums(&three), Ties::VotersInForce);
     for pair in order.windows(2) {
-        assert!(beats(pair[1], pair[0], quorums(&three)) && !beats(pair[0], pair[1], quorums(&three)));
+        assert!(beats(pair[1], pair[0]) && !beats(pair[0], pair[1]));
     }
-    assert!(!beats(order[0], order[0], quorums(&three)));
+    assert!(!beats(order[0], order[0]));
 }
 
 #[test]
@@ -238,7 +239,7 @@ fn a_future_voter_has_the_weight_of_the_proposed_configuration() {
     let vote = |leader, zxid| Vote { leader, zxid, round: 1, epoch: 1 };
     let beats = |leader| {
         let quorums = Quorums { unconfirmed: Some(&proposed), ..quorums(&committed) };
-        beats(vote(leader, Zxid::new(1, 6)), vote(2, Zxid::new(1, 5)), quorums)
+        beats(vote(leader, Zxid::new(1, 6)), vote(2, Zxid::new(1, 5)), quorums, Ties::VotersInForce)
     };
     assert!(beats(4), "no other server has everything that may be committed");
     assert!(!beats(5) && !beats(6));
