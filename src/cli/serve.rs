@@ -150,7 +150,8 @@ pub(super) fn load(file: Option<&Path>, overrides: &[(String, String)]) -> anyho
     }
     let my_id = my_id(&config)?;
     let original = format!("{name}.bak");
-    if let Some(id) = my_id.filter(|id| config.dynamic_file.is_some() && config.is_not_a_member(*id))
+    // Only a reconfiguration can add a server that its own lines do not name.
+    if let Some(id) = my_id.filter(|id| config.reconfig && config.dynamic_file.is_some() && config.is_not_a_member(*id))
         && Path::new(&original).is_file()
     {
         config.find_own_server_line(&name, &read(Path::new(&original))?, id).with_context(|| original.clone())?;

@@ -248,6 +248,9 @@ fn a_new_server_takes_its_own_line_from_zoo_cfg_bak_if_the_dynamic_file_lacks_it
     let refused = zkd().arg("--config").arg(&config).output().expect("zkd runs");
     assert!(!refused.status.success() && text(&refused.stderr).contains("zoo.cfg.bak"), "{refused:?}");
     fs::write(config.with_file_name("zoo.cfg.bak"), own).expect("written");
+    let refused =
+        zkd().arg("--config").arg(&config).args(["--set", "reconfigEnabled=false"]).output().expect("zkd runs");
+    assert!(text(&refused.stderr).contains("no server line names this server"), "{refused:?}");
     server.launch();
     eventually("it looks for a leader", || server.four_letter_word("srvr").ok());
     server.kill();

@@ -4,6 +4,7 @@ use zkd::zab::Membership;
 
 use super::network::ConnectionKind;
 use super::plan::pick;
+use super::plan::sid;
 use super::schedule::{Event, FaultEnd, Us, ms};
 use super::server::Death;
 use super::support::environment::Environment;
@@ -166,8 +167,11 @@ impl World {
             self.schedule.at(self.now + self.plan.fault_every, Event::NewLines { node });
             return;
         }
-        self.trace(|world| format!("-- {} has new server lines", world.name(node)));
-        self.servers[node].members = Membership::settled(lines);
+        // zkd does not start with lines that lack its own, so a removed server restarts with the old ones.
+        if lines.server(sid(node)).is_some() {
+            self.trace(|world| format!("-- {} has new server lines", world.name(node)));
+            self.servers[node].members = Membership::settled(lines);
+        }
         match self.random.u32(0..3) {
             0 if self.servers[node].process.is_some() => self.die(node, Death::Kill),
             _ => self.stop_one(node),

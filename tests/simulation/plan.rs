@@ -38,8 +38,7 @@ pub(crate) struct Plan {
     pub(crate) has_oracle: bool,
     /// Clients reconfigure the ensemble.
     pub(crate) reconfigures: bool,
-    /// Without `reconfigEnabled`: an operator gives each server these server lines, one after the other, and restarts
-    /// it.
+    /// Without `reconfigEnabled`: an operator restarts one server after the other, with these lines if they name it.
     pub(crate) new_lines: Option<Ensemble>,
     /// A reconfiguration must leave two voters.
     pub(crate) standalone_enabled: bool,
