@@ -210,7 +210,7 @@ fn send_new_leader(
     let Some(learner) = learners.get_mut(&link) else { return };
     // Before the epoch begins, a proposed configuration is part of the history. Later it comes as a txn.
     let membership = core.membership();
-    let members = if epoch.has_begun { &membership.committed } else { membership.newest() };
+    let members = if epoch.has_begun { membership.counted_by_leader() } else { membership.newest() };
     let new_leader = Packet::NewLeader { zxid: epoch.zxid, config: Some(members.text().into()) };
     core.outbox.send_to_learner(learner.link, &new_leader);
     for (zxid, txn) in core.in_flight.txns() {

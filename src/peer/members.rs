@@ -120,7 +120,7 @@ impl Core {
         }
     }
 
-    /// Another server has these server lines. They may name servers that are missing in this server's lines, and this server
+    /// Another server has these server lines. They may name voters that are missing in this server's lines, and this server
     /// may have to follow one of those.
     pub(super) fn hear_of_lines(&mut self, from: Sid, members: &Ensemble) {
         if self.quorums().is_voter(from)
@@ -129,7 +129,7 @@ impl Core {
             tracing::info!(
                 from = from.0,
                 members = one_line(members),
-                "another server's configuration names servers that this one's does not"
+                "another server's configuration names voters that this one's does not"
             );
             self.members_changed();
         }

@@ -392,13 +392,14 @@ impl QuorumPeer {
         // If the text is invalid, the vote still counts.
         let parse = |text: &bytes::Bytes| Ensemble::parse(&String::from_utf8_lossy(text)).ok();
         let Some(members) = heard.config.as_ref().and_then(parse) else { return Ok(()) };
+        let second_config = heard.second_config.as_ref().and_then(parse);
         if !self.core.reconfigures() {
-            self.core.hear_of_lines(from, &members);
+            [members].iter().chain(&second_config).for_each(|lines| self.core.hear_of_lines(from, lines));
             return Ok(());
         }
         let version = members.version();
         let is_news = self.core.adopt_members(now, members);
-        if let Some(proposed) = heard.proposed.as_ref().and_then(parse) {
+        if let Some(proposed) = second_config {
             self.core.hear_of_members(from, version, proposed);
         }
         if !is_news {

@@ -64,6 +64,13 @@ struct Search {
     final_at_ms: Option<u64>,
 }
 
+impl Search {
+    /// Whether the vote was sent again twice without a decision.
+    const fn is_stalled(&self, rules: ElectionRules) -> bool {
+        self.resend_after_ms > 2 * rules.resend_min_ms
+    }
+}
+
 /// The elections of one server, as long as it runs.
 #[derive(Debug)]
 pub struct Election {
@@ -223,10 +230,7 @@ impl Election {
         if search.resend_at_ms <= now.steady_ms {
             search.resend_after_ms = (search.resend_after_ms * 2).min(self.rules.resend_max_ms);
             search.resend_at_ms = now.steady_ms + search.resend_after_ms;
-            if search.final_at_ms.is_none()
-                && search.resend_after_ms > 2 * self.rules.resend_min_ms
-                && self.is_future_voter(quorums)
-            {
+            if search.final_at_ms.is_none() && search.is_stalled(self.rules) && self.is_future_voter(quorums) {
                 return self.begin_round(now, quorums);
             }
             self.send_all(quorums);
@@ -293,8 +297,7 @@ impl Election {
 
     fn receive_looking(&mut self, now: Now, from: Sid, vote: Vote, quorums: Quorums<'_>) -> Option<Vote> {
         let search = self.search.as_mut()?;
-        let is_stalled = search.resend_after_ms > 2 * self.rules.resend_min_ms;
-        let ties = if is_stalled { Ties::AlsoLastCounted } else { Ties::VotersInForce };
+        let ties = if search.is_stalled(self.rules) { Ties::AlsoLastCounted } else { Ties::VotersInForce };
         // If the server has changed its vote, it may return to the earlier one, and then needs the answer again.
         search.answered.retain(|sid, answered| *sid != from || *answered == vote);
         if vote.round < self.round {
@@ -385,6 +388,11 @@ impl Election {
         let proposal = search.proposal;
         let agrees = |sid: Sid| search.votes.get(&sid).is_some_and(|heard| heard.vote == proposal);
         if !quorums.is_quorum(agrees) {
+            if !quorums.last_counted.is_empty() && quorums.is_following(agrees) {
+                // These votes may be enough for a server with other lines. It tells that it leads only if it is asked again.
+                let decided_by_ms = now.steady_ms + self.rules.finalize_ms + self.rules.resend_min_ms;
+                search.resend_at_ms = search.resend_at_ms.min(decided_by_ms);
+            }
             search.final_at_ms = None;
             return None;
         }
@@ -435,11 +443,19 @@ impl Election {
     }
 }
 
-/// A notification with this vote, the configuration in force, and the proposed one.
+/// A notification with this vote, the configuration in force, and a second one if the receiver may need it.
 fn notification(quorums: Quorums<'_>, state: PeerState, vote: Vote) -> Notification {
     let text = |ensemble: &Ensemble| ensemble.text().into();
-    let (config, proposed) = (Some(text(quorums.committed)), quorums.proposed.map(text));
-    Notification { state, vote, version: NOTIFICATION_VERSION, config, proposed }
+    let config = Some(text(quorums.committed));
+    let second_config = quorums.proposed.or_else(|| lines_with_removed_leader(vote, quorums)).map(text);
+    Notification { state, vote, version: NOTIFICATION_VERSION, config, second_config }
+}
+
+/// If a vote names a voter that was removed from this server's lines: the earlier lines, which tell where that voter is. A
+/// receiver that has only the new lines could not follow it otherwise.
+fn lines_with_removed_leader(vote: Vote, quorums: Quorums<'_>) -> Option<&Ensemble> {
+    let leader = u8::try_from(vote.leader).ok().map(Sid).filter(|sid| !quorums.committed.is_voter(*sid))?;
+    quorums.last_counted.iter().rfind(|members| members.is_voter(leader))
 }
 
 /// A vote with a higher round is ignored: the next round must fit into the number as well.

@@ -281,7 +281,7 @@ fn votes_of_an_older_round_are_answered_and_do_not_count() {
     }
     while election.poll_send().is_some() {}
     let old = Vote { leader: 3, zxid: Zxid::new(1, 1), round: 2, epoch: 1 };
-    let heard = Notification { state: PeerState::Looking, vote: old, version: 2, config: None, proposed: None };
+    let heard = Notification { state: PeerState::Looking, vote: old, version: 2, config: None, second_config: None };
     assert_eq!(election.receive(at(1), Sid(3), &heard, quorums(&three)), None);
     let (to, answer) = election.poll_send().expect("an answer");
     assert_eq!((to, answer.vote.leader, answer.vote.round), (Sid(3), 1, 3));
@@ -325,14 +325,14 @@ fn votes_name_the_new_epoch_once_it_has_begun() {
     let vote = Vote { leader: 2, zxid: Zxid::ZERO, round: 1, epoch: 0 };
     election.decide(PeerState::Leading, vote);
     election.epoch_began(1);
-    let heard = Notification { state: PeerState::Looking, vote, version: 2, config: None, proposed: None };
+    let heard = Notification { state: PeerState::Looking, vote, version: 2, config: None, second_config: None };
     assert_eq!(election.receive(at(0), Sid(1), &heard, quorums(&three)), None);
     let (_, answer) = election.poll_send().expect("an answer");
     assert_eq!((answer.state, answer.vote), (PeerState::Leading, Vote { epoch: 1, ..vote }));
 }
 
 fn looking(vote: Vote) -> Notification {
-    Notification { state: PeerState::Looking, vote, version: 2, config: None, proposed: None }
+    Notification { state: PeerState::Looking, vote, version: 2, config: None, second_config: None }
 }
 
 #[test]
@@ -393,4 +393,22 @@ fn with_unconfirmed_members_an_election_waits_for_better_votes() {
     assert_eq!(election.receive(at(2), Sid(1), &looking(vote(3, 6)), quorums), None);
     assert_eq!(election.tick(at(201), quorums), None);
     assert_eq!(election.tick(at(202), quorums), Some(vote(3, 6)));
+}
+
+#[test]
+fn a_server_asks_again_soon_if_its_vote_may_have_elected_a_server_with_other_lines() {
+    let (committed, last_counted) = (ensemble(5), [ensemble(3)]);
+    let quorums = Quorums { last_counted: &last_counted, ..quorums(&committed) };
+    let mut election = Election::new(Sid(1), ElectionRules::default());
+    election.look(at(0), StateSummary { zxid: Zxid::new(1, 4), epoch: 1 }, quorums);
+    for ms in (0..100_000).step_by(100) {
+        election.tick(at(ms), quorums);
+    }
+    let vote = Vote { leader: 2, zxid: Zxid::new(1, 4), round: 1, epoch: 1 };
+    assert_eq!(election.receive(at(100_000), Sid(2), &looking(vote), quorums), None, "two of five are too few");
+    while election.poll_send().is_some() {}
+    assert_eq!(election.tick(at(100_400), quorums), None);
+    assert_eq!(election.poll_send().map(|(to, message)| (to, message.vote)), Some((Sid(2), vote)));
+    let leading = Notification { state: PeerState::Leading, ..looking(vote) };
+    assert_eq!(election.receive(at(100_401), Sid(2), &leading, quorums), Some(vote));
 }

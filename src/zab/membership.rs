@@ -2,7 +2,7 @@
 //! each is needed (zab.md 11).
 
 use super::{Ensemble, Oracle, Quorums};
-use crate::config::ServerSpec;
+use crate::config::{ServerRole, ServerSpec};
 use crate::ids::{Sid, Zxid};
 
 /// The configuration in force, and the ones that may replace it.
@@ -69,6 +69,12 @@ impl Membership {
         self.proposed.as_ref().unwrap_or(&self.committed)
     }
 
+    /// While this server serves: the members in force at its leader. A follower's own server lines may differ from them.
+    #[must_use]
+    pub fn counted_by_leader(&self) -> &Ensemble {
+        self.last_counted.last().unwrap_or(&self.committed)
+    }
+
     /// Members are proposed. Returns false if they are known already, or older.
     pub fn propose(&mut self, members: Ensemble) -> bool {
         let is_news = members.version() > self.newest().version();
@@ -89,14 +95,16 @@ impl Membership {
         is_news
     }
 
-    /// Another voter has other server lines. Returns true if they name a server that this one did not know.
+    /// Another voter has other server lines. Returns true if they name a voter that this server did not know as a voter.
     pub fn hear_of_lines(&mut self, members: &Ensemble) -> bool {
         let known = || [&self.committed].into_iter().chain(&self.last_counted).chain(&self.unconfirmed);
-        let is_news = members.voters().any(|sid| !known().any(|known| known.server(sid).is_some()));
+        let is_news = members.voters().any(|sid| !known().any(|known| known.is_voter(sid)));
         if is_news {
-            // Other voters may have different lines again, so the servers of all of them are kept.
+            // Other voters may have different lines again, so the servers of all of them are kept. A voter in any stays a voter.
             let named = self.unconfirmed.iter().chain([members]).flat_map(Ensemble::servers);
-            self.unconfirmed = Some(Ensemble::new(0, named.map(|(_, server)| server.clone())));
+            let (observers, voters): (Vec<_>, Vec<_>) =
+                named.map(|(_, server)| server.clone()).partition(|server| server.role == ServerRole::Observer);
+            self.unconfirmed = Some(Ensemble::new(0, observers.into_iter().chain(voters)));
         }
         is_news
     }
@@ -210,6 +218,18 @@ mod tests {
         let quorums = membership.quorums();
         assert!(quorums.may_lead(Sid(4)) && quorums.may_lead(Sid(5)) && !quorums.is_voter(Sid(4)));
         assert!(quorums.is_quorum(|sid| sid.0 < 3) && !quorums.is_quorum(|sid| sid.0 > 2));
+    }
+
+    #[test]
+    fn an_observer_may_lead_if_it_is_a_voter_in_the_lines_of_others() {
+        let with_observer = |voters: &[u8]| {
+            let voters = voters.iter().filter_map(|id| ServerSpec::parse(*id, "h:1:2"));
+            Ensemble::new(0, voters.chain(ServerSpec::parse(4, "h:1:2:observer")))
+        };
+        let mut membership = Membership::settled(with_observer(&[1, 2, 3]));
+        assert!(membership.hear_of_lines(&members(0, &[1, 2, 3, 4])) && membership.quorums().may_lead(Sid(4)));
+        assert!(membership.hear_of_lines(&with_observer(&[1, 2, 3, 5])), "server 5 is new");
+        assert!(membership.quorums().may_lead(Sid(4)) && !membership.quorums().is_voter(Sid(4)));
     }
 
     #[test]

@@ -70,9 +70,9 @@ pub struct Notification {
     pub version: i32,
     /// The text of the configuration that is in force at the sender.
     pub config: Option<Bytes>,
-    /// The text of the configuration that is proposed to replace it. Only zkd sends this, after everything that Apache servers
-    /// read.
-    pub proposed: Option<Bytes>,
+    /// The text of the configuration that is proposed to replace it. Without `reconfigEnabled`: the earlier server lines, if the
+    /// vote names a voter that only those have. Only zkd sends this, after everything that Apache servers read.
+    pub second_config: Option<Bytes>,
 }
 
 /// The version with a configuration.
@@ -98,16 +98,16 @@ impl Notification {
         let (input, epoch) = if input.is_empty() { (input, i64::from(zxid.epoch())) } else { long(input)? };
         let vote = Vote { leader, zxid, round, epoch };
         if input.len() < 5 {
-            return Ok((input, Self { state, vote, version: 0, config: None, proposed: None }));
+            return Ok((input, Self { state, vote, version: 0, config: None, second_config: None }));
         }
         let (input, version) = int(input)?;
         if version < NOTIFICATION_VERSION {
-            return Ok((input, Self { state, vote, version, config: None, proposed: None }));
+            return Ok((input, Self { state, vote, version, config: None, second_config: None }));
         }
         let (input, config) = text(whole, input)?;
         // More may follow from newer versions, and is ignored.
-        let proposed = text(whole, input).ok().map(|(_, proposed)| proposed);
-        Ok((input, Self { state, vote, version, config: Some(config), proposed }))
+        let second_config = text(whole, input).ok().map(|(_, config)| config);
+        Ok((input, Self { state, vote, version, config: Some(config), second_config }))
     }
 
     /// Appends the message, with its length before it.
@@ -121,8 +121,8 @@ impl Notification {
         if let Some(config) = &self.config {
             body.int(self.version);
             body.buffer(Some(config));
-            if let Some(proposed) = &self.proposed {
-                body.buffer(Some(proposed));
+            if let Some(second_config) = &self.second_config {
+                body.buffer(Some(second_config));
             }
         } else if self.version > 0 {
             body.int(self.version);
@@ -233,10 +233,10 @@ mod tests {
     #[test]
     fn notifications_of_all_versions_are_read() {
         let config = Some(Bytes::from_static(b"version=0"));
-        let today = Notification { state: PeerState::Leading, vote: vote(), version: 2, config, proposed: None };
+        let today = Notification { state: PeerState::Leading, vote: vote(), version: 2, config, second_config: None };
         let bytes = encoded(&today);
         assert_eq!(Notification::decode(&bytes), Ok(today.clone()));
-        let pending = Notification { proposed: Some(Bytes::from_static(b"version=7")), ..today.clone() };
+        let pending = Notification { second_config: Some(Bytes::from_static(b"version=7")), ..today.clone() };
         let both = encoded(&pending);
         assert_eq!(Notification::decode(&both), Ok(pending));
         assert_eq!(Notification::decode(&both.slice(..both.len() - 1)), Ok(today.clone()), "as Apache reads it");

@@ -50,7 +50,7 @@ async fn open(me: u8, members: &Membership) -> (ElectionPort, UnboundedReceiver<
 
 fn vote_of(round: i64) -> Notification {
     let vote = Vote { leader: 2, zxid: Zxid::ZERO, round, epoch: 1 };
-    Notification { state: PeerState::Following, vote, version: 0, config: None, proposed: None }
+    Notification { state: PeerState::Following, vote, version: 0, config: None, second_config: None }
 }
 
 async fn reachable(inputs: &mut UnboundedReceiver<Input>, wanted: bool) {
