@@ -190,6 +190,7 @@ impl Metrics {
     }
 
     /// Adds a sample to a summary with percentiles.
+    #[inline]
     pub fn observe(&self, summary: AdvancedSummary, value: u64) {
         self.advanced[summary as usize].add(value);
     }

@@ -41,6 +41,7 @@ pub(super) const fn are_too_many_checks(parts: usize, identities: &[Identity]) -
 }
 
 /// Returns why a request is refused early, or `None`.
+#[inline]
 pub(super) fn refuse_early(
     database: &Database,
     identities: &[Identity],

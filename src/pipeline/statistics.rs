@@ -121,6 +121,7 @@ impl ServerStatistics {
 
     /// Counts a client's operation in `op_count_*`: a write after its success, a read when it begins. The total is only
     /// computed for reports, so that each read costs one atomic addition and not two.
+    #[inline]
     pub fn count_operation(&self, op: OpCode) {
         if let Some(counter) = operation_counter(op) {
             self.metrics.count(counter, 1);

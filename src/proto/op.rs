@@ -87,6 +87,7 @@ pub enum OpKind {
 impl OpCode {
     /// Who answers a request with this opcode.
     #[must_use]
+    #[inline]
     pub const fn kind(self) -> OpKind {
         match self {
             Self::CREATE

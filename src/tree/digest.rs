@@ -1,9 +1,14 @@
 //! The tree digest: a number that is the same on two servers if their trees are (storage.md 4).
 
+use std::sync::LazyLock;
+
 use bytes::BufMut;
 
 use super::stat::StoredStat;
 use crate::jute::JuteWrite;
+
+/// A copy of this is cheaper than a new hasher, which looks up the features of the processor.
+static EMPTY_CRC: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
 
 /// The CRC-32 of the path and the data of a znode. It is the part of the digest that stays if only counters change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,7 +53,7 @@ impl ChildDigests {
 }
 
 fn with_contents(path: &str, data: Option<&[u8]>) -> crc32fast::Hasher {
-    let mut crc = crc32fast::Hasher::new();
+    let mut crc = EMPTY_CRC.clone();
     crc.update(if path == "/" { b"" } else { path.as_bytes() });
     crc.update(data.unwrap_or_default());
     crc

@@ -237,6 +237,7 @@ impl ZnodeTable {
         self.child_named(parent, name.as_bytes())
     }
 
+    #[inline]
     fn child_named(&self, parent: ZnodeId, name: &[u8]) -> Option<ZnodeId> {
         let hash = hash(&self.hasher, parent, name);
         let found = |&id: &ZnodeId| {

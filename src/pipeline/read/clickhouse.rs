@@ -70,6 +70,7 @@ impl Children<'_> {
 impl<'a> Reader<'a> {
     /// The data of a znode that tells ClickHouse what this server can do. The client that reads it gets answers in
     /// ClickHouse's form from now on, where that differs from Apache's.
+    #[inline]
     pub(super) fn system_znode(&self, state: &mut ConnectionState, path: &str) -> Option<Vec<u8>> {
         if !path.starts_with("/keeper/") {
             return None;
