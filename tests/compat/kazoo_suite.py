@@ -22,6 +22,8 @@ import tarfile
 import tempfile
 import time
 
+from support.timing import expect_in_time, run_with_time_limits
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 KAZOO = "kazoo==2.11.0"
 KAZOO_SHA256 = "57e7e6f69295c8f922511488eeb79680729e14bb8eb382d5cad83aa11345c36c"
@@ -165,24 +167,29 @@ def ends_worse_than_known(zkd, test):
     return is_worse(zkd.outcome(test), ENDS_ON_APACHE.get(test, ("passed", "")))
 
 
-def repeat_failures(zkd, repeat):
-    """Many of kazoo's tests wait for five seconds at most, too short for a busy machine. So those that fail run once more.
+def has_timed_out(zkd: Run, test: str) -> bool:
+    return bool(zkd.results[test].get("timed_out"))
 
-    `repeat(tests)` runs them. Their second results count.
+
+def repeat_timeouts(zkd, repeat):
+    """Many of kazoo's tests wait for five seconds at most, too short for a busy machine. So those that time out run once more.
+
+    `repeat(tests)` runs them. Their second results apply. Every other failure is final.
     """
-    tests = [test for test in zkd.results if ends_worse_than_known(zkd, test)]
+    tests = [test for test in zkd.results if ends_worse_than_known(zkd, test) and has_timed_out(zkd, test)]
     if tests:
         print("once more: %s" % ", ".join(tests), flush=True)
         zkd.results.update(repeat(tests).wait().results)
 
 
 def compare_with_known_outcomes(zkd, verbose):
-    """Prints the tests that end worse than on Apache; returns how many there are."""
+    """Prints the tests that end worse than on Apache; returns how many of them have failed by more than a timeout."""
     worse = 0
     for test in sorted(zkd.results):
         expected, found = ENDS_ON_APACHE.get(test, ("passed", "")), zkd.outcome(test)
         if ends_worse_than_known(zkd, test):
-            worse += 1
+            expect_in_time(not has_timed_out(zkd, test), "%s has timed out twice" % test)
+            worse += not has_timed_out(zkd, test)
             print("WORSE    %s: %s; expected as on Apache: %s" % (test, " ".join(found), " ".join(expected)))
             if verbose:
                 print("        " + zkd.results[test].get("why", "").replace("\n", "\n        "))
@@ -222,7 +229,7 @@ def main():
         for run in runs:
             run.wait()
     if not args.apache:
-        repeat_failures(runs[0], lambda tests: Run("zkd", os.path.abspath(args.zkd), source, packages, tests, args.servers))
+        repeat_timeouts(runs[0], lambda tests: Run("zkd", os.path.abspath(args.zkd), source, packages, tests, args.servers))
     unknown = [test for test in left_out_tests(args.servers)
                if not args.only and not any(name.startswith(test) for name in runs[0].left_out)]
     for test in unknown:
@@ -232,4 +239,4 @@ def main():
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(run_with_time_limits(main))

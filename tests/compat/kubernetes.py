@@ -27,13 +27,14 @@ from pathlib import Path
 
 from support.client import Client, Refused
 from support.client_threads import ClientThreads
-from support.codes import EPHEMERAL
+from support.codes import EPHEMERAL, SESSION_EXPIRED
 from support.comparisons import assert_equal
 from support.containers import ROOT, Image, enter_own_network, run
 from support.ensemble import wait_until
 from support.program import argument_parser, run_parts
 from support.servers import four_letter_word, mntr
 from support.statefulset import Cluster
+from support.timing import expect_in_time, run_with_time_limits
 
 CHART = ROOT / "deploy" / "helm" / "zkd"
 TOOLS = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "zkd-tests", "go-tools")
@@ -272,6 +273,7 @@ class Writer:
         self.client = None
         # What a new connection takes over from the one before.
         self.session = {}
+        self.ephemeral = None
         # Also chooses the pod.
         self.attempts = number
         self.acknowledged = []
@@ -295,7 +297,12 @@ class Writer:
                 stopped.wait(RETRY_SECONDS)
             except Refused as refused:
                 pause = time.monotonic() - self.last_ack
-                raise AssertionError("the session of %s is lost, %.1f s after its last write" % (self.name, pause)) from refused
+                complaint = "the session of %s is lost, %.1f s after its last write" % (self.name, pause)
+                if refused.code != SESSION_EXPIRED or pause < SESSION_TIMEOUT_MS / 1000:
+                    raise AssertionError("%s: %s" % (complaint, refused)) from refused
+                # The session was due to expire, so the fault is the length of the pause. The writes must still be checked.
+                expect_in_time(False, complaint)
+                self.forget_session()
 
     def create(self, path, flags=0):
         self.client.create(path, flags=flags)
@@ -310,7 +317,14 @@ class Writer:
         pod = pods[self.attempts % len(pods)]
         self.client = Client(PORT, host=pod.address, timeout_ms=SESSION_TIMEOUT_MS, seconds=ANSWER_SECONDS, **self.session)
         if not self.session:
-            self.create("/%s-lives" % self.name, EPHEMERAL)
+            self.ephemeral = "/%s-lives-%d" % (self.name, self.attempts)
+            self.create(self.ephemeral, EPHEMERAL)
+
+    def forget_session(self) -> None:
+        self.disconnect()
+        self.session = {}
+        self.acknowledged = [path for path in self.acknowledged if path != self.ephemeral]
+        self.last_ack = time.monotonic()
 
     def disconnect(self):
         if self.client is not None:
@@ -398,4 +412,4 @@ def main():
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(run_with_time_limits(main))

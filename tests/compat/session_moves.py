@@ -7,16 +7,19 @@ be answered: its server closes the connection. If the old connection closes the 
 its new server, too. Takes about 15 seconds.
 """
 import sys
+import time
 
 from support.client import zkwire
 from support.codes import EPHEMERAL
 from support.ensemble import Ensemble, apache39, wait_until, zkd
 from support.program import argument_parser
 from support.request_bodies import create_body, read_body
+from support.timing import expect_in_time, run_with_time_limits
 
 SETTINGS = {"tickTime": "500"}
-# Far below the session's timeout of 60 s.
 DELETE_SECONDS = 10
+# Below the session's timeout of 60 s, after which the ephemeral would be deleted even if closeSession had no effect.
+NOT_EXPIRED_SECONDS = 45
 
 
 def closes_connection(client, op, body=b""):
@@ -44,9 +47,12 @@ def check(title, first, second):
 
         back = first.resume_session(moved)
         # The connection that is now the old one closes the session.
+        began = time.monotonic()
         closes_connection(moved, "closeSession")
         wait_until(lambda: not observer.exists("/ephemeral"),
-                   title + ": the session was closed, and its ephemeral is still there", seconds=DELETE_SECONDS)
+                   title + ": the session was closed, and its ephemeral is still there", seconds=NOT_EXPIRED_SECONDS)
+        seconds = time.monotonic() - began
+        expect_in_time(seconds <= DELETE_SECONDS, "%s: the ephemeral of a closed session stayed for %.1f s" % (title, seconds))
         assert closes_connection(back, "getData", read_body("/")), title + ": the closed session can still read"
         observer.close_session()
 
@@ -64,4 +70,4 @@ def main():
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(run_with_time_limits(main))

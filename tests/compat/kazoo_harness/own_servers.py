@@ -12,6 +12,7 @@ Environment:
 """
 import json
 import os
+import re
 import sys
 import tempfile
 import types
@@ -26,6 +27,10 @@ import kazoo.testing.harness as harness  # noqa: E402
 
 from support import certificates, ensemble, servers  # noqa: E402
 from support.ports import reserve_port  # noqa: E402
+
+# How pytest reports that a wait of a test has ended too early: an exception of kazoo's, or an event that is not set yet.
+TIMED_OUT = re.compile(r"[\w.]*\.(\w*TimeoutError|LockTimeout|Timeout)\b|"
+                       r"(AssertionError: )?assert False( is True)?\n \+  where False = (is_set|wait)\(")
 
 
 class ApacheWithNetty(servers.Apache38):
@@ -182,6 +187,7 @@ def pytest_runtest_logreport(report):
     if report.when == "call" or report.outcome != "passed":
         outcome = report.outcome if report.when == "call" or report.outcome == "skipped" else "error"
         why = error = ""
+        timed_out = False
         if report.outcome == "skipped":
             why = error = report.longrepr[2] if isinstance(report.longrepr, tuple) else str(report.longrepr)
         elif report.outcome == "failed":
@@ -189,10 +195,12 @@ def pytest_runtest_logreport(report):
             why = report.longreprtext
             crash = getattr(report.longrepr, "reprcrash", None)
             error = (crash.message if crash else why).split("\n")[0]
+            timed_out = bool(crash and TIMED_OUT.match(crash.message))
             if cluster is not None:
                 for member in cluster:
                     why += "\n---- the end of a server's log ----\n" + "\n".join(member.get_logs(20))
-        write_result(test=report.nodeid, outcome=outcome, seconds=round(report.duration, 2), error=error, why=why)
+        write_result(test=report.nodeid, outcome=outcome, seconds=round(report.duration, 2), error=error, why=why,
+                     timed_out=timed_out)
 
 
 def pytest_collectreport(report):

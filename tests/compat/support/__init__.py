@@ -3,6 +3,7 @@
     servers, ensemble, ports               start and stop zkd and Apache servers
     client, request_bodies, codes          a ZooKeeper client that sends requests as bytes
     program                                the command line that most programs have
+    timing                                 time limits, the only checks for which a test is repeated
     client_threads                         clients that write while something happens to their servers
     pipelined_writers, mixed_writers       such clients, each with a model of what the servers must hold
     server_faults, network_namespaces      kill, pause and cut off servers
