@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use libfuzzer_sys::fuzz_target;
 use zkd::kerberos::{
-    Acceptor, ConfFile, CredentialCache, Initiator, Keytab, Krb5Conf, Login, Proof, ReplayCache, ServiceTicket, TicketRequest,
-    Wanted,
+    Acceptor, ConfFile, CredentialCache, Initiator, Keytab, Krb5Conf, Login, Proof, ReplayCache, ServiceTicket,
+    TicketRequest, Wanted,
 };
 
 const RECORDED: &str = include_str!("../../tests/golden/kerberos/logins.txt");
 
-static KEYTAB: LazyLock<Arc<Keytab>> = LazyLock::new(|| Arc::new(Keytab::parse(&recorded("keytab")).expect("a good keytab")));
+static KEYTAB: LazyLock<Arc<Keytab>> =
+    LazyLock::new(|| Arc::new(Keytab::parse(&recorded("keytab")).expect("a good keytab")));
 static TICKET: LazyLock<ServiceTicket> = LazyLock::new(|| {
     let cache = CredentialCache::parse(&recorded("cache")).expect("a good cache");
     cache.login().expect("a ticket").clone()
@@ -20,7 +21,9 @@ static TICKET: LazyLock<ServiceTicket> = LazyLock::new(|| {
 
 fn recorded(name: &str) -> Vec<u8> {
     let line = RECORDED.lines().find_map(|line| line.strip_prefix(name)).expect("a line of this name").trim();
-    (0..line.len() / 2).map(|byte| u8::from_str_radix(&line[2 * byte..2 * byte + 2], 16).expect("hexadecimal")).collect()
+    (0..line.len() / 2)
+        .map(|byte| u8::from_str_radix(&line[2 * byte..2 * byte + 2], 16).expect("hexadecimal"))
+        .collect()
 }
 
 fuzz_target!(|bytes: &[u8]| {
@@ -41,7 +44,8 @@ fuzz_target!(|bytes: &[u8]| {
         }
         3 => {
             let keys = KEYTAB.entries().iter().map(|entry| entry.key.clone()).collect();
-            let (_, mut login) = Login::start(TICKET.client.clone(), keys, &conf, now_ms, [1; 32]).expect("it has keys");
+            let (_, mut login) =
+                Login::start(TICKET.client.clone(), keys, &conf, now_ms, [1; 32]).expect("it has keys");
             let _ = login.on_answer(bytes);
             let (_, request) = TicketRequest::start(&TICKET, Wanted::Renewal, &conf, now_ms, [1; 32]);
             let _ = request.finish(bytes);

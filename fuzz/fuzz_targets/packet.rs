@@ -5,7 +5,7 @@
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
 use zkd::tree::TreeOptions;
-use zkd::zab::{Arrival, LeaderStream, LearnerStream, Packet, Reader};
+use zkd::zab::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Packet, Reader};
 
 const FIELD_BYTES_MAX: usize = 1 << 20;
 
@@ -44,7 +44,7 @@ fn pieces<'a>(
 }
 
 fn from_learner<'a>(data: impl Iterator<Item = &'a [u8]>) -> (Vec<Read>, bool) {
-    let mut stream = LeaderStream::new(FIELD_BYTES_MAX);
+    let mut stream = FromLearnerDecoder::new(FIELD_BYTES_MAX);
     pieces(data, |buffer, read| {
         let mut packets = Vec::new();
         let is_good = stream.take(buffer, &mut packets).is_ok();
@@ -54,13 +54,13 @@ fn from_learner<'a>(data: impl Iterator<Item = &'a [u8]>) -> (Vec<Read>, bool) {
 }
 
 fn from_leader<'a>(data: impl Iterator<Item = &'a [u8]>) -> (Vec<Read>, bool) {
-    let mut stream = LearnerStream::new(FIELD_BYTES_MAX, TreeOptions::default());
+    let mut stream = FromLeaderDecoder::new(FIELD_BYTES_MAX, TreeOptions::default());
     pieces(data, |buffer, read| {
         let mut arrivals = Vec::new();
         let is_good = stream.take(buffer, &mut arrivals).is_ok();
         read.extend(arrivals.into_iter().map(|arrival| match arrival {
-            Arrival::Packet(packet) => Read::Packet(packet),
-            Arrival::Database(load) => Read::Database(load.digest()),
+            LeaderMessage::Packet(packet) => Read::Packet(packet),
+            LeaderMessage::Database(load) => Read::Database(load.digest()),
         }));
         is_good
     })

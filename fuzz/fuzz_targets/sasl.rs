@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::auth::sasl::{NonceGenerator, ServerExchange, SaslService, respond_to_challenge};
+use zkd::auth::sasl::{NonceGenerator, SaslService, ServerExchange, respond_to_challenge};
 use zkd::config::{Config, Credentials, Secret};
 use zkd::zab::AuthPacket;
 
@@ -16,7 +16,8 @@ fuzz_target!(|bytes: &[u8]| {
     let mut server = ServerExchange::default();
     challenge(&mut server);
     let _ = server.step(SaslService::CLIENTS, &users, bytes, || nonces.nonce(2));
-    if let Ok((response, expected)) = respond_to_challenge(SaslService::CLIENTS, &credentials, bytes, &nonces.nonce(3)) {
+    if let Ok((response, expected)) = respond_to_challenge(SaslService::CLIENTS, &credentials, bytes, &nonces.nonce(3))
+    {
         let mut server = ServerExchange::default();
         challenge(&mut server);
         let _ = server.step(SaslService::CLIENTS, &users, &response, || nonces.nonce(2));

@@ -7,23 +7,21 @@ use std::sync::Arc;
 use libfuzzer_sys::fuzz_target;
 use parking_lot::RwLock;
 use zkd::auth::AuthRules;
-use zkd::zab::EnsembleRecord;
 use zkd::ids::{ConnectionId, Now, Sid, Zxid};
-use zkd::peer::{Beginning, Input, Machine, Output, QuorumPeer, PeerRules, ReaperRules, SnapshotRules};
+use zkd::peer::{Input, Output, PeerRules, QuorumPeer, ReaperRules, RecoveredState, SnapshotRules, StateMachine};
 use zkd::pipeline::{
-    Database, SessionRequest, ClientConnection, FrameArrival, EarlyRefusalRules, LargeRequestRules, PrepareRules, ReceiveRules, Received, ServerStatistics, SharedDatabase,
-    receive,
+    ClientConnection, Database, EarlyRefusalRules, FrameArrival, LargeRequestRules, PrepareRules, ReceiveRules,
+    Received, ServerStatistics, SessionRequest, SharedDatabase, receive,
 };
 use zkd::session::SessionTimeoutBounds;
 use zkd::storage::Durable;
 use zkd::storage::epochs::Epochs;
+use zkd::storage::recovery::RecoveryOptions;
 use zkd::tree::{Tree, TreeOptions, TtlEncoding};
+use zkd::zab::EnsembleRecord;
 
 const RULES: ReceiveRules =
-    ReceiveRules {
-    large: LargeRequestRules { threshold: None, bytes_max: 0 },
-    early: EarlyRefusalRules::NONE,
-};
+    ReceiveRules { large: LargeRequestRules { threshold: None, bytes_max: 0 }, early: EarlyRefusalRules::NONE };
 
 struct Server {
     peer: QuorumPeer,
@@ -50,14 +48,16 @@ impl Server {
                 digest: true,
                 close_session_txn: true,
                 epoch_rolls_over: true,
+                record_bytes_max: RecoveryOptions::default().body_bytes_max,
             },
             snapshots: SnapshotRules { txns: 100, bytes: 0 },
             reaper: ReaperRules { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
             seed: 1,
             ensemble: None,
+            metrics: Arc::default(),
         };
         let now = Now { steady_ms: 1, wall_ms: 1 };
-        let beginning = Beginning {
+        let beginning = RecoveredState {
             database: Arc::clone(&database),
             history: vec![],
             durable: Durable::after_flush(Zxid::ZERO),
@@ -87,7 +87,8 @@ fuzz_target!(|data: &[u8]| {
     let address = ([127, 0, 0, 1], 5).into();
     let connection = ClientConnection::new(ConnectionId(1), address, 1, Arc::new(ServerStatistics::default()));
     connection.lock().connecting();
-    let request = SessionRequest { session: zkd::ids::SessionId::NONE, password: vec![], timeout_ms: 4000, read_only: None };
+    let request =
+        SessionRequest { session: zkd::ids::SessionId::NONE, password: vec![], timeout_ms: 4000, read_only: None };
     server.give(Input::Connect(Arc::clone(&connection), request));
     // Frames behind a length of one byte; opcodes above 107 wrap around so that most mean something.
     let mut rest = data;

@@ -23,9 +23,12 @@ impl SnapshotSink for Loading {
 
 fuzz_target!(|data: &[u8]| {
     let with_header = [&b"ZKSN\0\0\0\x02\xff\xff\xff\xff\xff\xff\xff\xff"[..], data].concat();
-    for (compression, bytes) in
-        [(Compression::Plain, &with_header[..]), (Compression::Plain, data), (Compression::Gz, data), (Compression::Snappy, data)]
-    {
+    for (compression, bytes) in [
+        (Compression::Plain, &with_header[..]),
+        (Compression::Plain, data),
+        (Compression::Gz, data),
+        (Compression::Snappy, data),
+    ] {
         let mut loading = Loading(TreeBuilder::new(TreeOptions::default()));
         let _ = read_snapshot(bytes, compression, "snapshot.1", &mut loading);
         let _ = loading.0.finish();

@@ -39,7 +39,7 @@ fuzz_target!(|data: &[u8]| {
     // A header that is right most of the time, so that the records are looked at.
     let log = |body: &[u8]| [&b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0"[..], body].concat();
     disk.put(Dir::Logs, "log.1", log(first));
-    disk.put(Dir::Logs, "log.5", if data.len() % 7 == 0 { second.to_vec() } else { log(second) });
+    disk.put(Dir::Logs, "log.5", if data.len().is_multiple_of(7) { second.to_vec() } else { log(second) });
     let options = RecoveryOptions { trust_empty_snapshot: true, ..RecoveryOptions::default() };
     let _ = recover(&disk, &options, &mut Database(Tree::new(TreeOptions::default())));
 });
