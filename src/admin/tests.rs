@@ -14,14 +14,6 @@ use crate::pipeline::{ClientConnection, ClientPortKind, Database, ServerStatisti
 use crate::tree::{Tree, TreeOptions};
 use crate::zab::{Ensemble, Membership};
 
-/// Apache's metrics that zkd does not have: nothing in zkd counts the sessions with requests in flight, nor the reads that a
-/// commit waits for.
-pub(super) const MISSING_METRICS: [&str; 3] = [
-    "pending_session_queue_size",
-    "time_waiting_empty_pool_in_commit_processor_read_ms",
-    "concurrent_request_processing_in_commit_processor",
-];
-
 struct StoppedClock;
 
 impl Clock for StoppedClock {
@@ -206,8 +198,7 @@ fn mntr_has_all_of_apaches_metrics_in_the_same_form() {
     let theirs = recorded["mntr"].iter().filter_map(|line| line.split_once('\t'));
     let mut names = 0;
     // Metrics by namespace appear with their first sample.
-    let is_missing = |name: &str| MISSING_METRICS.iter().any(|missing| name.ends_with(missing));
-    for (name, form) in theirs.filter(|(name, _)| !name.ends_with("_per_namespace") && !is_missing(name)) {
+    for (name, form) in theirs.filter(|(name, _)| !name.ends_with("_per_namespace")) {
         let value = ours.get(name).unwrap_or_else(|| panic!("{name} is missing"));
         match form {
             "<int>" => assert!(value.parse::<i64>().is_ok(), "{name} is {value}"),
@@ -219,7 +210,7 @@ fn mntr_has_all_of_apaches_metrics_in_the_same_form() {
     // The recording is from Apache 3.9, which does not have these.
     let newer = ours.keys().filter(|name| name.starts_with("zk_op_count_") || name.starts_with("zk_ttl_node_")).count();
     let own = zkd_metrics::NAMES.iter().filter(|name| ours.contains_key(&*format!("zk_{name}"))).count();
-    assert_eq!((names, newer, ours.len() - own), (479, 26, 505));
+    assert_eq!((names, newer, ours.len() - own), (494, 26, 520));
 }
 
 #[test]
@@ -248,7 +239,7 @@ fn answers_of_members_have_the_same_lines_as_apaches() {
         let learners = ours.keys().filter(|name| name.contains("_learner_handler_qp_")).count();
         assert_eq!(learners, if mode == Mode::Leader { 3 * (5 + 9) } else { 0 });
         for (name, form) in recorded["mntr"].iter().filter_map(|line| line.split_once('\t')) {
-            if name.ends_with("_per_namespace") || MISSING_METRICS.iter().any(|missing| name.ends_with(missing)) {
+            if name.ends_with("_per_namespace") {
                 continue;
             }
             let value = ours.get(name).unwrap_or_else(|| panic!("a {mode:?} lacks {name}"));

@@ -11,7 +11,8 @@
 //! | `sync_process*` | the log thread writes and flushes |
 //! | `*commit_proc*`, `*_session_queue`, `write_final_proc_time_ms` | the owner task applies committed txns and answers clients |
 //!
-//! Where zkd does two of Apache's steps in one, both metrics have the same samples.
+//! Where zkd does two of Apache's steps in one, both metrics have the same samples. Where zkd has no such step, the metric
+//! stays at 0: dashboards expect its name.
 
 mod learners;
 mod namespaces;
@@ -87,10 +88,12 @@ names! {
         follower_sync_time, prep_processor_queue_size, fsynctime, inflight_snap_count,
         reads_issued_from_session_queue, restore_time, learner_request_processor_queue_size, snapshottime,
         unavailable_time, startup_txns_loaded, reads_after_write_in_session_queue, requests_in_session_queue,
-        write_commit_proc_issued, prep_process_time, commit_process_time, dbinittime, inflight_diff_count,
+        write_commit_proc_issued, prep_process_time, pending_session_queue_size,
+        time_waiting_empty_pool_in_commit_processor_read_ms, commit_process_time, dbinittime, inflight_diff_count,
         netty_queued_buffer_capacity, election_time, commit_commit_proc_req_queued, sync_processor_batch_size,
         node_children_watch_count, write_batch_time_in_commit_processor, read_commit_proc_issued,
-        observer_sync_time, node_changed_watch_count, sync_process_time, startup_snap_load_time,
+        concurrent_request_processing_in_commit_processor, observer_sync_time, node_changed_watch_count,
+        sync_process_time, startup_snap_load_time,
 }
 
 names! {

@@ -60,9 +60,6 @@ COMMANDS = (
 UNORDERED_COMMANDS = ("server_stats", "srvr", "stats", "stat", "dump", "watches", "wchc", "watches_by_path", "wchp")
 # Apache 3.9 does not have these metrics: the first two kinds are from its development branch, the others are zkd's own.
 NEWER_METRICS = ("op_count_", "ttl_node_", "serving", "last_processed_zxid", "disk_full", "data_dir_", "data_log_dir_")
-# zkd does not have these metrics: they are about threads and queues that it has not.
-MISSING_METRICS = ("pending_session_queue_size", "time_waiting_empty_pool_in_commit_processor_read_ms",
-                   "concurrent_request_processing_in_commit_processor")
 # A leader has these for each learner.
 LEARNER_METRICS = ("learner_handler_qp_size", "learner_handler_qp_time_ms", "ack_latency")
 # Apache 3.9 does not have these commands: the first is from its development branch, the others are zkd's own.
@@ -245,7 +242,7 @@ def check_metrics(*both):
     for command in ("monitor", "mntr"):
         assert_same_on_both(command, both, lambda server: [
             (key, type(value)) for key, value in run_command(server, command).json().items()
-            if not key.startswith(NEWER_METRICS) and not key.endswith(MISSING_METRICS)])
+            if not key.startswith(NEWER_METRICS)])
         assert_same_on_both(command + " per namespace", both, lambda server: {
             key: value for key, value in run_command(server, command).json().items() if key.endswith("_per_namespace")})
     for server in both:

@@ -98,7 +98,7 @@ mod tests {
     use serde_json::Value;
 
     use super::super::super::json::Json;
-    use super::super::super::tests::{MISSING_METRICS, member_view, view_of};
+    use super::super::super::tests::{member_view, view_of};
     use super::*;
     use crate::peer::{ExpirySets, RoleStatus};
 
@@ -149,8 +149,7 @@ mod tests {
                 }
                 // Properties differ between servers. Metrics by namespace and by learner appear with their first sample.
                 let is_set = |name: &String| name.contains("_per_namespace") || name.contains("_learner_handler_qp_");
-                let is_missing = |name: &String| MISSING_METRICS.iter().any(|missing| name.ends_with(missing));
-                body.retain(|name, _| name != "<property>" && !is_set(name) && !is_missing(name));
+                body.retain(|name, _| name != "<property>" && !is_set(name));
                 let mut fields = report(&view);
                 // The recordings are from Apache 3.9, which does not have these.
                 fields.retain(|(name, _)| !name.starts_with("op_count_") && !name.starts_with("ttl_node_"));
