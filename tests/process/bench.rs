@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::support::Server;
+use crate::support::{Server, zkd};
 
 #[test]
 fn the_histogram_has_the_operations_of_all_kinds() {
@@ -18,4 +18,12 @@ fn the_histogram_has_the_operations_of_all_kinds() {
     let (latencies, counts) = (numbers("histogram_us"), numbers("histogram_ops"));
     assert!(!latencies.is_empty() && latencies.is_sorted() && latencies.len() == counts.len(), "{report}");
     assert_eq!(Some(counts.iter().sum()), report["ops"].as_f64());
+}
+
+#[test]
+fn a_refused_connection_names_the_limit_of_the_server() {
+    let server = Server::standalone("maxClientCnxns=3\n");
+    let output = zkd(&["bench", "idle", "--seconds", "0", "--server", &server.client_address().to_string()]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains("maxClientCnxns") && said.contains("--connections"), "{said}");
 }

@@ -70,7 +70,7 @@ pub struct BenchArgs {
     #[arg(long, default_value_t = 1024)]
     pub size: usize,
     /// Number of connections, each with its own session. Servers accept 60 from one address, unless maxClientCnxns says otherwise.
-    #[arg(long, default_value_t = 48)]
+    #[arg(long, default_value_t = 64)]
     pub connections: usize,
     /// Requests in flight on each connection.
     #[arg(long, default_value_t = 1)]

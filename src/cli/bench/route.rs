@@ -24,6 +24,9 @@ pub(super) struct Route {
 
 /// How long a server may take to open a session.
 const OPEN_MAX: Duration = Duration::from_secs(20);
+/// A server closes a connection above its limit without a reason, and the default of `--connections` is above the default limit.
+const NO_SESSION: &str = "no session (a server accepts 60 connections from one address by default; if that is the cause, raise \
+                          its maxClientCnxns or lower --connections)";
 
 impl Route {
     /// Connects and opens a new session; `timeout_ms` is the session timeout to ask for.
@@ -34,7 +37,7 @@ impl Route {
         let opening = tokio::time::timeout(OPEN_MAX, async {
             let stream = self.connect().await.context("connect")?;
             let stream = self.security.secure(stream, &self.host).await?;
-            let (mut connection, _) = Connection::open(stream, &new_session(timeout_ms)).await?;
+            let (mut connection, _) = Connection::open(stream, &new_session(timeout_ms)).await.context(NO_SESSION)?;
             self.security.log_in(&mut connection, &self.host).await?;
             anyhow::Ok(connection)
         });
