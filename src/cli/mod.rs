@@ -12,6 +12,7 @@ mod log;
 mod logging;
 mod manual;
 pub mod migrate;
+mod misread_directories;
 mod moment_args;
 mod offline_tools;
 mod probe;

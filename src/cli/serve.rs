@@ -10,6 +10,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::hidden_settings;
 use super::logging::{self, LogArgs};
+use super::misread_directories;
 use super::signals::{self, HangUp, Signals, StartupSignals};
 use super::{INVOCATION_ERROR, report_error};
 use crate::config::{self, Config, NoteLevel};
@@ -118,7 +119,6 @@ fn configure(args: &ServeArgs) -> anyhow::Result<Config> {
     };
     overrides.extend(args.overrides.iter().cloned());
     let config = load(file.as_deref(), &overrides)?;
-    refuse_other_spelling(&config)?;
     for note in &config.notes {
         match note.level {
             NoteLevel::Info => tracing::info!("{}", note.text),
@@ -129,14 +129,17 @@ fn configure(args: &ServeArgs) -> anyhow::Result<Config> {
 }
 
 /// Reads the configuration file and `myid`, and the other files that belong to them if they exist: the dynamic configuration, a
-/// proposed one, and the passwords.
+/// proposed one, and the passwords. Fails if the data are under another spelling of `dataDir` or `dataLogDir`.
 pub(super) fn load(file: Option<&Path>, overrides: &[(String, String)]) -> anyhow::Result<Config> {
     let overrides = &[&hidden_settings::from_environment(), overrides].concat();
     let name = file.map_or_else(|| "embedded defaults".to_owned(), |file| file.display().to_string());
+    let bytes = file.map(read_bytes).transpose()?.unwrap_or_default();
     let mut config = match file {
-        Some(file) => Config::parse(&name, &read(file)?, overrides)?,
+        Some(_) => Config::parse(&name, &config::decode(&bytes), overrides)?,
         None => Config::parse_embedded(overrides)?,
     };
+    // Before `myid` is missed: it is in the other directory, too.
+    misread_directories::check(&mut config, &name, &bytes, overrides)?;
     if let Some(dynamic) = config.dynamic_file.clone() {
         config.merge_dynamic(&dynamic.display().to_string(), &read(&dynamic)?)?;
         let next = format!("{name}.dynamic.next");
@@ -164,26 +167,11 @@ pub(super) fn load(file: Option<&Path>, overrides: &[(String, String)]) -> anyho
 }
 
 pub(super) fn read(file: &Path) -> anyhow::Result<String> {
-    let text = std::fs::read(file).with_context(|| format!("read {}", file.display()))?;
-    Ok(config::decode(&text))
+    Ok(config::decode(&read_bytes(file)?))
 }
 
-/// Refuses an empty data directory if an Apache server with the same zoo.cfg has its data elsewhere. Java reads the file as
-/// ISO-8859-1, so a directory with an accent in its name has another name there. zkd would start with an empty database.
-pub(super) fn refuse_other_spelling(config: &Config) -> anyhow::Result<()> {
-    let has_data = |dir: &Path| dir.join("version-2").read_dir().is_ok_and(|mut files| files.next().is_some());
-    let dirs = [("dataDir", Some(&config.data_dir)), ("dataLogDir", config.data_log_dir.as_ref())];
-    for (key, dir) in dirs.into_iter().filter_map(|(key, dir)| Some((key, dir?))).filter(|(_, dir)| !has_data(dir)) {
-        let names = config::java_path_variants(&dir.to_string_lossy());
-        if let Some(other) = names.iter().find(|other| has_data(Path::new(other))) {
-            let dir = dir.display();
-            anyhow::bail!(
-                "{key}: {dir} is empty, and the data are in {other}, because Apache servers read accents in this file differently; \
-                 zkd does not start; move {other} to {dir}"
-            );
-        }
-    }
-    Ok(())
+fn read_bytes(file: &Path) -> anyhow::Result<Vec<u8>> {
+    std::fs::read(file).with_context(|| format!("read {}", file.display()))
 }
 
 /// The content of `myid`; `None` without that file.

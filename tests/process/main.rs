@@ -17,6 +17,7 @@ mod export_from_keeper;
 mod file_descriptors;
 mod keytabs;
 mod metrics_https;
+mod misread_directories;
 mod monitoring;
 mod offline_reports;
 mod operation_counts;

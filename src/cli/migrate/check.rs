@@ -8,7 +8,7 @@ use anyhow::Context;
 use clap::Args;
 
 use super::super::script::settings_beside;
-use super::super::serve::{key_value, load, read, refuse_other_spelling};
+use super::super::serve::{key_value, load, read};
 use super::report::{Data, Keys, Report};
 use crate::auth::AuthRules;
 use crate::config::{Config, NoteLevel, ServerRole, SettingEffect, is_secret};
@@ -153,7 +153,6 @@ fn check_certificates(config: &Config) -> Result<(), TlsError> {
 }
 
 fn check_data(settings: &Settings, config: &Config, report: &mut Report) -> anyhow::Result<()> {
-    refuse_other_spelling(config)?;
     let directories = Directories {
         data_dir: settings.data_dir.clone(),
         data_log_dir: settings.data_log_dir.clone(),

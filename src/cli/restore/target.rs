@@ -9,7 +9,7 @@ use jiff::Zoned;
 
 use super::super::interrupt::Interrupt;
 use super::super::progress::{Progress, Unit};
-use super::super::serve::{load, refuse_other_spelling};
+use super::super::serve::load;
 use crate::disk::{Directories, ReadOnlyDisk, VERSION_DIR};
 use crate::ids::{Epoch, Zxid};
 use crate::node::Settings;
@@ -51,7 +51,6 @@ impl TargetArgs {
     pub(in crate::cli) fn targets(&self) -> anyhow::Result<Vec<Target>> {
         let configured = self.config.iter().map(|file| {
             let config = load(Some(file), &[])?;
-            refuse_other_spelling(&config)?;
             let settings = Settings::from_config(&config)?;
             let directories =
                 Directories { data_dir: settings.data_dir, data_log_dir: settings.data_log_dir, autocreate: true };

@@ -1,0 +1,59 @@
+//! Finds data that an earlier server with the same configuration file has kept under another spelling of `dataDir` or
+//! `dataLogDir`. Without this check, zkd would start with an empty database.
+//!
+//! Apache servers read the file as ISO-8859-1. The first release of zkd read it as UTF-8, with U+FFFD for invalid bytes.
+
+use std::path::{Path, PathBuf};
+
+use crate::config::{self, Config, ConfigNote, NoteLevel};
+use crate::disk::{VERSION_DIR, is_same};
+
+const APACHE: &str = "Apache servers read";
+const FIRST_RELEASE: &str = "the first release of zkd read";
+
+/// Refuses an empty directory if there are data under another spelling of it, and adds a warning if both have data. `config` is
+/// the result of `overrides` and of the file `name` with the content `bytes`.
+pub(super) fn check(
+    config: &mut Config,
+    name: &str,
+    bytes: &[u8],
+    overrides: &[(String, String)],
+) -> anyhow::Result<()> {
+    // The whole file is parsed again, because a path does not show which of its characters were escapes or overrides.
+    let is_utf8 = str::from_utf8(bytes).is_ok();
+    let first = if is_utf8 { None } else { Config::parse(name, &String::from_utf8_lossy(bytes), overrides).ok() };
+    let (first_data_dir, first_log_dir) =
+        first.map_or((None, None), |first| (Some(first.data_dir), first.data_log_dir));
+    let directories = [
+        ("dataDir", Some(&config.data_dir), first_data_dir),
+        ("dataLogDir", config.data_log_dir.as_ref(), first_log_dir),
+    ];
+    for (key, dir, of_first_release) in directories {
+        let Some(dir) = dir else { continue };
+        let of_apache = config::java_path_variants(&dir.to_string_lossy()).into_iter().map(PathBuf::from);
+        let of_first_release = of_first_release.into_iter().map(|other| (other, FIRST_RELEASE));
+        let mut others = of_first_release.chain(of_apache.map(|other| (other, APACHE)));
+        let Some((other, reader)) = others.find(|(other, _)| has_data(other) && !is_same(other, dir).unwrap_or(false))
+        else {
+            continue;
+        };
+        let is_empty = !has_data(dir);
+        let (dir, other) = (dir.display(), other.display());
+        let reason = format!("because {reader} accents in this file differently");
+        anyhow::ensure!(
+            !is_empty,
+            "{key}: {dir} is empty, and the data are in {other}, {reason}; zkd does not start; move everything in {other} \
+             into {dir}"
+        );
+        let text = format!(
+            "{key}: there are also data in {other}, {reason}; zkd uses only {dir}; if znodes are missing, they may be in \
+             {other}; otherwise remove it"
+        );
+        config.notes.push(ConfigNote { level: NoteLevel::Warning, text });
+    }
+    Ok(())
+}
+
+fn has_data(dir: &Path) -> bool {
+    dir.join(VERSION_DIR).read_dir().is_ok_and(|mut files| files.next().is_some())
+}
