@@ -9,6 +9,7 @@ same. Then:
     tarball  unpacked below /usr/local, it runs as a service
     debian   in a Debian that boots for this test, the package takes over from Debian's ZooKeeper, and back;
              systemd starts and restarts the server
+    others   the package starts a server on a new machine, and none where there are signs of another server
 
 Needs root. Takes about two minutes.
 """
@@ -160,6 +161,53 @@ def check_debian(zkd, files):
     return "debian: the package took over from Debian's ZooKeeper, and back"
 
 
+# What a machine may have before the package is installed, and what the package must say about it.
+OTHER_SERVERS = (
+    ("a stopped member", "/var/lib/zookeeper already has files",
+     "mkdir -p /var/lib/zookeeper/version-2; cd /var/lib/zookeeper; echo 2 >myid; printf 1 >version-2/currentEpoch"),
+    ("a standalone server on another disk", "/var/lib/zookeeper already has files",
+     "mkdir -p /srv/zk/version-2; touch /srv/zk/version-2/log.1; ln -s /srv/zk /var/lib/zookeeper"),
+    ("a configuration with another dataDir", "/etc/zookeeper/conf/zoo.cfg already exists",
+     "mkdir -p /etc/zookeeper/conf; printf 'dataDir=/srv/zk\\nclientPort=2181\\n' >/etc/zookeeper/conf/zoo.cfg"),
+    ("a running server of another unit", "listens on port 2181",
+     "systemd-run --unit=other --service-type=notify /zkd-static --set dataDir=/srv/zk --set admin.enableServer=false"),
+)
+
+
+def check_other_servers(zkd: str, files: dict[str, str]) -> str:
+    with BootedDebian() as debian:
+        service = Service(debian)
+        shutil.copy(zkd, debian.path("/zkd-static"))
+        install = "dpkg --install %s" % debian.copy(next(path for name, path in files.items() if name.endswith(".deb")))
+        clean = "systemctl stop other; dpkg --purge zkd zookeeper && rm -rf /var/lib/zookeeper /var/lib/zkd /etc/zookeeper /srv/zk"
+
+        def expect_state(title: str, *expected: str) -> None:
+            found = service.property("UnitFileState"), service.property("ActiveState")
+            assert found == expected, "%s: expected that zkd.service is %s, it is %s" % (title, expected, found)
+
+        for title, reason, commands in OTHER_SERVERS:
+            debian.run(clean)
+            debian.run(commands)
+            said = debian.run(install)
+            expect_state(title, "disabled", "inactive")
+            assert reason in said and "systemctl enable --now zkd" in said, "%s: expected %r and advice in:\n%s" % (title, reason, said)
+        debian.run(install)
+        expect_state("an upgrade beside another server", "disabled", "inactive")
+
+        debian.run(clean)
+        debian.run(install)
+        expect_state("a new machine", "enabled", "active")
+        service.create("kept", "data")
+        debian.run(install)
+        expect_state("an upgrade", "enabled", "active")
+        # The purge removes the configuration, which may have been that of a member.
+        debian.run("dpkg --purge zkd; %s" % install)
+        expect_state("an installation after a purge", "disabled", "inactive")
+        debian.run("zkd migrate check --config /etc/zookeeper/conf/zoo.cfg && systemctl enable --now zkd")
+        service.expect("after the operator has enabled the service", kept="data")
+    return "others: the package starts a server only on data and a configuration that it has created"
+
+
 def check_tarball(_, files):
     """The commands of docs/installation.md, on a machine without ZooKeeper."""
     tarball = next(path for name, path in files.items() if name.endswith("%s.tar.gz" % os.uname().machine))
@@ -220,7 +268,8 @@ def main():
         different = [name for name in files if not filecmp.cmp(files[name], again.get(name, os.devnull), shallow=False)]
         assert not different and len(files) >= 4, "two releases of the same binary differ in %s" % (different or files)
         print("release: %d files, the same in both runs (%.0f s)" % (len(files), time.monotonic() - began), flush=True)
-        run_parts({"static": check_static, "tarball": check_tarball, "debian": check_debian}, options.only, os.path.abspath(options.zkd), files)
+        parts = {"static": check_static, "tarball": check_tarball, "debian": check_debian, "others": check_other_servers}
+        run_parts(parts, options.only, os.path.abspath(options.zkd), files)
 
 
 if __name__ == "__main__":
