@@ -21,6 +21,7 @@ mod misread_directories;
 mod monitoring;
 mod offline_reports;
 mod operation_counts;
+mod releases;
 mod restore;
 mod scripts;
 mod secure_clients;
