@@ -39,3 +39,60 @@ fn a_server_with_a_copied_myid_waits_and_the_leader_logs_it() {
     let log = ensemble[original].log().split_off(log_before);
     assert!(!log.contains("leaving"), "the original was driven out: {log}");
 }
+
+/// Removes the files that neither an Apache server nor the first release writes.
+fn remove_text_files(server: &Server) {
+    for name in ["ensembleRecord", "committedZxid", "lastLoggedZxid"] {
+        fs::remove_file(server.data_dir().join("version-2").join(name)).expect("zkd has written it");
+    }
+}
+
+#[test]
+fn data_without_text_files_survive_if_two_empty_members_start_first() {
+    let mut ensemble = Ensemble::start(3, "");
+    ensemble[Sid(1)].connect().create("/precious", "data").expect("creates");
+    ensemble.sids().for_each(|sid| drop(ensemble[sid].stop()));
+    remove_text_files(&ensemble[Sid(1)]);
+    for sid in [Sid(2), Sid(3)] {
+        fs::remove_dir_all(ensemble[sid].data_dir().join("version-2")).expect("removes");
+        ensemble[sid].launch();
+    }
+    ensemble[Sid(2)].wait_until_serving();
+    ensemble[Sid(1)].start();
+    for sid in ensemble.sids() {
+        let read = || Client::connect(ensemble[sid].client_address()).ok()?.get("/precious").ok();
+        assert_eq!(eventually("the member has the data", read).0, "data");
+    }
+}
+
+#[test]
+fn a_member_that_has_written_as_a_standalone_server_does_not_rejoin() {
+    let mut ensemble = Ensemble::start(3, "");
+    let leader = ensemble.leader();
+    let sid = ensemble.sids().find(|sid| *sid != leader).expect("a follower");
+    ensemble[sid].connect().create("/common", "").expect("creates");
+    let (member, warning) = (&mut ensemble[sid], "this standalone server has the data of a member");
+    let as_member = fs::read(member.config_file()).expect("reads");
+    member.stop();
+    member.configure("");
+    member.start();
+    member.connect().create("/alone", "").expect("creates");
+    member.stop();
+    member.start();
+    assert_eq!(member.log().matches(warning).count(), 1, "it warns until the history is its own: {}", member.log());
+    member.stop();
+
+    // The ensemble gives the same zxids to other txns, so a DIFF would fit.
+    let mut client = ensemble[leader].connect();
+    (0..5).for_each(|number| drop(client.create(&format!("/ensemble-{number}"), "").expect("creates")));
+    let member = &mut ensemble[sid];
+    fs::write(member.config_file(), as_member).expect("writes");
+    member.launch();
+    eventually("the member refuses", || member.log().contains("keeps its files and does not follow").then_some(()));
+    member.stop();
+    member.configure("");
+    member.start();
+    let mut children = member.connect().children("/").expect("reads");
+    children.sort();
+    assert_eq!(children, ["alone", "common", "zookeeper"]);
+}

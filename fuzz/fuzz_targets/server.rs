@@ -64,7 +64,7 @@ impl Server {
             replayed_txns: 0,
             epochs: Epochs::default(),
             committed: Zxid::ZERO,
-            record: EnsembleRecord::default(),
+            record: Some(EnsembleRecord::default()),
         };
         Self { peer: QuorumPeer::new(rules, beginning, now), database, now }
     }

@@ -10,7 +10,7 @@ use crate::config::ServerSpec;
 use crate::ids::Sid;
 use crate::overview::{KnownMember, MemberInfo};
 use crate::peer::{Mode, RoleStatus};
-use crate::zab::Ensemble;
+use crate::zab::{Ensemble, Membership};
 
 pub(super) fn info(view: &ServerView) -> String {
     // Serialising cannot fail: all keys are strings.
@@ -34,7 +34,7 @@ impl Told {
 pub(super) fn member_info(view: &ServerView) -> MemberInfo {
     let role_status = Arc::clone(&view.role_status.read());
     let me = view.info.ensemble.as_ref().map(|ensemble| ensemble.me);
-    let ensemble = role_status.membership.as_ref().map(|membership| &membership.committed);
+    let ensemble = role_status.membership.as_ref().map(Membership::committed);
     let quorum = me.filter(|_| role_status.mode == Mode::Leader).map(|me| quorum(&role_status, me)).unwrap_or_default();
     let survives = |ensemble: &Ensemble| {
         quorum.iter().all(|failed| ensemble.is_quorum(|sid| sid.0 != *failed && quorum.contains(&sid.0)))

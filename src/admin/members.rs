@@ -9,7 +9,7 @@ use super::view::ServerView;
 use crate::config::{ServerAddress, ServerRole, ServerSpec};
 use crate::ids::Sid;
 use crate::peer::{Mode, RoleStatus};
-use crate::zab::Ensemble;
+use crate::zab::{Ensemble, Membership};
 
 pub(super) fn leader(view: &ServerView) -> Fields {
     let role_status = Arc::clone(&view.role_status.read());
@@ -94,7 +94,7 @@ fn addresses(own: &ServerSpec, port: fn(&ServerAddress) -> u16) -> Fields {
 /// that looks for a leader.
 fn members(role_status: &RoleStatus) -> Option<&Ensemble> {
     let serves = matches!(role_status.mode, Mode::Leader | Mode::Follower | Mode::Observer);
-    role_status.membership.as_ref().filter(|_| serves).map(|membership| &membership.committed)
+    role_status.membership.as_ref().filter(|_| serves).map(Membership::committed)
 }
 
 /// The address for clients of a server: from its server line, or for this server from `clientPort`.

@@ -158,7 +158,7 @@ fn put_quorum(view: &ServerView, role_status: &RoleStatus, report: &PeerCounters
         return;
     }
     let mut put = |name, value: usize| gauges.push((name, Some(value.into())));
-    put("quorum_size", membership.committed.voters().count());
+    put("quorum_size", membership.committed().voters().count());
     let synced = |wanted: fn(&LearnerStatus) -> bool| {
         role_status.learners.iter().filter(|learner| learner.synced && wanted(learner)).count()
     };

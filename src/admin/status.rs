@@ -166,9 +166,9 @@ pub(super) fn conf(view: &ServerView) -> String {
     );
     let role_status = view.role_status.read();
     if let (Some(ensemble), Some(membership)) = (&info.ensemble, &role_status.membership) {
-        put_ensemble(ensemble, &membership.committed, &mut out);
+        put_ensemble(ensemble, membership.committed(), &mut out);
         if role_status.mode != Mode::ReadOnly {
-            let _ = write!(out, "membership: \n{}", membership.committed);
+            let _ = write!(out, "membership: \n{}", membership.committed());
         }
     }
     out

@@ -27,8 +27,6 @@ pub struct QuorumConfig {
     pub notification_min_ms: u64,
     /// `fastleader.maxNotificationInterval`: the longest such pause.
     pub notification_max_ms: u64,
-    /// `leader.maxTimeToWaitForEpoch`, ms; `None` is `initLimit`.
-    pub epoch_wait_ms: Option<u64>,
     /// `leaderServes`: whether the leader accepts clients.
     pub leader_serves: bool,
     /// `leader.ackLoggingFrequency`: the metric `ack_latency` gets the ACKs of each n-th txn. 0: of none.
@@ -80,7 +78,6 @@ impl Default for QuorumConfig {
             election_greeting_ms: None,
             notification_min_ms: 200,
             notification_max_ms: 60_000,
-            epoch_wait_ms: None,
             leader_serves: true,
             ack_latency_every: 1000,
             snap_syncs_max: 10,

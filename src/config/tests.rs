@@ -250,7 +250,6 @@ fn settings_of_an_ensemble_have_apaches_keys_and_defaults() {
         election_greeting_ms: Some(8),
         notification_min_ms: 9,
         notification_max_ms: 10,
-        epoch_wait_ms: Some(0),
         leader_serves: false,
         ack_latency_every: 16,
         snap_syncs_max: 11,
@@ -292,7 +291,6 @@ fn out_of_range_values_mean_the_same_as_in_apache() {
     assert_eq!((unlimited.connections_per_address_max, unlimited.connections_max), (0, 0));
     assert_eq!((unlimited.snapshot_txns, unlimited.snapshot_compression), (2, SnapshotCompression::Gz));
     assert_eq!(quorum("maxConcurrentSnapSyncs=4\nmaxConcurrentDiffSyncs=5").snap_syncs_max, 4);
-    assert_eq!(quorum("maxTimeToWaitForEpoch=6").epoch_wait_ms, Some(6));
     assert!(!quorum("observer.syncEnabled=false").observer_writes);
     assert!(message("electionAlg=0").contains("remove the line"));
     assert!(message("peerType=voter").contains("participant or observer"));

@@ -38,7 +38,7 @@ impl EnsembleAddresses {
     /// The addresses of the servers in `membership`; this server is `me`.
     #[must_use]
     pub fn new(me: Sid, listen_on_all: bool, master_port: Option<u16>, membership: Membership) -> Self {
-        let own = membership.committed.server(me).cloned();
+        let own = membership.committed().server(me).cloned();
         Self { me, listen_on_all, master_port, known: RwLock::new(Known { membership, own }) }
     }
 
@@ -58,7 +58,7 @@ impl EnsembleAddresses {
             these.iter().copied().filter(|sid| *sid != self.me && !others.contains(sid)).collect()
         };
         let change = MemberChanges { joined: only_in(&after, &before), left: only_in(&before, &after) };
-        if let Some(own) = membership.committed.server(self.me) {
+        if let Some(own) = membership.committed().server(self.me) {
             known.own = Some(own.clone());
         }
         known.membership = membership;
@@ -115,9 +115,7 @@ impl EnsembleAddresses {
     #[must_use]
     pub fn hosts(&self) -> Vec<String> {
         let known = self.known.read();
-        let Membership { committed, proposed, unconfirmed: _, last_counted } = &known.membership;
-        let ensembles = [Some(committed), proposed.as_ref()].into_iter().flatten().chain(last_counted);
-        let servers = ensembles.flat_map(Ensemble::servers);
+        let servers = known.membership.configurations().flat_map(Ensemble::servers);
         servers.flat_map(|(_, server)| &server.addresses).map(|address| address.host.clone()).collect()
     }
 
@@ -128,7 +126,7 @@ impl EnsembleAddresses {
     fn addresses_of(&self, sid: Sid, port: impl Fn(&ServerAddress) -> u16) -> Vec<String> {
         let known = self.known.read();
         let mut addresses: Vec<String> = Vec::new();
-        for server in ensembles(&known.membership).filter_map(|ensemble| ensemble.server(sid)) {
+        for (_, server) in servers(&known.membership).filter(|(id, _)| *id == sid) {
             for address in addresses_at(server, &port) {
                 if !addresses.contains(&address) {
                     addresses.push(address);
@@ -143,15 +141,13 @@ fn addresses_at(server: &ServerSpec, port: impl Fn(&ServerAddress) -> u16) -> im
     server.addresses.iter().map(move |address| address.at(port(address)))
 }
 
-/// All current and proposed members.
 fn sids(membership: &Membership) -> Vec<Sid> {
-    ensembles(membership).flat_map(Ensemble::servers).map(|(sid, _)| sid).collect()
+    servers(membership).map(|(sid, _)| sid).collect()
 }
 
-fn ensembles(
-    Membership { committed, proposed, unconfirmed, last_counted }: &Membership,
-) -> impl Iterator<Item = &Ensemble> {
-    [Some(committed), proposed.as_ref(), unconfirmed.as_ref()].into_iter().flatten().chain(last_counted)
+/// The servers of all configurations, and those that only other members know.
+fn servers(membership: &Membership) -> impl Iterator<Item = (Sid, &ServerSpec)> {
+    membership.configurations().flat_map(Ensemble::servers).chain(membership.reported())
 }
 
 #[cfg(test)]
@@ -159,8 +155,8 @@ mod tests {
     use super::*;
 
     fn members(committed: &str, proposed: &str) -> Membership {
-        let parse = |text| Ensemble::parse(text).ok();
-        Membership { proposed: parse(proposed), ..Membership::settled(parse(committed).expect("members")) }
+        let parse = |text: &str| Ensemble::parse(text).ok();
+        Membership::with_proposed(parse(committed).expect("members"), parse(&format!("{proposed}\nversion=1")))
     }
 
     const TWO: &str = "server.1=a:1:2\nserver.2=b:1:2|c:3:4";

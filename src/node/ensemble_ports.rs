@@ -109,7 +109,7 @@ impl EnsembleOutputs {
         if let Some(files) = &mut self.files {
             files.update(&membership);
         }
-        let own = membership.committed.server(self.me).cloned();
+        let own = membership.committed().server(self.me).cloned();
         self.election.set_members(membership);
         self.quorum.update_listen_addresses();
         // If the new server line names no client port, the server keeps the one it has.

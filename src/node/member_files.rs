@@ -38,16 +38,15 @@ impl MemberFiles {
     /// Writes the files that a change of the membership concerns.
     pub(super) fn update(&mut self, membership: &Membership) {
         let before = std::mem::replace(&mut self.membership, membership.clone());
-        let version = |proposed: &Option<Ensemble>| proposed.as_ref().map(Ensemble::version);
-        if let Some(proposed) = &membership.proposed
-            && version(&before.proposed) != Some(proposed.version())
+        if let Some(proposed) = membership.proposed()
+            && before.pending() != membership.pending()
         {
             log_error(self.write(&self.beside("dynamic.next"), dynamic_file_text(&proposed.text(), true).as_bytes()));
         }
-        if before.committed.version() != membership.committed.version() {
-            log_error(self.write_committed(&membership.committed));
+        if before.committed().version() != membership.committed().version() {
+            log_error(self.write_committed(membership.committed()));
         }
-        if membership.proposed.is_none() {
+        if membership.proposed().is_none() {
             log_error(self.forget_proposed());
         }
     }
@@ -137,7 +136,7 @@ mod tests {
         }
 
         fn members(&mut self, committed: Ensemble, proposed: Option<Ensemble>) {
-            self.files.update(&Membership { proposed, ..Membership::settled(committed) });
+            self.files.update(&Membership::with_proposed(committed, proposed));
         }
 
         /// All files, their paths as `DIR`.

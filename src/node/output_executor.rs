@@ -139,7 +139,7 @@ impl OutputExecutor {
     fn write_ensemble_record(&mut self, record: Box<EnsembleRecord>) {
         match record.save(&*self.log.disk) {
             // The record is written together with the next epoch: until the disk has space, the server joins none.
-            Err(error) if is_full(&error) => self.unwritten_record = Some(record),
+            Err(error) if is_full(&error) && self.ensemble.is_some() => self.unwritten_record = Some(record),
             written => {
                 self.stop_if_failed(written);
             }

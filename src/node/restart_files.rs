@@ -15,24 +15,24 @@ const COMMITTED_FILE: &str = "committedZxid";
 /// `committedZxid` is written at most this often, ms. It is only a lower bound, so it may be a little old.
 const WRITE_EVERY_MS: u64 = 100;
 
-/// Reads the committed zxid and the ensemble record. A damaged file is logged and ignored: the content of both files only makes
-/// a server more careful.
+/// Reads the committed zxid and the ensemble record. A damaged zxid is ignored: it is only a lower bound. A damaged record is
+/// `None`: it may have named voters without which this server must not form a quorum.
 ///
 /// # Errors
 /// If a file exists and cannot be read.
-pub(super) fn read_restart_files(disk: &dyn Disk) -> io::Result<(Zxid, EnsembleRecord)> {
-    let ignored = |file: &str, why: &str| {
-        tracing::warn!(why, "{file} in the version-2 directory of dataDir is damaged, and is ignored");
-    };
+pub(super) fn read_restart_files(disk: &dyn Disk) -> io::Result<(Zxid, Option<EnsembleRecord>)> {
     let committed = read_committed(disk)?.unwrap_or_else(|| {
-        ignored(COMMITTED_FILE, "not a zxid");
+        tracing::warn!("committedZxid in the version-2 directory of dataDir is damaged, and is ignored");
         Zxid::ZERO
     });
-    let record = EnsembleRecord::load(disk)?.unwrap_or_else(|error| {
-        ignored(EnsembleRecord::FILE, &error);
-        EnsembleRecord::default()
+    let record = EnsembleRecord::load(disk)?.inspect_err(|why| {
+        tracing::warn!(
+            why,
+            "ensembleRecord in the version-2 directory of dataDir is damaged: in an ensemble this server does not vote before a \
+             leader has sent it the database"
+        );
     });
-    Ok((committed, record))
+    Ok((committed, record.ok()))
 }
 
 /// Up to which txn the log was known to be committed; 0 if nothing tells.
@@ -128,16 +128,16 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_again_and_damaged_ones_are_ignored() {
+    fn files_are_read_again_and_a_damaged_record_is_not_taken_for_an_empty_one() {
         let disk = MemoryDisk::new();
-        assert_eq!(read_restart_files(&disk).expect("reads"), (Zxid::ZERO, EnsembleRecord::default()));
+        assert_eq!(read_restart_files(&disk).expect("reads"), (Zxid::ZERO, Some(EnsembleRecord::default())));
         disk.put(Dir::Snapshots, COMMITTED_FILE, "0x000000010000000a\n");
         let mut record = EnsembleRecord::default();
         record.epochs.begin(crate::zab::EpochStart { epoch: 1, after: Zxid::ZERO, mark: 3 });
         record.save(&disk).expect("writes");
-        assert_eq!(read_restart_files(&disk).expect("reads"), (Zxid::new(1, 10), record));
+        assert_eq!(read_restart_files(&disk).expect("reads"), (Zxid::new(1, 10), Some(record)));
         disk.put(Dir::Snapshots, COMMITTED_FILE, "ten");
         disk.put(Dir::Snapshots, EnsembleRecord::FILE, "\u{fffd}");
-        assert_eq!(read_restart_files(&disk).expect("reads"), (Zxid::ZERO, EnsembleRecord::default()));
+        assert_eq!(read_restart_files(&disk).expect("reads"), (Zxid::ZERO, None));
     }
 }

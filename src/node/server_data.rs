@@ -16,13 +16,14 @@ use super::snapshot_writer::SnapshotWriter;
 use crate::disk::{RealDisk, load_database_timed};
 use crate::ids::Zxid;
 use crate::metrics::{BasicSummary, Metrics};
+use crate::offline::is_epoch_of_restore;
 use crate::peer::{DatabaseLoader, RecoveredState};
 use crate::pipeline::{Database, SharedDatabase};
-use crate::storage::epochs::{Epochs, open_epochs};
+use crate::storage::epochs::{Epochs, open_epochs, standalone_epochs};
 use crate::storage::misnamed_files::{describe, misnamed_files};
 use crate::storage::recovery::{DatabaseOrigin, Recovered, remove_initialize_marker};
 use crate::tree::TreeOptions;
-use crate::zab::LoggedTxn;
+use crate::zab::{EnsembleRecord, LoggedTxn};
 
 /// How many files with a wrong name are logged at most.
 const MISNAMED_FILES_MAX: usize = 10;
@@ -82,9 +83,12 @@ impl ServerData {
         last_logged.write();
         let epochs = match &settings.ensemble {
             Some(_) => open_epochs(&*disk, recovered.last_zxid)?,
-            None => Epochs::default(),
+            None => standalone_epochs(&*disk, recovered.last_zxid),
         };
         let (committed, record) = read_restart_files(&*disk).map_err(ServerError::Snapshot)?;
+        if settings.ensemble.is_none() {
+            warn_of_member_data(epochs, recovered.last_zxid, record.as_ref());
+        }
         let state = RecoveredState {
             database: Arc::clone(&database),
             history,
@@ -96,6 +100,20 @@ impl ServerData {
         };
         let committed_zxid = CommittedZxidFile::new(disk.snapshot_dir().to_owned(), committed);
         Ok((Self { disk, tree, database, snapshots, last_logged, log_index: Arc::default(), committed_zxid }, state))
+    }
+}
+
+/// Warns if a standalone server starts on data that a member of an ensemble has used last. That may be intended, with a copy.
+fn warn_of_member_data(epochs: Epochs, last: Zxid, record: Option<&EnsembleRecord>) {
+    let is_last =
+        |record: &&EnsembleRecord| record.epochs.starts().last().is_some_and(|start| start.epoch == last.epoch());
+    let has_forked = record.filter(is_last).is_some_and(|record| record.epochs.is_standalone(last.epoch()));
+    if epochs.current > 0 && !is_epoch_of_restore(epochs.current) && !has_forked {
+        tracing::warn!(
+            epoch = epochs.current,
+            "this standalone server has the data of a member of an ensemble. With its first write they become a history of \
+             their own, which cannot rejoin that ensemble. If it should be a member, stop it and add the server.N entries"
+        );
     }
 }
 

@@ -351,13 +351,12 @@ fn ensemble(config: &Config, kerberos: &mut KerberosKeys) -> Result<EnsembleSett
         },
         oracle: quorum.oracle.clone(),
         rules: EnsembleRules {
-            membership: Membership { proposed, ..Membership::settled(ensemble) },
+            membership: Membership::with_proposed(ensemble, proposed.filter(|_| config.reconfig)),
             standalone_enabled: config.standalone,
             several_addresses: config.quorum.multi_address,
             init_limit,
             sync_limit,
             connect_limit,
-            epoch_wait_ms: quorum.epoch_wait_ms,
             election: ElectionRules {
                 resend_min_ms: quorum.notification_min_ms,
                 resend_max_ms: quorum.notification_max_ms,

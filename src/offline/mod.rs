@@ -8,5 +8,5 @@ mod new_database;
 mod replacement;
 
 pub use moment::{FoundMoment, Moment, MomentError, PAUSE_MAX_MS, find_moment};
-pub use new_database::{write_new_database, zxid_after_restore};
+pub use new_database::{is_epoch_of_restore, write_new_database, zxid_after_restore};
 pub use replacement::Replacement;

@@ -31,6 +31,12 @@ pub const fn zxid_after_restore(seen: Zxid) -> Option<Zxid> {
     }
 }
 
+/// Whether a restore has begun this epoch, and no leader.
+#[must_use]
+pub const fn is_epoch_of_restore(epoch: Epoch) -> bool {
+    epoch > 0 && epoch % EPOCH_STEP == 0
+}
+
 /// Writes a database as a snapshot at `zxid`, with the epoch files that belong to it.
 ///
 /// `history` tells the epochs before, if they are known: a member that was not restored follows only if its committed txns are

@@ -22,33 +22,60 @@ use crate::pipeline::{
 use crate::proto::ErrorCode;
 use crate::session::Heartbeat;
 use crate::storage::Durable;
-use crate::storage::epochs::Epochs;
+use crate::storage::epochs::{EpochFile, Epochs};
 use crate::txn::TxnHeader;
-use crate::zab::{EnsembleRecord, History, LoggedTxn, Membership};
+use crate::zab::{EnsembleRecord, History, HistoryState, LoggedTxn, Membership};
+
+/// A leader that could not be joined is passed over for at least so many times the wait for a better vote.
+const AVOID_FINALIZE_WAITS: u64 = 5;
 
 /// The end of a role.
 #[derive(Debug)]
 pub(super) struct Leave {
     /// The reason, for the operator.
     pub(super) reason: String,
-    /// The next leader, if it is known without an election.
-    pub(super) successor: Option<Sid>,
-    /// How long this server stays out of elections, ms.
-    pub(super) pause_ms: u64,
+    pub(super) next: AfterRole,
+}
+
+/// What follows the end of a role.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum AfterRole {
+    /// An election.
+    Election,
+    /// An election after this time, ms.
+    Pause(u64),
+    /// An election in which this leader is passed over for this time, ms.
+    Avoid(Sid, u64),
+    /// The next role without an election.
+    HandOver(HandOver),
+}
+
+/// A leader has named its successor.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct HandOver {
+    pub(super) successor: Sid,
+    /// The old leader, if it stops.
+    pub(super) stopping: Option<Sid>,
 }
 
 impl Leave {
     pub(super) fn because(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into(), successor: None, pause_ms: 0 }
+        Self { reason: reason.into(), next: AfterRole::Election }
     }
 
-    pub(super) fn to(successor: Sid, reason: &str) -> Self {
-        Self { reason: format!("{reason} server {}", successor.0), successor: Some(successor), pause_ms: 0 }
+    pub(super) fn to(successor: Sid, stopping: Option<Sid>, reason: &str) -> Self {
+        let next = AfterRole::HandOver(HandOver { successor, stopping });
+        Self { reason: format!("{reason} server {}", successor.0), next }
     }
 
-    /// Leaves, and stays out of elections for a while: an election at once would have the same result.
+    /// Leaves, and stays out of elections for a while.
     pub(super) fn for_a_while(reason: &str, pause_ms: u64) -> Self {
-        Self { reason: reason.to_owned(), successor: None, pause_ms }
+        Self { reason: reason.to_owned(), next: AfterRole::Pause(pause_ms) }
+    }
+
+    /// Leaves a leader that this server cannot join. The next election would have the same result, so it passes that one over.
+    pub(super) fn avoiding(leader: Sid, avoid_ms: u64, reason: &str) -> Self {
+        Self { reason: reason.to_owned(), next: AfterRole::Avoid(leader, avoid_ms) }
     }
 }
 
@@ -94,8 +121,10 @@ pub(super) struct Core {
     pub(super) committed: Zxid,
     /// The last txn in the log that is known to be committed. Unlike `committed`, this is kept over a restart.
     pub(super) known_committed: Zxid,
-    /// Set once a member with data has refused to follow, if no client has ever written to this server's database.
-    pub(super) gives_way: bool,
+    /// How far this server can vouch for its history.
+    pub(super) history_state: HistoryState,
+    /// On a standalone server with a member's data: their last txn, until this server has logged one of its own.
+    pub(super) forks_after: Option<Zxid>,
     /// How many leaders this server has refused since it served last.
     pub(super) refusals: u32,
     /// The content of the file `ensembleRecord`.
@@ -128,6 +157,7 @@ impl Core {
         let mut history = History::new(rules.ensemble.as_ref().map_or(0, |ensemble| ensemble.history_txns));
         txns.into_iter().for_each(|(zxid, body)| history.push(zxid, body));
         let origin = fastrand::Rng::with_seed(rules.seed).u64(..);
+        let is_lost = durable.zxid() == Zxid(-1) || record.is_none();
         let mut core = Self {
             next_session: SessionId::first(rules.sid, now.wall_ms.unsigned_abs(), origin),
             snapshots: SnapshotSchedule::new(rules.snapshots, replayed_txns, rules.seed),
@@ -145,9 +175,10 @@ impl Core {
             committed: Zxid::ZERO,
             known_committed: Zxid::ZERO,
             oracle_answer: None,
-            gives_way: false,
+            history_state: if is_lost { HistoryState::Lost } else { HistoryState::Known },
+            forks_after: None,
             refusals: 0,
-            record,
+            record: record.unwrap_or_default(),
             has_unlogged: false,
             promised: 0,
             walk: None,
@@ -161,6 +192,7 @@ impl Core {
             outbox: Outbox::default(),
         };
         core.note_committed(committed);
+        core.infer_committed();
         core.recover_members(now);
         core
     }
@@ -188,6 +220,11 @@ impl Core {
         self.ticks_ms(self.ensemble().sync_limit)
     }
 
+    /// How long a leader that could not be joined is passed over, ms: long enough for the others to elect another one.
+    pub(super) fn avoid_ms(&self) -> u64 {
+        self.rules.tick_ms.max(AVOID_FINALIZE_WAITS * self.ensemble().election.finalize_ms)
+    }
+
     pub(super) fn ticks_ms(&self, ticks: u32) -> u64 {
         self.rules.tick_ms * u64::from(ticks)
     }
@@ -207,10 +244,23 @@ impl Core {
         }
     }
 
+    /// An epoch file is written.
+    pub(super) fn epoch_written(&mut self, file: EpochFile, epoch: Epoch) {
+        self.disk_work_done();
+        assert!(epoch >= self.epochs.accepted, "{file:?} epoch {epoch} breaks a promise: {:?}", self.epochs);
+        match file {
+            EpochFile::Accepted => self.epochs.accepted = epoch,
+            EpochFile::Current => {
+                assert!(epoch == self.epochs.accepted, "epoch {epoch} is joined and not accepted: {:?}", self.epochs);
+                self.epochs.current = epoch;
+            }
+        }
+    }
+
     /// Reports this server's role.
     pub(super) fn report_status(&mut self, role_status: RoleStatus) {
         if role_status.epoch > 0 {
-            self.forget_unconfirmed();
+            self.forget_reported();
         }
         self.role_status = RoleStatus { membership: self.membership.clone(), ..role_status };
         self.outbox.push(Output::RoleStatus(Arc::new(self.role_status.clone())));
@@ -413,11 +463,14 @@ impl Core {
     pub(super) fn take_over(&mut self, now: Now, load: DatabaseBuilder) {
         let before = match &self.installing {
             Some(earlier) => earlier.logged_before,
-            // The remains of a lost database may have any zxid.
-            None if self.last_logged == Zxid(-1) => Zxid(i64::MAX),
+            // The remains of a lost or replaced database may have any zxid.
+            None if self.history_state != HistoryState::Known => Zxid(i64::MAX),
             None => self.last_logged,
         };
         let logged_before = before.max(self.last_logged);
+        if self.history_state == HistoryState::Replaceable {
+            self.known_committed = Zxid::ZERO;
+        }
         self.install(now, load, Vec::new());
         if !self.keeps_log() {
             return;

@@ -27,11 +27,16 @@ use crate::ids::{Epoch, LinkId, Now, Sid, Zxid};
 use crate::metrics::BasicSummary;
 use crate::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use crate::storage::epochs::EpochFile;
-use crate::zab::{EpochHistory, LeaderMessage, LearnerInfo, LoggedTxn, Packet};
+use crate::zab::{
+    Election, Ensemble, EpochHistory, HistoryState, LeaderMessage, LearnerInfo, LoggedTxn, Packet, StateSummary,
+};
 
 /// How long a server takes no part in elections if another one has its `myid`, ms: both would vote, and there could be two
 /// leaders.
 const DUPLICATE_MYID_PAUSE_MS: u64 = 30_000;
+
+/// Why a server asks for a snapshot if only that can show that its history and the leader's belong together.
+const UNKNOWN_ORIGIN: &str = "nothing shows that its history is this server's, so their databases have to be compared";
 
 /// The role of a server that follows a leader, with a vote or without.
 #[derive(Debug)]
@@ -47,8 +52,8 @@ pub(super) struct Learner {
     heard_ms: u64,
     /// What the leader has sent, and this server cannot handle yet.
     inbox: VecDeque<LeaderMessage>,
-    /// Asks for a snapshot: this server gives way, or what the leader sent does not fit its log.
-    wants_snapshot: bool,
+    /// Whether this server has connected again to ask for a snapshot, because what the leader sent does not fit its log.
+    has_asked_for_snapshot: bool,
 }
 
 /// The phases of a learner. Each owns what exists only in it.
@@ -78,6 +83,8 @@ struct LeaderEpoch {
     number: Epoch,
     /// The epochs of the leader's history. Only zkds tell them.
     history: Option<EpochHistory>,
+    /// The configurations of which the leader requires a quorum. Only zkds tell them; NEWLEADER has one of them.
+    configurations: Vec<Ensemble>,
 }
 
 impl LeaderEpoch {
@@ -115,8 +122,7 @@ impl Learner {
             dialling,
             heard_ms: now.steady_ms,
             inbox: VecDeque::new(),
-            // A server that gives way takes over the leader's whole database.
-            wants_snapshot: core.gives_way,
+            has_asked_for_snapshot: false,
         }
     }
 
@@ -178,6 +184,8 @@ impl Learner {
         }
         match self.phase {
             LearnerPhase::Connecting => {}
+            // A proxy accepts every connection, and closes it if nothing listens behind it yet.
+            LearnerPhase::AwaitingEpoch if self.dialling.is_recent(now) => self.phase = LearnerPhase::Connecting,
             LearnerPhase::Refused => return Err(core.refuse_leader(self.leader)),
             _ => return Err(Leave::because("the connection to the leader was lost")),
         }
@@ -187,14 +195,38 @@ impl Learner {
         Ok(())
     }
 
+    /// Ends the role if the leader has not admitted this server yet, and no longer means to lead (rule E7 of
+    /// docs/replication.md).
+    pub(super) fn check_support(&self, election: &Election) -> Outcome {
+        let is_waiting = matches!(self.phase, LearnerPhase::Connecting | LearnerPhase::AwaitingEpoch);
+        if is_waiting && !election.is_supporter(self.leader) {
+            return Err(Leave::because(format!("server {} was elected, and does not lead", self.leader.0)));
+        }
+        Ok(())
+    }
+
+    /// The leader's history has diverged from this server's (rule D4 of docs/replication.md).
+    fn diverged(&mut self, core: &mut Core, is_zkd: bool) -> Outcome {
+        if core.give_up_untouched_history() {
+            return Err(Leave::because("the leader has another history, and no client has written to this server's"));
+        }
+        if !is_zkd {
+            return Err(core.refuse_leader(self.leader));
+        }
+        core.outbox.send_to_leader(&Packet::Refuse(core.last_logged));
+        self.phase = LearnerPhase::Refused;
+        Ok(())
+    }
+
     /// Connects to this leader again, and asks for a snapshot.
     fn ask_for_snapshot(&mut self, core: &mut Core, now: Now, reason: &str) -> Outcome {
-        if self.wants_snapshot {
-            return Err(Leave::because(format!("this server has asked for a snapshot, and still {reason}")));
+        if self.has_asked_for_snapshot {
+            let reason = format!("this server has asked for a snapshot, and still {reason}");
+            return Err(Leave::avoiding(self.leader, core.avoid_ms(), &reason));
         }
         tracing::warn!(leader = self.leader.0, reason, "asking the leader for a snapshot");
         core.outbox.close_leader();
-        self.wants_snapshot = true;
+        self.has_asked_for_snapshot = true;
         self.inbox.clear();
         self.phase = LearnerPhase::Connecting;
         self.link = self.dialling.again(core, now);
@@ -231,6 +263,11 @@ impl Learner {
                 return Ok(());
             }
             match message {
+                _ if matches!(self.phase, LearnerPhase::Refused) => {}
+                LeaderMessage::Packet(Packet::Refuse(last)) => {
+                    core.give_up_untouched_history();
+                    return Err(Leave::because(format!("the leader gives way to a member with data up to {last}")));
+                }
                 LeaderMessage::Database(load) => self.take_database(core, now, *load)?,
                 LeaderMessage::Packet(packet) => match &mut self.phase {
                     LearnerPhase::Serving(_) => self.serve_packet(core, now, packet, &mut received, wake)?,
@@ -244,28 +281,38 @@ impl Learner {
 
     fn handshake(&mut self, core: &mut Core, now: Now, packet: Packet) -> Outcome {
         match (&mut self.phase, packet) {
-            (LearnerPhase::AwaitingEpoch, Packet::LeaderInfo { zxid, epochs, knows_clickhouse, .. }) => {
-                if epochs.as_ref().is_some_and(|epochs| core.knows_more_than(epochs)) {
-                    core.outbox.send_to_leader(&Packet::Refuse(core.known_committed));
-                    self.phase = LearnerPhase::Refused;
-                    return Ok(());
+            (
+                LearnerPhase::AwaitingEpoch,
+                Packet::LeaderInfo { zxid, epochs, knows_clickhouse, configurations, .. },
+            ) => {
+                if core.has_diverged_from(epochs.as_ref()) {
+                    return self.diverged(core, epochs.is_some());
                 }
                 core.database.write().follow(knows_clickhouse);
-                self.accept_epoch(core, LeaderEpoch { number: zxid.epoch(), history: epochs })
+                self.accept_epoch(core, LeaderEpoch { number: zxid.epoch(), history: epochs, configurations })
             }
             (LearnerPhase::AwaitingEpoch, Packet::DuplicateMyid) => Err(Leave::for_a_while(
                 "another server with the same myid follows the leader, so this one takes no part in the ensemble for 30 s; \
                  give one of them another myid, and a server line of its own",
                 DUPLICATE_MYID_PAUSE_MS,
             )),
-            (LearnerPhase::AwaitingSync(_), Packet::Diff(_)) if self.wants_snapshot => {
-                // This server does not give way to a leader that has no more data than it.
-                core.gives_way = false;
-                Err(Leave::because("the leader did not send the snapshot that this server has asked for"))
+            (LearnerPhase::AwaitingSync(_), Packet::Diff(_) | Packet::Trunc(_))
+                if self.has_asked_for_snapshot
+                    || core.history_state != HistoryState::Known && core.last_zxid() > Zxid::ZERO =>
+            {
+                Err(Leave::avoiding(
+                    self.leader,
+                    core.avoid_ms(),
+                    "the leader did not send the snapshot that this server needs",
+                ))
             }
             (LearnerPhase::AwaitingSync(epoch), Packet::Diff(_)) => {
-                let last = core.last_zxid().max(Zxid::ZERO);
-                self.phase = LearnerPhase::Synchronising(Synchronisation::begin(std::mem::take(epoch), last));
+                if core.doubts_last_txn(epoch.history.as_ref()) {
+                    return self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN);
+                }
+                let synchronisation = Synchronisation::begin(std::mem::take(epoch), core.last_zxid().max(Zxid::ZERO));
+                synchronisation.record_leader(core);
+                self.phase = LearnerPhase::Synchronising(synchronisation);
                 Ok(())
             }
             (LearnerPhase::AwaitingSync(epoch), Packet::Snap(zxid)) => {
@@ -284,10 +331,11 @@ impl Learner {
     fn accept_epoch(&mut self, core: &mut Core, epoch: LeaderEpoch) -> Outcome {
         let (number, accepted) = (epoch.number, core.epochs.accepted);
         if number < accepted {
-            return Err(Leave::because(format!("the leader's epoch {number} is older than the accepted {accepted}")));
+            let reason = format!("the leader's epoch {number} is older than the accepted {accepted}");
+            return Err(Leave::avoiding(self.leader, core.avoid_ms(), &reason));
         }
         if number == accepted {
-            self.acknowledge_epoch(core, epoch, -1);
+            self.acknowledge_epoch(core, epoch, false);
         } else {
             self.phase = LearnerPhase::AcceptingEpoch(epoch);
             core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
@@ -295,12 +343,14 @@ impl Learner {
         Ok(())
     }
 
-    /// Sends ACKEPOCH. `joined` is the epoch that this server has joined last.
-    fn acknowledge_epoch(&mut self, core: &mut Core, epoch: LeaderEpoch, joined: Epoch) {
-        // A learner with zxid 0 is sent a snapshot (zab.md 4).
-        let zxid = if self.wants_snapshot { Zxid::ZERO } else { core.last_zxid() };
-        let joined = if core.gives_way { joined.min(0) } else { joined };
-        core.outbox.send_to_leader(&Packet::AckEpoch { zxid, epoch: joined });
+    /// Sends ACKEPOCH. This server can be part of the leader's quorum only with a new promise: if it had accepted the epoch
+    /// before, that may have been for another server.
+    fn acknowledge_epoch(&mut self, core: &mut Core, epoch: LeaderEpoch, is_new_promise: bool) {
+        assert!(core.epochs.accepted == epoch.number, "epoch {} is promised, and not on disk", epoch.number);
+        let history =
+            if self.has_asked_for_snapshot { StateSummary::SNAPSHOT_REQUEST } else { core.own_history().reported() };
+        let joined = Epoch::try_from(history.epoch).ok().filter(|_| is_new_promise).unwrap_or(-1);
+        core.outbox.send_to_leader(&Packet::AckEpoch { zxid: history.zxid, epoch: joined });
         self.phase = LearnerPhase::AwaitingSync(epoch);
     }
 
@@ -309,7 +359,7 @@ impl Learner {
         match (&mut self.phase, file) {
             (LearnerPhase::AcceptingEpoch(accepted), EpochFile::Accepted) if accepted.number == epoch => {
                 let accepted = std::mem::take(accepted);
-                self.acknowledge_epoch(core, accepted, core.epochs.current);
+                self.acknowledge_epoch(core, accepted, true);
             }
             (LearnerPhase::Synchronising(synchronisation), EpochFile::Current) => {
                 if synchronisation.epoch_joined(core, epoch) {

@@ -13,6 +13,7 @@ mod broadcast;
 mod duplicate_myid;
 mod establishment;
 mod silence;
+mod support;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use std::task::Waker;
 use self::broadcast::Broadcast;
 use self::duplicate_myid::Duplicates;
 use self::establishment::{Discovery, Establishment, NewEpoch};
+use self::support::GivingWay;
 use super::core::{Core, Leave, Outcome, WalkFor, refuse_all};
 use super::learner_handler::{LearnerHandler, LearnerHandlers, Stage, learner_statuses};
 use super::learner_sync::{LearnersEpoch, Rejected, log_read, synchronise_waiting};
@@ -31,7 +33,7 @@ use crate::ids::{Epoch, LinkId, Now, Sid, Zxid};
 use crate::metrics::{BasicSummary, Counter};
 use crate::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use crate::proto::OpCode;
-use crate::zab::{Acks, LoggedTxn, Packet};
+use crate::zab::{Acks, HistoryState, LoggedTxn, Packet};
 
 /// The role of a server that an ensemble has elected.
 #[derive(Debug)]
@@ -44,6 +46,10 @@ pub(super) struct Leader {
     acks: Acks,
     /// When learners are pinged next.
     ping_at_ms: u64,
+    /// Until when supporters that have not connected are expected.
+    expects_until_ms: u64,
+    /// Set once this leader gives way to a member with data. From then on it commits nothing.
+    giving_way: Option<GivingWay>,
 }
 
 /// The phases of a leader. Each owns what exists only in it.
@@ -81,6 +87,8 @@ impl Leader {
     /// Begins to lead: after an election, or because the last leader has named this server its successor. A quorum has to
     /// connect within `patience_ms`.
     pub(super) fn begin(core: &mut Core, now: Now, patience_ms: u64) -> Self {
+        assert!(core.history_state == HistoryState::Known, "a server leads with a {:?} history", core.history_state);
+        assert!(core.is_settled(), "a server leads before its history is on disk");
         core.outbox.after_log(Output::Listen(Some(LearnerPort::Quorum)));
         let mut leader = Self {
             phase: LeaderPhase::Discovery(Discovery::begin(core, now, patience_ms)),
@@ -88,6 +96,8 @@ impl Leader {
             duplicates: Duplicates::new(),
             acks: Acks::default(),
             ping_at_ms: now.steady_ms + core.rules.tick_ms / 2,
+            expects_until_ms: now.steady_ms + patience_ms,
+            giving_way: None,
         };
         // This server may be a quorum by itself.
         leader.try_agree(core);
@@ -125,6 +135,7 @@ impl Leader {
     /// Whether what is prepared now can still be committed.
     fn takes_writes(&self) -> bool {
         matches!(&self.phase, LeaderPhase::Broadcast(broadcast) if !broadcast.is_replaced())
+            && self.giving_way.is_none()
     }
 
     /// Whether clients may connect.
@@ -241,13 +252,7 @@ impl Leader {
             match (learner.stage, packet) {
                 (Stage::Connected, Packet::LearnerInfo(info)) => self.greet(core, now, link, info)?,
                 (Stage::EpochSent, Packet::AckEpoch { zxid, epoch }) => self.epoch_accepted(core, link, zxid, epoch),
-                (Stage::EpochSent, Packet::Refuse(committed)) => {
-                    let (member, votes) = (learner.sid, !learner.is_observer());
-                    self.close(core, link, "it refuses to follow this leader");
-                    if votes {
-                        core.refused_by(member, committed)?;
-                    }
-                }
+                (stage, Packet::Refuse(last)) if stage >= Stage::EpochSent => self.refused(core, now, link, last),
                 (stage, Packet::Ack(zxid)) if stage >= Stage::NewLeaderSent => self.ack(core, now, link, zxid)?,
                 (stage, packet) if stage >= Stage::Synced => self.request(core, now, link, packet, wake)?,
                 (_, packet) => {
@@ -300,7 +305,7 @@ impl Leader {
         };
         learner.heard_ms = now.steady_ms;
         if let LeaderPhase::Establishment(establishment) = &mut self.phase
-            && learner.follower().is_some_and(|sid| core.quorums().is_voter(sid))
+            && learner.follower().is_some_and(|sid| core.membership().is_voter(sid))
         {
             establishment.extend(core, now);
         }
@@ -341,7 +346,7 @@ impl Leader {
             serves: self.takes_clients(core),
             epoch: broadcast.epoch.number,
             leader: Some(core.me()),
-            learners: learner_statuses(&self.learners, &core.quorums()),
+            learners: learner_statuses(&self.learners, core.membership()),
             since: broadcast.epoch.zxid(),
             since_ms: broadcast.since_ms,
             ..RoleStatus::default()
@@ -405,6 +410,6 @@ impl Leader {
             LeaderPhase::Establishment(establishment) => establishment.until_ms,
             LeaderPhase::Broadcast(broadcast) => broadcast.next_deadline(core),
         };
-        phase_ms.min(self.ping_at_ms)
+        phase_ms.min(self.ping_at_ms).min(self.giving_way.map_or(u64::MAX, |giving_way| giving_way.until_ms))
     }
 }

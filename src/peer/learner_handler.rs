@@ -7,7 +7,7 @@ use super::learner_sync::SyncMethod;
 use super::outbox::Outbox;
 use super::role_status::LearnerStatus;
 use crate::ids::{Epoch, LinkId, Now, Sid, Zxid};
-use crate::zab::{Ensemble, LearnerInfo, Packet, Quorums};
+use crate::zab::{Ensemble, LearnerInfo, Membership, Packet};
 
 /// How far a learner has come (zab.md 3, 4, 6).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -188,10 +188,10 @@ pub(super) fn earlier_connection(learners: &LearnerHandlers, link: LinkId, sid: 
 }
 
 /// The learners as reports show them.
-pub(super) fn learner_statuses(learners: &LearnerHandlers, quorums: &Quorums<'_>) -> Vec<LearnerStatus> {
+pub(super) fn learner_statuses(learners: &LearnerHandlers, membership: &Membership) -> Vec<LearnerStatus> {
     let status = |learner: &LearnerHandler| LearnerStatus {
         sid: learner.sid,
-        voter: learner.follower().is_some_and(|sid| quorums.is_voter(sid)),
+        voter: learner.follower().is_some_and(|sid| membership.is_voter(sid)),
         observer: learner.is_observer(),
         synced: learner.stage >= Stage::Synced,
     };
@@ -221,7 +221,7 @@ pub(super) fn find_successor(
     if !ensemble.is_quorum(|sid| sid != me && serving().any(|learner| learner.sid == Some(sid))) {
         return Successor::Nobody;
     }
-    let may_lead = |learner: &LearnerHandler| learner.follower().filter(|sid| can_lead(ensemble, *sid));
+    let may_lead = |learner: &LearnerHandler| learner.follower().filter(|sid| ensemble.may_lead(*sid));
     let has_all = |learner: &LearnerHandler| last.is_none_or(|last| learner.acked >= last);
     match serving().filter_map(|learner| Some((has_all(learner), may_lead(learner)?))).max() {
         Some((true, sid)) => Successor::Ready(sid),
@@ -230,14 +230,10 @@ pub(super) fn find_successor(
     }
 }
 
-fn can_lead(ensemble: &Ensemble, sid: Sid) -> bool {
-    ensemble.is_voter(sid) && ensemble.weight(sid) > 0
-}
-
 /// The next leader, if a reconfiguration removes this one: the server with the newest ACK among those that have acknowledged
 /// the reconfiguration.
 pub(super) fn designated_leader(learners: &LearnerHandlers, next: &Ensemble, me: Sid) -> Option<Sid> {
     let follows = |learner: &&LearnerHandler| learner.stage >= Stage::Synced && learner.acked >= next.zxid();
     let candidates = learners.values().filter(follows).filter_map(|learner| Some((learner.acked, learner.follower()?)));
-    candidates.filter(|(_, sid)| *sid != me && can_lead(next, *sid)).max().map(|(_, sid)| sid)
+    candidates.filter(|(_, sid)| *sid != me && next.may_lead(*sid)).max().map(|(_, sid)| sid)
 }

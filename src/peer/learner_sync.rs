@@ -86,7 +86,8 @@ fn is_needed(learners: &LearnerHandlers, core: &Core, link: LinkId, last: Zxid) 
         **other != link && !matches!(learner.stage, Stage::Unsynced(zxid) if has_more(learner, zxid, last))
     };
     let others = || learners.iter().filter(may_join).filter_map(|(_, other)| other.follower());
-    let votes = learners.get(&link).and_then(LearnerHandler::follower).is_some_and(|sid| core.quorums().is_voter(sid));
+    let votes =
+        learners.get(&link).and_then(LearnerHandler::follower).is_some_and(|sid| core.membership().is_voter(sid));
     votes && !core.quorums().is_quorum(|sid| sid == core.me() || others().any(|other| other == sid))
 }
 
@@ -210,7 +211,7 @@ fn send_new_leader(
     let Some(learner) = learners.get_mut(&link) else { return };
     // Before the epoch begins, a proposed configuration is part of the history. Later it comes as a txn.
     let membership = core.membership();
-    let members = if epoch.has_begun { membership.counted_by_leader() } else { membership.newest() };
+    let members = if epoch.has_begun { membership.of_leader() } else { membership.newest() };
     let new_leader = Packet::NewLeader { zxid: epoch.zxid, config: Some(members.text().into()) };
     core.outbox.send_to_learner(learner.link, &new_leader);
     for (zxid, txn) in core.in_flight.txns() {

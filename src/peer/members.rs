@@ -20,17 +20,17 @@ impl Core {
 
     /// The members in force.
     pub(super) fn members(&self) -> &Ensemble {
-        &self.membership().committed
+        self.membership().committed()
     }
 
     /// The quorums for everything but txns.
     pub(super) fn quorums(&self) -> Quorums<'_> {
-        Quorums { oracle: self.oracle(), ..self.membership().quorums() }
+        self.membership().quorums(self.oracle())
     }
 
     /// Whether this server is an observer.
     pub(super) fn observes(&self) -> bool {
-        self.membership.as_ref().is_some_and(|membership| membership.committed.is_observer(self.me()))
+        self.membership.as_ref().is_some_and(|membership| membership.committed().is_observer(self.me()))
     }
 
     /// `reconfigEnabled`: whether members may change.
@@ -49,12 +49,10 @@ impl Core {
 
     /// Finds out the members at the start of the server.
     pub(super) fn recover_members(&mut self, now: Now) {
-        self.update_last_counted();
-        let (last, history, reconfigures) = (self.last_logged, self.members_in_tree(), self.reconfigures());
-        let Some(membership) = &mut self.membership else { return };
-        if !reconfigures {
-            membership.proposed = None;
-        } else if membership.recover(last, history) {
+        let (last, history) = (self.last_logged, self.members_in_tree());
+        if !self.reconfigures() {
+            self.require_recorded_quorums();
+        } else if self.membership.as_mut().is_some_and(|membership| membership.recover(last, history)) {
             self.members_changed();
         }
         self.publish_members(now);
@@ -109,23 +107,12 @@ impl Core {
         is_news
     }
 
-    /// Another server has `proposed` in its log, and the configuration with the version `version_in_force` is in force there.
-    /// This counts if that server is a voter, and has the same configuration in force as this one.
-    pub(super) fn hear_of_members(&mut self, from: Sid, version_in_force: i64, proposed: Ensemble) {
+    /// Notes the possible leaders in the configurations of a notification, if it is from a server that this one knows. With
+    /// `reconfigEnabled` only a newer configuration tells something.
+    pub(super) fn learn_candidates(&mut self, from: Sid, members: &Ensemble) {
+        let is_outdated = self.reconfigures() && members.version() <= self.members().version();
         let Some(membership) = &mut self.membership else { return };
-        let counts = membership.committed.is_voter(from) && membership.committed.version() == version_in_force;
-        if counts && membership.hear_of(proposed) {
-            tracing::info!(from = from.0, "another server knows of a reconfiguration that this one has not seen");
-            self.members_changed();
-        }
-    }
-
-    /// Another server has these server lines. They may name voters that are missing in this server's lines, and this server
-    /// may have to follow one of those.
-    pub(super) fn hear_of_lines(&mut self, from: Sid, members: &Ensemble) {
-        if self.quorums().is_voter(from)
-            && self.membership.as_mut().is_some_and(|membership| membership.hear_of_lines(members))
-        {
+        if !is_outdated && (membership.is_voter(from) || membership.is_electable(from)) && membership.learn(members) {
             tracing::info!(
                 from = from.0,
                 members = one_line(members),
@@ -135,9 +122,9 @@ impl Core {
         }
     }
 
-    /// This server serves, so it no longer needs unconfirmed members.
-    pub(super) fn forget_unconfirmed(&mut self) {
-        if self.membership.as_mut().is_some_and(Membership::forget_unconfirmed) {
+    /// This server serves, so it no longer needs the configurations of others.
+    pub(super) fn forget_reported(&mut self) {
+        if self.membership.as_mut().is_some_and(Membership::forget_reported) {
             self.members_changed();
         }
     }
@@ -161,7 +148,7 @@ impl Core {
     /// itself. But the first configuration of an ensemble, and members that other servers have told, are in no log.
     pub(super) fn publish_members(&mut self, now: Now) {
         let Some(membership) = &self.membership else { return };
-        let (text, version) = (membership.committed.text(), membership.committed.version());
+        let (text, version) = (membership.committed().text(), membership.committed().version());
         let mut database = self.database.write();
         let known = database.tree().find(CONFIG).map_or(0, |znode| znode.stored_stat().mzxid);
         if !self.rules.prepare.reconfig_enabled || version == 0 || known < version {
@@ -181,45 +168,36 @@ impl Core {
     }
 
     /// Writes what this server has to know after a restart: the epochs of its history, and without `reconfigEnabled` the
-    /// members that its leader counts. If `is_settled`, the leader has a quorum, so that no quorum of earlier members can
-    /// follow another leader. Then those are forgotten.
-    pub(super) fn write_record(&mut self, epochs: &EpochHistory, counted: Option<&Ensemble>, is_settled: bool) {
-        let mut last_counted =
-            if is_settled && counted.is_some() { Vec::new() } else { self.record.last_counted.clone() };
-        if let Some(counted) = counted.filter(|counted| !last_counted.iter().any(|known| known.same_quorums(counted))) {
-            last_counted.push(counted.clone());
-        }
+    /// configurations of which the leader of that history requires a quorum.
+    pub(super) fn write_record(&mut self, epochs: EpochHistory, mut configurations: Vec<Ensemble>) {
         if self.reconfigures() {
-            last_counted.clear();
+            configurations.clear();
         }
-        let record = EnsembleRecord { epochs: epochs.clone(), last_counted };
+        let record = EnsembleRecord { epochs, configurations };
         if record != self.record {
             self.record = record;
             self.outbox.after_log(Output::WriteEnsembleRecord(Box::new(self.record.clone())));
-            self.update_last_counted();
+            self.require_recorded_quorums();
         }
     }
 
-    /// Makes the members count that the last leader counted, if this server's lines have other quorums.
-    fn update_last_counted(&mut self) {
-        let reconfigures = self.reconfigures();
-        let Some(membership) = &mut self.membership else { return };
-        let differs = |members: &&Ensemble| !reconfigures && !members.same_quorums(&membership.committed);
-        let last_counted: Vec<_> = self.record.last_counted.iter().filter(differs).cloned().collect();
-        if last_counted == membership.last_counted {
+    /// If the static configuration differs from the last leader's, also requires a quorum of that one.
+    fn require_recorded_quorums(&mut self) {
+        let (reconfigures, recorded) = (self.reconfigures(), &self.record.configurations);
+        let Some(membership) = self.membership.as_mut().filter(|_| !reconfigures) else { return };
+        if !membership.require(recorded) {
             return;
         }
-        for members in &last_counted {
+        for members in membership.previous() {
             tracing::warn!(
                 counted_last = one_line(members),
-                configured = one_line(&membership.committed),
+                configured = one_line(membership.committed()),
                 "the server lines name other voters than the last leader counted: a leader needs a majority of both once. If \
                  servers that were removed are needed for it and never come back, stop all members and remove the file {} \
                  from the version-2 directory of each dataDir",
                 EnsembleRecord::FILE
             );
         }
-        membership.last_counted = last_counted;
         self.members_changed();
     }
 

@@ -15,8 +15,8 @@ mod backups;
 mod clients;
 mod core;
 mod database_loader;
+mod divergence;
 mod following;
-mod known_committed;
 mod leading;
 mod learner_handler;
 mod learner_sync;
@@ -26,6 +26,7 @@ mod no_service;
 mod oracle;
 mod outbox;
 mod read_only;
+mod role_change;
 mod role_status;
 mod rules;
 mod server;
@@ -213,12 +214,12 @@ pub struct RecoveredState {
     pub durable: Durable,
     /// How many txns were replayed on the snapshot. They count towards the next snapshot.
     pub replayed_txns: u64,
-    /// The content of the epoch files. A standalone server does not use it.
+    /// The content of the epoch files. A standalone server only learns from it that its data are a member's.
     pub epochs: Epochs,
     /// The last txn that was known to be committed when the server stopped. More may be.
     pub committed: Zxid,
-    /// The content of the file `ensembleRecord`.
-    pub record: EnsembleRecord,
+    /// The content of the file `ensembleRecord`; `None` if it is damaged.
+    pub record: Option<EnsembleRecord>,
 }
 
 /// How the owner task drives a server.

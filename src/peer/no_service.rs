@@ -5,7 +5,7 @@ use super::leading::Leader;
 use super::server::{QuorumPeer, Role};
 use crate::config::{ServerAddress, ServerSpec};
 use crate::ids::{Now, Sid, Zxid};
-use crate::zab::{Election, Oracle};
+use crate::zab::{Election, EnsembleRecord, HistoryState, Oracle};
 
 /// How often the reason is logged, ms.
 const TELL_EVERY_MS: u64 = 10_000;
@@ -86,20 +86,35 @@ impl QuorumPeer {
 }
 
 fn why_no_leader(core: &Core, election: &Election) -> String {
-    if core.last_logged == Zxid(-1) {
-        return "logged transactions are missing here, so that it does not vote before a leader has sent it the database; if \
-                the other members cannot elect one, restore the files, or accept the loss with an empty file `initialize` in \
-                dataDir and a restart"
-            .to_owned();
+    match core.history_state {
+        HistoryState::Lost if core.last_logged == Zxid(-1) => {
+            return "logged transactions are missing here, so that it does not vote before a leader has sent it the database; \
+                    if the other members cannot elect one, restore the files, or accept the loss with an empty file \
+                    `initialize` in dataDir and a restart"
+                .to_owned();
+        }
+        HistoryState::Lost => {
+            return format!(
+                "{} is damaged, so that it does not vote before a leader has sent it the database; if the other members \
+                 cannot elect one and all have the same server.N entries, remove that file and restart",
+                EnsembleRecord::FILE
+            );
+        }
+        HistoryState::Replaceable => {
+            return "another member has data that this server lacks, and it waits for that member to lead; to go on with the \
+                    empty database instead, stop that member and restart this server"
+                .to_owned();
+        }
+        HistoryState::Known => {}
     }
     let quorums = core.quorums();
-    let silent = election.silent(quorums);
+    let silent = election.silent(core.membership());
     if quorums.is_quorum(|sid| !silent.contains(&sid)) {
         return "the members that answer have not agreed on a leader yet; those without their logs do not vote"
             .to_owned();
     }
     let silent = list(core, silent, |address| address.election_port);
-    let oracle = if quorums.oracle == Oracle::Denies {
+    let oracle = if quorums.oracle() == Oracle::Denies {
         ", and the oracle does not allow this server to serve alone"
     } else {
         ""
@@ -112,7 +127,7 @@ fn why_no_leader(core: &Core, election: &Election) -> String {
 fn why_no_followers(core: &Core, leading: &Leader) -> String {
     let followers = leading.connected_voters();
     let absent =
-        core.quorums().voters().into_iter().filter(|sid| *sid != core.me() && !followers.contains(sid)).collect();
+        core.membership().voters().into_iter().filter(|sid| *sid != core.me() && !followers.contains(sid)).collect();
     let absent = list(core, absent, |address| address.election_port);
     if absent.is_empty() {
         return "it was elected, and its followers are being brought up to date".to_owned();

@@ -31,10 +31,7 @@ impl Core {
     pub(super) fn oracle(&self) -> Oracle {
         match self.oracle_answer.filter(|_| self.members().voters().count() == 2) {
             None => Oracle::Absent,
-            // A server that gives way knows that the other one has the data.
-            Some(OracleAnswer::Yes { .. }) if self.members().is_voter(self.me()) && !self.gives_way => {
-                Oracle::Allows(self.me())
-            }
+            Some(OracleAnswer::Yes { .. }) if self.members().is_voter(self.me()) => Oracle::Allows(self.me()),
             Some(_) => Oracle::Denies,
         }
     }

@@ -46,9 +46,6 @@ pub struct EnsembleRules {
     pub sync_limit: u32,
     /// `connectToLearnerMasterLimit`, ticks: how long connecting to the leader may take; 0 means `initLimit`.
     pub connect_limit: u32,
-    /// `leader.maxTimeToWaitForEpoch`, ms: if a leader has waited this long for the accepted epochs of a quorum, and a server
-    /// that voted for it looks for a leader again, it gives up (EN-18). `None`: it always waits for `initLimit`.
-    pub epoch_wait_ms: Option<u64>,
     /// The waiting times of elections.
     pub election: ElectionRules,
     /// `leaderServes`: whether a leader accepts clients.

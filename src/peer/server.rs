@@ -1,9 +1,9 @@
-//! A server: its role, the election that leads to the next role, and the way of inputs to the role.
+//! A server: its role, and the way of inputs to the role.
 
 use std::sync::Arc;
 use std::task::Waker;
 
-use super::core::{Core, Leave, Outcome, WalkFor, refuse_all};
+use super::core::{Core, HandOver, Leave, Outcome, WalkFor, refuse_all};
 use super::following::Learner;
 use super::leading::Leader;
 use super::local_sessions::LocalSessions;
@@ -13,11 +13,10 @@ use super::role_status::{ExpirySets, Mode, PeerCounters, RoleStatus};
 use super::rules::PeerRules;
 use super::standalone::Standalone;
 use super::{Input, OracleAnswer, Output, RecoveredState, StateMachine};
-use crate::ids::{Now, Sid, Zxid};
+use crate::ids::{Now, Zxid};
 use crate::pipeline::{ClientConnection, DatabaseBuilder, WriteRequest};
 use crate::session::Sessions;
-use crate::storage::epochs::EpochFile;
-use crate::zab::{Election, Ensemble, Notification, PeerState, Quorums, Vote};
+use crate::zab::Election;
 
 /// One server: standalone, or a member of an ensemble.
 #[derive(Debug)]
@@ -38,8 +37,8 @@ pub struct QuorumPeer {
 #[derive(Debug)]
 pub(super) enum Role {
     /// The last role has ended. Everything that it has logged has to be synced before the next role begins (ZOOKEEPER-4712).
-    /// That is not before the given time. If there is a successor, it leads then without an election.
-    WindingUp { not_before_ms: u64, successor: Option<Sid> },
+    /// That is not before the given time. After a handover the successor leads then without an election.
+    WindingUp { not_before_ms: u64, hand_over: Option<HandOver> },
     /// It looks for a leader. If that takes long, it may serve read-only clients.
     Looking { read_only_at_ms: Option<u64>, read_only: Option<Box<ReadOnlyService>> },
     /// It has no ensemble.
@@ -52,10 +51,6 @@ pub(super) enum Role {
 
 /// How long a server that has to stop waits for requests in flight, ms.
 const FAREWELL_MS: u64 = 2000;
-/// How long a successor waits for the servers that were told to follow it, ticks.
-const SUCCESSOR_PATIENCE_TICKS: u32 = 1;
-/// How long a server looks for a leader before it serves read-only clients, ms. If a tick is longer, it counts instead (EN-35).
-const READ_ONLY_AFTER_MS: u64 = 2000;
 
 impl QuorumPeer {
     /// A server with the state that was recovered from disk.
@@ -66,7 +61,7 @@ impl QuorumPeer {
         let mut peer = Self {
             core,
             election,
-            role: Role::WindingUp { not_before_ms: now.steady_ms, successor: None },
+            role: Role::WindingUp { not_before_ms: now.steady_ms, hand_over: None },
             stop_by_ms: None,
             no_service: NoService::default(),
             to_restore: None,
@@ -74,8 +69,10 @@ impl QuorumPeer {
         };
         if peer.election.is_some() {
             peer.core.report_status(RoleStatus { mode: Mode::Looking, ..RoleStatus::default() });
-            peer.look(now, &mut Vec::new());
+            peer.look(now);
+            peer.elect(now, &mut Vec::new());
         } else {
+            peer.core.forks_after = (peer.core.epochs.current > 0).then_some(peer.core.last_logged);
             match Standalone::begin(&mut peer.core, now) {
                 Ok(standalone) => {
                     peer.role = Role::Standalone(Box::new(standalone));
@@ -202,11 +199,7 @@ impl QuorumPeer {
             }
             Input::LogFileFull => self.core.outbox.after_log(Output::RollLog),
             Input::EpochWritten(file, epoch) => {
-                self.core.disk_work_done();
-                match file {
-                    EpochFile::Accepted => self.core.epochs.accepted = epoch,
-                    EpochFile::Current => self.core.epochs.current = epoch,
-                }
+                self.core.epoch_written(file, epoch);
                 match &mut self.role {
                     Role::Leading(leader) => leader.epoch_written(&mut self.core, now, file)?,
                     Role::Following(learner) => learner.epoch_written(&mut self.core, now, file, epoch),
@@ -266,12 +259,15 @@ impl QuorumPeer {
                 }
             }
             Input::Notified(from, notification) => {
-                self.learn_members(now, from, &notification, wake)?;
-                self.note_search(now, from, notification.state)?;
-                self.elect(now, wake, |election, quorums| election.receive(now, from, &notification, quorums));
+                self.learn_members(now, from, &notification)?;
+                if let Some(election) = &mut self.election {
+                    election.receive(now, from, &notification, self.core.membership());
+                }
             }
             Input::Reachable(sid, reachable) => {
-                self.elect(now, wake, |election, quorums| election.reachable(now, sid, reachable, quorums));
+                if let Some(election) = &mut self.election {
+                    election.reachable(sid, reachable);
+                }
             }
             Input::PeerInputPaused => {
                 if let Role::Leading(leader) = &mut self.role {
@@ -279,7 +275,7 @@ impl QuorumPeer {
                 }
             }
             Input::Restore(load) => self.restore(load)?,
-            Input::Oracle(answer) => self.oracle_answered(now, answer, wake)?,
+            Input::Oracle(answer) => self.oracle_answered(now, answer)?,
             Input::Tick => self.tick(now, wake)?,
             Input::Stop => {
                 self.core.stopping = true;
@@ -338,20 +334,15 @@ impl QuorumPeer {
         Ok(())
     }
 
-    fn oracle_answered(&mut self, now: Now, answer: OracleAnswer, wake: &mut Vec<Waker>) -> Outcome {
-        if !self.core.note_oracle(now, answer) {
-            return Ok(());
+    fn oracle_answered(&mut self, now: Now, answer: OracleAnswer) -> Outcome {
+        match (self.core.note_oracle(now, answer), &mut self.role) {
+            (true, Role::Leading(leader)) => leader.oracle_changed(&mut self.core, now),
+            (_, _) => Ok(()),
         }
-        if let Role::Leading(leader) = &mut self.role {
-            return leader.oracle_changed(&mut self.core, now);
-        }
-        self.elect(now, wake, |election, quorums| election.check_quorum(now, quorums));
-        Ok(())
     }
 
     fn tick(&mut self, now: Now, wake: &mut Vec<Waker>) -> Outcome {
         self.log_no_service(now);
-        self.elect(now, wake, |election, quorums| election.tick(now, quorums));
         match &mut self.role {
             Role::Standalone(standalone) => standalone.coordinator.tick(&mut self.core, now, wake),
             Role::Leading(leader) => leader.tick(&mut self.core, now, wake),
@@ -366,155 +357,6 @@ impl QuorumPeer {
             }
             Role::WindingUp { .. } => Ok(()),
         }
-    }
-
-    /// Lets the election take a step. If that decides it, this server takes its new role.
-    fn elect(
-        &mut self,
-        now: Now,
-        wake: &mut Vec<Waker>,
-        step: impl FnOnce(&mut Election, Quorums<'_>) -> Option<Vote>,
-    ) {
-        let Some(election) = &mut self.election else { return };
-        let vote = step(election, self.core.quorums());
-        self.notify();
-        if let (Some(vote), Role::Looking { .. }) = (vote, &self.role) {
-            self.core.outbox.after_log(Output::ElectionEnded);
-            let patience_ms = self.core.ticks_ms(self.core.ensemble().init_limit);
-            self.take_role(now, vote, patience_ms, wake);
-        }
-    }
-
-    /// While this server looks for a leader, it learns of newer members from the notifications of others. If they are in force,
-    /// the election begins again with them (election.md 6).
-    fn learn_members(&mut self, now: Now, from: Sid, heard: &Notification, wake: &mut Vec<Waker>) -> Outcome {
-        let Role::Looking { .. } = self.role else { return Ok(()) };
-        // If the text is invalid, the vote still counts.
-        let parse = |text: &bytes::Bytes| Ensemble::parse(&String::from_utf8_lossy(text)).ok();
-        let Some(members) = heard.config.as_ref().and_then(parse) else { return Ok(()) };
-        let second_config = heard.second_config.as_ref().and_then(parse);
-        if !self.core.reconfigures() {
-            [members].iter().chain(&second_config).for_each(|lines| self.core.hear_of_lines(from, lines));
-            return Ok(());
-        }
-        let version = members.version();
-        let is_news = self.core.adopt_members(now, members);
-        if let Some(proposed) = second_config {
-            self.core.hear_of_members(from, version, proposed);
-        }
-        if !is_news {
-            return Ok(());
-        }
-        if self.core.has_unlogged {
-            return Err(Leave::because("this server has become a voter, and has to write its database to disk first"));
-        }
-        let own = self.core.state_summary();
-        self.elect(now, wake, |election, quorums| election.look(now, own, quorums));
-        Ok(())
-    }
-
-    /// If a server that has voted for this leader looks for a leader again, this one may give up (EN-18).
-    fn note_search(&mut self, now: Now, from: Sid, state: PeerState) -> Outcome {
-        match (&self.role, &self.election) {
-            (Role::Leading(leader), Some(election)) if state == PeerState::Looking && election.is_backed_by(from) => {
-                leader.deserted(&self.core, now, from)
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn notify(&mut self) {
-        let Some(election) = &mut self.election else { return };
-        while let Some((sid, notification)) = election.poll_send() {
-            self.core.outbox.push(Output::Notify(sid, notification));
-        }
-    }
-
-    /// Leads or follows, as the vote says. A leader's quorum has to connect within `patience_ms`.
-    fn take_role(&mut self, now: Now, vote: Vote, patience_ms: u64, wake: &mut Vec<Waker>) {
-        if let Role::Looking { read_only: Some(_), .. } = self.role {
-            self.core.cut_clients(wake);
-            self.core.report_status(RoleStatus { mode: Mode::Looking, ..RoleStatus::default() });
-        }
-        let Some(election) = &mut self.election else { return };
-        let Ok(leader) = u8::try_from(vote.leader).map(Sid) else { return };
-        if leader == self.core.me() {
-            tracing::debug!(zxid = %vote.zxid, round = vote.round, "elected");
-            election.decide(PeerState::Leading, vote);
-            self.role = Role::Leading(Box::new(Leader::begin(&mut self.core, now, patience_ms)));
-        } else {
-            tracing::debug!(leader = leader.0, zxid = %vote.zxid, round = vote.round, "another server was elected");
-            let observes = self.core.observes();
-            election.decide(if observes { PeerState::Observing } else { PeerState::Following }, vote);
-            self.role = Role::Following(Box::new(Learner::begin(&mut self.core, now, leader)));
-        }
-    }
-
-    /// Ends the role.
-    fn wind_up(&mut self, now: Now, leave: Leave, wake: &mut Vec<Waker>) {
-        let Leave { reason, successor, pause_ms } = leave;
-        match self.election {
-            Some(_) => tracing::warn!(reason, "this server gives up its role"),
-            None => tracing::warn!(reason, "clients are not served"),
-        }
-        let mut not_before_ms = now.steady_ms + pause_ms;
-        match &mut self.role {
-            Role::Leading(_) => self.core.outbox.after_log(Output::Listen(None)),
-            Role::Following(learner) => {
-                learner.leave(&mut self.core);
-                if self.core.observes() && successor.is_none() {
-                    let chance_ms = self.core.random.u64(0..self.core.ensemble().observer_delay_ms.max(1));
-                    not_before_ms += self.core.ensemble().observer_reconnect_ms + chance_ms;
-                }
-            }
-            Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
-        }
-        self.core.outbox.discard_packets();
-        self.no_service.role_ended(now, &reason);
-        self.role = Role::WindingUp { not_before_ms, successor };
-        self.core.history.release_all();
-        self.core.cut_clients(wake);
-        if let Some(election) = &mut self.election {
-            election.pause();
-        }
-        self.core.report_status(RoleStatus { mode: Mode::Looking, ..RoleStatus::default() });
-    }
-
-    /// Looks for a leader once the whole log is synced: everything in it counts for the vote (election.md 4).
-    fn try_look(&mut self, now: Now, wake: &mut Vec<Waker>) {
-        let Role::WindingUp { not_before_ms, successor } = self.role else { return };
-        self.core.write_unlogged(now, wake);
-        if !self.core.is_settled() || now.steady_ms < not_before_ms {
-            return;
-        }
-        let last = self.core.last_logged;
-        let _nobody_is_connected = self.core.apply(now, last, &[], wake);
-        match successor {
-            Some(successor) => self.take_over_lead(now, successor, wake),
-            None => self.look(now, wake),
-        }
-    }
-
-    /// Takes a role without an election, because the last leader has named its successor.
-    fn take_over_lead(&mut self, now: Now, successor: Sid, wake: &mut Vec<Waker>) {
-        let Some(election) = &self.election else { return };
-        let (leader, round) = (successor.0.into(), election.round());
-        let vote = Vote { leader, zxid: self.core.last_zxid(), round, epoch: self.core.epochs.current.into() };
-        // The servers that were told to follow connect at once.
-        let patience_ms = self.core.ticks_ms(SUCCESSOR_PATIENCE_TICKS);
-        self.take_role(now, vote, patience_ms, wake);
-    }
-
-    /// Begins to look for a leader.
-    fn look(&mut self, now: Now, wake: &mut Vec<Waker>) {
-        let patience_ms = self.core.rules.tick_ms.max(READ_ONLY_AFTER_MS);
-        // If its database is lost, it would tell clients that their znodes do not exist.
-        let reads = self.core.ensemble().read_only_mode && self.core.last_zxid() != Zxid(-1);
-        let read_only_at_ms = reads.then_some(now.steady_ms + patience_ms);
-        self.role = Role::Looking { read_only_at_ms, read_only: None };
-        self.core.outbox.after_log(Output::ElectionStarted);
-        let own = self.core.state_summary();
-        self.elect(now, wake, |election, quorums| election.look(now, own, quorums));
     }
 
     /// Does what is due after every input.
@@ -533,6 +375,7 @@ impl QuorumPeer {
             Role::WindingUp { .. } => self.try_look(now, wake),
             Role::Looking { .. } => {}
         }
+        self.elect(now, wake);
         self.core.outbox.send_packets();
         self.core.begin_due_snapshot();
         let epoch = match &self.role {
@@ -554,7 +397,7 @@ impl StateMachine for QuorumPeer {
         if self.core.oracle_answer.is_some_and(|answer| answer.has_expired(now)) && !matches!(input, Input::Oracle(_)) {
             self.handle(now, Input::Oracle(OracleAnswer::No), wake);
         }
-        if let Err(leave) = self.dispatch(now, input, wake) {
+        if let Err(leave) = self.dispatch(now, input, wake).and_then(|()| self.check_support(now)) {
             if self.election.is_some() || self.to_restore.is_some() {
                 self.wind_up(now, leave, wake);
             } else {

@@ -116,6 +116,14 @@ pub fn open_epochs(disk: &dyn Disk, last_zxid: Zxid) -> Result<Epochs, EpochErro
     Ok(Epochs { current, accepted })
 }
 
+/// The epochs that a standalone server finds: 0, unless its data come from a member of an ensemble. It changes no file, and does
+/// not need them: if they cannot be read, the last txn tells.
+#[must_use]
+pub fn standalone_epochs(disk: &dyn Disk, last_zxid: Zxid) -> Epochs {
+    let current = read_epoch(disk, EpochFile::Current).ok().flatten().unwrap_or(0).max(last_zxid.epoch());
+    Epochs { current, accepted: current }
+}
+
 /// Reads one epoch. Returns `None` if there is no file: the server is standalone or new.
 ///
 /// # Errors

@@ -28,11 +28,10 @@ impl Acks {
     /// txn before the reconfiguration.
     #[must_use]
     pub fn committed(&self, membership: &Membership, oracle: Oracle) -> Option<Zxid> {
-        let durable_on = |quorums| self.durable_on(Quorums { oracle, ..quorums });
-        let Some(reconfig) = membership.pending() else { return durable_on(membership.quorums()) };
+        let Some(reconfig) = membership.pending() else { return self.durable_on(membership.quorums(oracle)) };
         let before = Zxid(reconfig.0 - 1);
-        let with = durable_on(membership.quorums_of(reconfig)).filter(|upto| *upto >= reconfig);
-        with.or_else(|| durable_on(membership.quorums_of(before)).map(|upto| upto.min(before)))
+        let with = self.durable_on(membership.quorums_of(reconfig, oracle)).filter(|upto| *upto >= reconfig);
+        with.or_else(|| self.durable_on(membership.quorums_of(before, oracle)).map(|upto| upto.min(before)))
     }
 
     /// The highest zxid that a quorum has synced.

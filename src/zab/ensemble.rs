@@ -182,6 +182,12 @@ impl Ensemble {
         }
     }
 
+    /// Whether this server may lead: it is a voter, and its vote has weight.
+    #[must_use]
+    pub fn may_lead(&self, sid: Sid) -> bool {
+        self.is_voter(sid) && self.weight(sid) > 0
+    }
+
     /// Whether the voters that are `in_set` are a quorum. Servers without a vote do not count.
     #[must_use]
     pub fn is_quorum(&self, in_set: impl Fn(Sid) -> bool) -> bool {

@@ -1,15 +1,14 @@
-//! The file `ensembleRecord`, which only zkd writes: the epochs of a server's history, and the voters that the last leader
-//! counted.
+//! The file `ensembleRecord`, which only zkd writes: the epochs of a server's history, and the configurations of its last leader.
 //!
-//! Without `reconfigEnabled` each server counts the voters in its own configuration file, and an operator changes these files
-//! one by one. With only its new server lines, a server could win an election while the others, by their old lines, still
-//! follow another leader. So it also needs a majority of the voters that the last leader counted. This ends when a leader that
-//! counts the new voters has had a majority of both.
+//! Without `reconfigEnabled` an operator changes the static configuration on one server at a time. With only its new
+//! configuration, a server could be elected while the others, by the old one, still follow another leader. So it also requires
+//! a quorum of the configurations in this file (docs/replication.md).
 
 use std::fmt::{self, Write as _};
 use std::io;
 
 use super::{Ensemble, EpochHistory, EpochStart};
+use crate::config::decode;
 use crate::ids::Zxid;
 use crate::storage::disk::read_if_exists;
 use crate::storage::{Dir, Disk};
@@ -19,9 +18,9 @@ use crate::storage::{Dir, Disk};
 pub struct EnsembleRecord {
     /// The epochs of this server's history.
     pub epochs: EpochHistory,
-    /// The members that leaders have counted and that may still count: one configuration, or two while server lines change.
+    /// The configurations of which the last leader required a quorum: one, or several while the static configuration changes.
     /// Empty with `reconfigEnabled`: then the txn log tells the members.
-    pub last_counted: Vec<Ensemble>,
+    pub configurations: Vec<Ensemble>,
 }
 
 impl EnsembleRecord {
@@ -47,16 +46,19 @@ impl EnsembleRecord {
             }
         }
         record.close(members)?;
+        if record == Self::default() && !text.trim_start().starts_with('#') {
+            return Err("it is empty".to_owned());
+        }
         Ok(record)
     }
 
-    /// Reads the file; an empty record if there is none. The record only adds conditions, so an invalid one may be ignored.
+    /// Reads the file; an empty record if there is none.
     ///
     /// # Errors
     /// The outer one if the disk fails, the inner one if the text is invalid.
     pub fn load(disk: &dyn Disk) -> io::Result<Result<Self, String>> {
         let bytes = read_if_exists(disk, Dir::Snapshots, Self::FILE)?;
-        Ok(bytes.map_or_else(|| Ok(Self::default()), |bytes| Self::parse(&String::from_utf8_lossy(&bytes))))
+        Ok(bytes.map_or_else(|| Ok(Self::default()), |bytes| Self::parse(&decode(&bytes))))
     }
 
     /// Writes the file. It is synced when this returns.
@@ -69,7 +71,10 @@ impl EnsembleRecord {
 
     fn close(&mut self, members: Option<String>) -> Result<(), String> {
         if let Some(members) = members {
-            self.last_counted.push(Ensemble::parse(&members).map_err(|error| error.to_string())?);
+            if !members.lines().any(|line| line.starts_with("version=")) {
+                return Err("a configuration in it is incomplete".to_owned());
+            }
+            self.configurations.push(Ensemble::parse(&members).map_err(|error| error.to_string())?);
         }
         Ok(())
     }
@@ -94,7 +99,7 @@ impl fmt::Display for EnsembleRecord {
         for EpochStart { epoch, after, mark } in self.epochs.starts() {
             writeln!(f, "epoch {epoch} after {:x} mark {mark:x}", after.0)?;
         }
-        for members in &self.last_counted {
+        for members in &self.configurations {
             writeln!(f, "{MEMBERS}\n{members}")?;
         }
         f.write_char('\n')
@@ -109,18 +114,20 @@ mod tests {
     fn a_written_record_is_read_back() {
         let members = |text: &str| Ensemble::parse(text).expect("members");
         let mut record = EnsembleRecord {
-            last_counted: vec![members("server.1=a:1:2"), members("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2")],
+            configurations: vec![members("server.1=a:1:2"), members("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2")],
             ..EnsembleRecord::default()
         };
         record.epochs.begin(EpochStart { epoch: 1, after: Zxid::ZERO, mark: u64::MAX });
         record.epochs.begin(EpochStart { epoch: 2, after: Zxid::new(1, 17), mark: 0 });
         assert_eq!(EnsembleRecord::parse(&record.to_string()), Ok(record));
-        assert_eq!(EnsembleRecord::parse(""), Ok(EnsembleRecord::default()));
+        assert_eq!(EnsembleRecord::parse(&EnsembleRecord::default().to_string()), Ok(EnsembleRecord::default()));
     }
 
     #[test]
     fn an_invalid_line_is_named() {
         assert_eq!(EnsembleRecord::parse("epoch 1 after"), Err("\"epoch 1 after\" is no epoch".to_owned()));
-        assert!(EnsembleRecord::parse("members\n").is_err(), "nobody votes");
+        assert!(EnsembleRecord::parse("members\nversion=0").is_err(), "nobody votes");
+        assert!(EnsembleRecord::parse("members\nserver.1=a:1:2").is_err(), "the rest of the servers is missing");
+        assert_eq!(EnsembleRecord::parse(""), Err("it is empty".to_owned()));
     }
 }

@@ -1,165 +1,227 @@
-//! The members of an ensemble as one server knows them. During a reconfiguration there are two configurations, and a quorum of
-//! each is needed (zab.md 11).
+//! The members of an ensemble as one server knows them, and the one rule for quorums (docs/replication.md): a quorum is a
+//! quorum of every configuration that the server counts.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Ensemble, Oracle, Quorums};
-use crate::config::{ServerRole, ServerSpec};
+use crate::config::ServerSpec;
 use crate::ids::{Sid, Zxid};
 
-/// The configuration in force, and the ones that may replace it.
+/// The configurations that a server counts. Its invariants are checked after every change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Membership {
-    /// The configuration in force.
-    pub committed: Ensemble,
-    /// The configuration that a reconfiguration in the log proposes. This server does not know yet whether it is committed.
-    pub proposed: Option<Ensemble>,
-    /// A configuration that another voter has in its log as proposed, and this server has not. It tells where servers are,
-    /// since one of its members may be the only server that can lead. It never counts towards a quorum.
-    pub unconfirmed: Option<Ensemble>,
-    /// Without `reconfigEnabled`: the members that the last leader counted, if they have other quorums than this server's own
-    /// server lines. Until a leader that counts the new members has had a majority of both, a quorum of both is needed.
-    pub last_counted: Vec<Ensemble>,
+    committed: Ensemble,
+    transition: Transition,
+    /// Servers that may lead according to other members' configurations, and not according to this server's. They can be
+    /// voted for and followed, and are never part of a quorum here.
+    reported: BTreeMap<Sid, ServerSpec>,
+}
+
+/// A change of members that is under way. Until it ends, quorums are joint quorums.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Transition {
+    None,
+    /// With `reconfigEnabled`: the log proposes this configuration, and this server does not know that it is committed.
+    To(Ensemble),
+    /// Without `reconfigEnabled`: this server's last leader required quorums of these configurations, and the static
+    /// configuration differs from them.
+    From(Vec<Ensemble>),
 }
 
 impl Membership {
-    /// Members that no reconfiguration is about to change.
+    /// Members that no change concerns.
     #[must_use]
     pub const fn settled(committed: Ensemble) -> Self {
-        Self { committed, proposed: None, unconfirmed: None, last_counted: Vec::new() }
+        Self { committed, transition: Transition::None, reported: BTreeMap::new() }
+    }
+
+    /// The members in a server's configuration files. `proposed` is ignored unless it is newer than `committed`.
+    #[must_use]
+    pub fn with_proposed(committed: Ensemble, proposed: Option<Ensemble>) -> Self {
+        let mut membership = Self::settled(committed);
+        membership.rewrite(proposed);
+        membership
+    }
+
+    /// The configuration in force: the last committed one, or the static configuration.
+    #[must_use]
+    pub const fn committed(&self) -> &Ensemble {
+        &self.committed
+    }
+
+    /// The configuration that a reconfiguration in the log proposes.
+    #[must_use]
+    pub const fn proposed(&self) -> Option<&Ensemble> {
+        if let Transition::To(proposed) = &self.transition { Some(proposed) } else { None }
+    }
+
+    /// The configurations of the last leader that differ from this server's static configuration.
+    #[must_use]
+    pub fn previous(&self) -> &[Ensemble] {
+        if let Transition::From(previous) = &self.transition { previous } else { &[] }
+    }
+
+    /// Every configuration of which a quorum is required, the one in force first.
+    pub fn configurations(&self) -> impl Iterator<Item = &Ensemble> {
+        std::iter::once(&self.committed).chain(self.proposed()).chain(self.previous())
+    }
+
+    /// Whether a server has a vote in any of the [configurations](Self::configurations).
+    #[must_use]
+    pub fn is_voter(&self, sid: Sid) -> bool {
+        self.configurations().any(|members| members.is_voter(sid))
+    }
+
+    /// The voters of all [configurations](Self::configurations).
+    #[must_use]
+    pub fn voters(&self) -> BTreeSet<Sid> {
+        self.configurations().flat_map(Ensemble::voters).collect()
+    }
+
+    /// Whether a server may lead according to this server's own [configurations](Self::configurations).
+    #[must_use]
+    pub fn may_lead(&self, sid: Sid) -> bool {
+        self.configurations().any(|members| members.may_lead(sid))
+    }
+
+    /// Whether a server may lead according to this server or to another member.
+    #[must_use]
+    pub fn is_electable(&self, sid: Sid) -> bool {
+        self.may_lead(sid) || self.reported.contains_key(&sid)
+    }
+
+    /// The servers that may lead according to other members only.
+    pub fn reported(&self) -> impl Iterator<Item = (Sid, &ServerSpec)> {
+        self.reported.iter().map(|(sid, server)| (*sid, server))
     }
 
     /// The quorums for everything but txns: votes, epochs, and whether enough servers follow.
     #[must_use]
-    pub fn quorums(&self) -> Quorums<'_> {
-        // Server lines have no versions: without `reconfigEnabled` all are 0.
-        let is_news =
-            |unconfirmed: &&Ensemble| unconfirmed.version() == 0 || unconfirmed.version() > self.newest().version();
-        let unconfirmed = self.unconfirmed.as_ref().filter(is_news);
-        Quorums {
-            committed: &self.committed,
-            proposed: self.proposed.as_ref(),
-            unconfirmed,
-            last_counted: &self.last_counted,
-            oracle: Oracle::Absent,
-        }
+    pub const fn quorums(&self, oracle: Oracle) -> Quorums<'_> {
+        Quorums::new(self, self.proposed(), oracle)
     }
 
     /// The quorums for this txn. A reconfiguration, and each txn after it, needs a quorum of both configurations. Once the
     /// reconfiguration is committed, a quorum of the new members is enough: every later leader has it in its log.
     #[must_use]
-    pub fn quorums_of(&self, txn: Zxid) -> Quorums<'_> {
-        let proposed = self.proposed.as_ref().filter(|proposed| proposed.zxid() <= txn);
-        Quorums {
-            committed: &self.committed,
-            proposed,
-            unconfirmed: None,
-            last_counted: &self.last_counted,
-            oracle: Oracle::Absent,
-        }
+    pub fn quorums_of(&self, txn: Zxid, oracle: Oracle) -> Quorums<'_> {
+        Quorums::new(self, self.proposed().filter(|proposed| proposed.zxid() <= txn), oracle)
     }
 
-    /// The reconfiguration that is proposed and not committed, if there is one.
+    /// The zxid of the reconfiguration that is proposed and not committed, if there is one.
     #[must_use]
     pub fn pending(&self) -> Option<Zxid> {
-        self.proposed.as_ref().map(Ensemble::zxid)
+        self.proposed().map(Ensemble::zxid)
     }
 
     /// The newest members that this server has seen.
     #[must_use]
     pub fn newest(&self) -> &Ensemble {
-        self.proposed.as_ref().unwrap_or(&self.committed)
+        self.proposed().unwrap_or(&self.committed)
     }
 
-    /// While this server serves: the members in force at its leader. A follower's own server lines may differ from them.
+    /// While this server serves: the configuration in force at its leader. A follower's static configuration may differ.
     #[must_use]
-    pub fn counted_by_leader(&self) -> &Ensemble {
-        self.last_counted.last().unwrap_or(&self.committed)
+    pub fn of_leader(&self) -> &Ensemble {
+        self.previous().last().unwrap_or(&self.committed)
+    }
+
+    /// One server. A proposed address takes precedence.
+    #[must_use]
+    pub fn server(&self, sid: Sid) -> Option<&ServerSpec> {
+        let own = self.proposed().into_iter().chain(self.configurations()).find_map(|members| members.server(sid));
+        own.or_else(|| self.reported.get(&sid))
     }
 
     /// Members are proposed. Returns false if they are known already, or older.
     pub fn propose(&mut self, members: Ensemble) -> bool {
-        let is_news = members.version() > self.newest().version();
-        if is_news {
-            self.proposed = Some(members);
-        }
-        is_news
-    }
-
-    /// A voter with the same members in force has these in its log as proposed. Returns true if this server did not know them.
-    pub fn hear_of(&mut self, members: Ensemble) -> bool {
-        let is_newer = |known: &Ensemble| members.version() > known.version();
-        let is_news =
-            self.proposed.is_none() && is_newer(&self.committed) && self.unconfirmed.as_ref().is_none_or(is_newer);
-        if is_news {
-            self.unconfirmed = Some(members);
-        }
-        is_news
-    }
-
-    /// Another voter has other server lines. Returns true if they name a voter that this server did not know as a voter.
-    pub fn hear_of_lines(&mut self, members: &Ensemble) -> bool {
-        let known = || [&self.committed].into_iter().chain(&self.last_counted).chain(&self.unconfirmed);
-        let is_news = members.voters().any(|sid| !known().any(|known| known.is_voter(sid)));
-        if is_news {
-            // Other voters may have different lines again, so the servers of all of them are kept. A voter in any stays a voter.
-            let named = self.unconfirmed.iter().chain([members]).flat_map(Ensemble::servers);
-            let (observers, voters): (Vec<_>, Vec<_>) =
-                named.map(|(_, server)| server.clone()).partition(|server| server.role == ServerRole::Observer);
-            self.unconfirmed = Some(Ensemble::new(0, observers.into_iter().chain(voters)));
-        }
-        is_news
-    }
-
-    /// This server serves, so it no longer needs unconfirmed members. Returns true if there were some.
-    pub fn forget_unconfirmed(&mut self) -> bool {
-        self.unconfirmed.take().is_some()
+        members.version() > self.newest().version() && self.rewrite(Some(members))
     }
 
     /// Everything up to this txn is committed. Returns true if that puts new members in force.
     pub fn commit(&mut self, upto: Zxid) -> bool {
-        let members = self.proposed.take_if(|proposed| proposed.zxid() <= upto);
-        members.is_some_and(|members| {
-            self.committed = members;
-            true
-        })
+        match self.proposed() {
+            Some(proposed) if proposed.zxid() <= upto => self.adopt(proposed.clone()),
+            Some(_) | None => false,
+        }
     }
 
-    /// Other servers say that these members are in force. Returns true if this server did not know.
+    /// These members are committed. Returns true if this server did not know.
     pub fn adopt(&mut self, members: Ensemble) -> bool {
-        let is_news = members.version() > self.committed.version();
-        if is_news {
-            self.proposed.take_if(|proposed| proposed.version() <= members.version());
-            self.committed = members;
+        if members.version() <= self.committed.version() {
+            return false;
         }
-        is_news
+        let proposed = self.proposed().cloned();
+        self.committed = members;
+        self.reported.clear();
+        self.rewrite(proposed);
+        true
     }
 
     /// This server takes over another history. `history` are the last members in it, committed or not, and no others are
     /// proposed. Returns true if that changes something.
     pub fn rewrite(&mut self, history: Option<Ensemble>) -> bool {
-        let history = history.filter(|members| members.version() > self.committed.version());
-        let is_news = self.proposed != history;
-        self.proposed = history;
-        is_news
+        assert!(self.previous().is_empty(), "a reconfiguration during a change of the static configuration: {self:?}");
+        let proposed = history.filter(|members| members.version() > self.committed.version());
+        self.change(proposed.map_or(Transition::None, Transition::To))
     }
 
     /// At the start, the files may be older or newer than the log, and the log is right. `last` is the last txn in the log, and
     /// `history` are the last members in it. Returns true if that changes something.
     pub fn recover(&mut self, last: Zxid, history: Option<Ensemble>) -> bool {
-        let before = self.proposed.clone();
         // A proposal that is not in the log was never acknowledged, and can be dropped. A configuration that begins with an
         // epoch (counter 0) is in no log.
-        self.proposed.take_if(|proposed| proposed.zxid().counter() != 0 && proposed.zxid() > last);
-        self.proposed.take_if(|proposed| proposed.version() <= self.committed.version());
-        if let Some(history) = history {
-            self.propose(history);
-        }
-        self.proposed != before
+        let in_file = self.proposed().filter(|proposed| proposed.zxid().counter() == 0 || proposed.zxid() <= last);
+        self.rewrite(history.into_iter().chain(in_file.cloned()).max_by_key(Ensemble::version))
     }
 
-    /// One server. If both configurations have it, the proposed one counts.
-    #[must_use]
-    pub fn server(&self, sid: Sid) -> Option<&ServerSpec> {
-        self.proposed.as_ref().and_then(|proposed| proposed.server(sid)).or_else(|| self.committed.server(sid))
+    /// Without `reconfigEnabled`: the last leader required quorums of these configurations, so this server does too. Returns
+    /// true if that changes something.
+    pub fn require(&mut self, of_leader: &[Ensemble]) -> bool {
+        let mut previous: Vec<Ensemble> = Vec::new();
+        for members in of_leader {
+            if !previous.iter().chain([&self.committed]).any(|known| known.same_quorums(members)) {
+                previous.push(members.clone());
+            }
+        }
+        self.change(if previous.is_empty() { Transition::None } else { Transition::From(previous) })
+    }
+
+    /// Another member has this configuration. Returns true if it names a possible leader that this server did not know.
+    pub fn learn(&mut self, members: &Ensemble) -> bool {
+        let unknown = members.servers().filter(|(sid, _)| members.may_lead(*sid) && !self.is_electable(*sid));
+        let mut unknown: BTreeMap<_, _> = unknown.map(|(sid, server)| (sid, server.clone())).collect();
+        let is_news = !unknown.is_empty();
+        self.reported.append(&mut unknown);
+        self.check();
+        is_news
+    }
+
+    /// This server has a leader, so it no longer needs other members' configurations. Returns true if it knew some.
+    pub fn forget_reported(&mut self) -> bool {
+        !std::mem::take(&mut self.reported).is_empty()
+    }
+
+    fn change(&mut self, transition: Transition) -> bool {
+        let is_news = self.transition != transition;
+        self.transition = transition;
+        let mut reported = std::mem::take(&mut self.reported);
+        reported.retain(|sid, _| !self.may_lead(*sid));
+        self.reported = reported;
+        self.check();
+        is_news
+    }
+
+    fn check(&self) {
+        let is_valid = match &self.transition {
+            Transition::None => true,
+            Transition::To(proposed) => proposed.version() > self.committed.version(),
+            Transition::From(previous) => {
+                !previous.is_empty() && !previous.iter().any(|members| members.same_quorums(&self.committed))
+            }
+        };
+        assert!(is_valid, "a transition that changes nothing: {self:?}");
+        assert!(!self.reported.keys().any(|sid| self.may_lead(*sid)), "a member is known twice: {self:?}");
     }
 }
 
@@ -172,14 +234,18 @@ mod tests {
     }
 
     fn pending() -> Membership {
-        Membership { proposed: Some(members(9, &[3, 4, 5])), ..Membership::settled(members(5, &[1, 2, 3])) }
+        Membership::with_proposed(members(5, &[1, 2, 3]), Some(members(9, &[3, 4, 5])))
+    }
+
+    fn is_quorum(membership: &Membership, ids: &[u8]) -> bool {
+        membership.quorums(Oracle::Absent).is_quorum(|sid| ids.contains(&sid.0))
     }
 
     #[test]
     fn txns_from_a_proposed_reconfiguration_on_need_both_quorums() {
         let mut membership = pending();
         let has = |membership: &Membership, zxid, ids: &[u8]| {
-            membership.quorums_of(Zxid(zxid)).is_quorum(|sid| ids.contains(&sid.0))
+            membership.quorums_of(Zxid(zxid), Oracle::Absent).is_quorum(|sid| ids.contains(&sid.0))
         };
         assert!(has(&membership, 8, &[1, 2]) && !has(&membership, 8, &[4, 5]));
         assert!(!has(&membership, 9, &[1, 2]) && !has(&membership, 9, &[4, 5]) && has(&membership, 10, &[1, 2, 4, 5]));
@@ -194,50 +260,39 @@ mod tests {
         assert!(!membership.propose(members(9, &[1])) && !membership.adopt(members(5, &[1])));
         assert!(membership.adopt(members(7, &[1])) && membership.pending() == Some(Zxid(9)));
         assert!(membership.adopt(members(9, &[3, 4, 5])) && membership.pending().is_none());
+        assert_eq!(Membership::with_proposed(members(5, &[1]), Some(members(5, &[2]))).pending(), None);
     }
 
     #[test]
-    fn unconfirmed_members_do_not_count_towards_a_quorum() {
-        let mut behind = Membership::settled(members(5, &[1, 2, 3]));
-        assert!(!behind.hear_of(members(5, &[1])) && behind.hear_of(members(9, &[3, 4, 5])));
-        assert!(!behind.hear_of(members(9, &[3, 4, 5])), "that is known");
-        let quorums = behind.quorums();
-        assert!(quorums.is_quorum(|sid| sid.0 < 3) && !quorums.is_voter(Sid(4)) && quorums.may_lead(Sid(4)));
-        let mut adopted = behind.clone();
-        assert!(adopted.adopt(members(9, &[3, 4, 5])) && adopted.quorums().unconfirmed.is_none(), "they are confirmed");
-        assert_eq!((behind.pending(), behind.forget_unconfirmed(), behind.forget_unconfirmed()), (None, true, false));
-        assert!(!pending().hear_of(members(11, &[1])), "this server's own log counts more");
-    }
-
-    #[test]
-    fn servers_from_the_lines_of_others_may_lead_and_do_not_count() {
+    fn servers_in_the_configurations_of_others_are_electable_and_part_of_no_quorum() {
         let mut membership = Membership::settled(members(0, &[1, 2, 3]));
-        assert!(!membership.hear_of_lines(&members(0, &[1, 3])), "all are known");
-        assert!(membership.hear_of_lines(&members(0, &[1, 2, 3, 4])) && membership.hear_of_lines(&members(0, &[3, 5])));
-        assert!(!membership.hear_of_lines(&members(0, &[1, 2, 3, 4, 5])), "that is known by now");
-        let quorums = membership.quorums();
-        assert!(quorums.may_lead(Sid(4)) && quorums.may_lead(Sid(5)) && !quorums.is_voter(Sid(4)));
-        assert!(quorums.is_quorum(|sid| sid.0 < 3) && !quorums.is_quorum(|sid| sid.0 > 2));
+        assert!(!membership.learn(&members(0, &[1, 3])), "all are known");
+        assert!(membership.learn(&members(0, &[1, 2, 3, 4])) && membership.learn(&members(0, &[3, 5])));
+        assert!(!membership.learn(&members(0, &[1, 2, 3, 4, 5])), "that is known by now");
+        assert!(membership.is_electable(Sid(4)) && membership.is_electable(Sid(5)) && !membership.is_voter(Sid(4)));
+        assert!(is_quorum(&membership, &[1, 2]) && !is_quorum(&membership, &[3, 4, 5]));
+        assert!(membership.require(&[members(0, &[1, 2, 4])]));
+        assert_eq!(membership.reported().map(|(sid, _)| sid).collect::<Vec<_>>(), [Sid(5)], "server 4 is a voter now");
+        assert_eq!((membership.forget_reported(), membership.forget_reported()), (true, false));
     }
 
     #[test]
-    fn an_observer_may_lead_if_it_is_a_voter_in_the_lines_of_others() {
-        let with_observer = |voters: &[u8]| {
-            let voters = voters.iter().filter_map(|id| ServerSpec::parse(*id, "h:1:2"));
-            Ensemble::new(0, voters.chain(ServerSpec::parse(4, "h:1:2:observer")))
-        };
-        let mut membership = Membership::settled(with_observer(&[1, 2, 3]));
-        assert!(membership.hear_of_lines(&members(0, &[1, 2, 3, 4])) && membership.quorums().may_lead(Sid(4)));
-        assert!(membership.hear_of_lines(&with_observer(&[1, 2, 3, 5])), "server 5 is new");
-        assert!(membership.quorums().may_lead(Sid(4)) && !membership.quorums().is_voter(Sid(4)));
+    fn an_observer_is_electable_if_it_is_a_voter_for_others_and_a_voter_without_weight_is_not() {
+        let parse = |more| Ensemble::parse(&format!("server.1=h:1:2\nserver.2=h:1:2\n{more}")).unwrap();
+        let mut membership = Membership::settled(parse("server.3=h:1:2:observer"));
+        assert!(!membership.learn(&parse("server.3=h:1:2\ngroup.1=1:2:3\nweight.3=0")));
+        assert!(!membership.is_electable(Sid(3)));
+        assert!(membership.learn(&parse("server.3=h:1:2")) && membership.is_electable(Sid(3)));
     }
 
     #[test]
-    fn the_members_that_the_last_leader_counted_count_as_well() {
-        let mut membership = Membership::settled(members(0, &[1, 2, 3, 4, 5]));
-        membership.last_counted.push(members(0, &[1, 2, 3]));
-        let has = |ids: &[u8]| membership.quorums().is_quorum(|sid| ids.contains(&sid.0));
-        assert!(!has(&[1, 4, 5]) && !has(&[1, 2]) && has(&[1, 2, 4]));
+    fn a_changed_static_configuration_needs_a_joint_quorum() {
+        let mut membership = Membership::settled(members(0, &[1, 4, 5]));
+        assert!(!membership.require(&[members(0, &[1, 4, 5])]), "nothing has changed");
+        assert!(membership.require(&[members(0, &[1, 2, 3]), members(0, &[1, 4, 5]), members(0, &[1, 2, 3])]));
+        assert_eq!(membership.previous(), [members(0, &[1, 2, 3])]);
+        assert!(!is_quorum(&membership, &[1, 4, 5]) && !is_quorum(&membership, &[1, 2, 3]));
+        assert!(is_quorum(&membership, &[1, 2, 4]) && is_quorum(&membership, &[2, 3, 4, 5]));
     }
 
     #[test]

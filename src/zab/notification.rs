@@ -2,7 +2,8 @@
 
 use bytes::{BufMut, Bytes};
 
-use crate::ids::Zxid;
+use super::{Ensemble, StateSummary};
+use crate::ids::{Sid, Zxid};
 use crate::jute::{JuteError, JuteWrite, Parsed, fail, int, long};
 
 /// The longest notification, bytes.
@@ -59,6 +60,47 @@ pub struct Vote {
     pub epoch: i64,
 }
 
+/// A server that a vote names. The derived order is the one total order of elections: by history, then by id (EN-05).
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Candidate {
+    /// Its history.
+    pub history: StateSummary,
+    /// Its id.
+    pub sid: Sid,
+}
+
+impl Vote {
+    /// A vote for `leader`, which has `history`. With [`NO_SERVER`] it is the voter's own history.
+    #[must_use]
+    pub const fn new(leader: i64, history: StateSummary, round: i64) -> Self {
+        Self { leader, zxid: history.zxid, round, epoch: history.epoch }
+    }
+
+    /// What an observer sends to ask who leads.
+    pub(super) const fn of_observer(round: i64) -> Self {
+        Self { leader: NO_SERVER, zxid: Zxid(NO_SERVER), round, epoch: NO_SERVER }
+    }
+
+    /// The history in this vote.
+    #[must_use]
+    pub const fn history(self) -> StateSummary {
+        StateSummary { epoch: self.epoch, zxid: self.zxid }
+    }
+
+    /// `None` if the vote names nobody, or a server that has lost its history.
+    #[must_use]
+    pub fn candidate(self) -> Option<Candidate> {
+        let (history, sid) = (self.history(), Sid(u8::try_from(self.leader).ok()?));
+        history.is_valid().then_some(Candidate { history, sid })
+    }
+
+    /// Whether a server that sends `other` in `state` supports the leader of this vote: it has decided for that leader, or votes
+    /// for it in the same round.
+    pub(super) fn is_supported_by(self, state: PeerState, other: Self) -> bool {
+        if state == PeerState::Looking { other == self } else { other.leader == self.leader }
+    }
+}
+
 /// A notification: the sender's state and vote.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Notification {
@@ -70,8 +112,8 @@ pub struct Notification {
     pub version: i32,
     /// The text of the configuration that is in force at the sender.
     pub config: Option<Bytes>,
-    /// The text of the configuration that is proposed to replace it. Without `reconfigEnabled`: the earlier server lines, if the
-    /// vote names a voter that only those have. Only zkd sends this, after everything that Apache servers read.
+    /// The text of the configuration that is proposed to replace it. Without `reconfigEnabled`: the previous configuration, if
+    /// the vote names a voter that only that one has. Only zkd sends this, after everything that Apache servers read.
     pub second_config: Option<Bytes>,
 }
 
@@ -79,6 +121,18 @@ pub struct Notification {
 pub(super) const NOTIFICATION_VERSION: i32 = 2;
 
 impl Notification {
+    /// The configuration in force at the sender; `None` if it is missing or invalid. The vote is valid all the same.
+    #[must_use]
+    pub fn members(&self) -> Option<Ensemble> {
+        parse_members(self.config.as_ref()?)
+    }
+
+    /// The [second configuration](Self::second_config); `None` if it is missing or invalid.
+    #[must_use]
+    pub fn second_members(&self) -> Option<Ensemble> {
+        parse_members(self.second_config.as_ref()?)
+    }
+
     /// Decodes a message, without the length before it.
     ///
     /// # Errors
@@ -129,6 +183,10 @@ impl Notification {
         }
         out.buffer(Some(&body));
     }
+}
+
+fn parse_members(text: &[u8]) -> Option<Ensemble> {
+    Ensemble::parse(&String::from_utf8_lossy(text)).ok()
 }
 
 /// A length, and a text of that many bytes.

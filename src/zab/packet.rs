@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes};
 
-use super::EpochHistory;
+use super::{Ensemble, EpochHistory};
 use crate::auth::Identity;
 use crate::ids::{Epoch, SessionId, Sid, Zxid};
 use crate::jute::{JuteError, JuteWrite, Parsed, boolean, buffer, fail, int, long, text, vector};
@@ -122,9 +122,12 @@ pub enum Packet {
         /// Whether the leader can prepare the writes that ClickHouse adds to the client protocol. Zkds add a mark after the
         /// epochs.
         knows_clickhouse: bool,
+        /// The configurations of which the leader requires a quorum. They follow that mark. Empty from Apache servers and from
+        /// earlier releases of zkd.
+        configurations: Vec<Ensemble>,
     },
-    /// Zkd learner to zkd leader, in place of ACKEPOCH: the learner does not follow, because the leader's history lacks this
-    /// txn, and the learner knows that it is committed.
+    /// Between zkd servers: a member has txns up to this one in a history that has diverged from the leader's. A learner sends
+    /// it instead of following. A leader that gives way to that member passes it on to its other learners.
     Refuse(Zxid),
     /// ACKEPOCH, learner to leader: the epoch is accepted.
     AckEpoch {
@@ -280,12 +283,14 @@ impl Packet {
             Self::Diff(zxid) => put(out, DIFF, *zxid, None),
             Self::Trunc(zxid) => put(out, TRUNC, *zxid, None),
             Self::Snap(zxid) => put(out, SNAP, *zxid, None),
-            Self::LeaderInfo { zxid, protocol, epochs, knows_clickhouse } => {
+            Self::LeaderInfo { zxid, protocol, epochs, knows_clickhouse, configurations } => {
                 let mut data = protocol.to_be_bytes().to_vec();
                 if let Some(epochs) = epochs {
                     epochs.encode(&mut data);
                     if *knows_clickhouse {
                         data.extend_from_slice(CLICKHOUSE_MARK);
+                        data.length(configurations.len());
+                        configurations.iter().for_each(|members| data.ustring(&members.text()));
                     }
                 }
                 put(out, LEADER_INFO, *zxid, Some(&data));
@@ -413,8 +418,9 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Reader) -> Resu
         (LEADER_INFO, _) => {
             let (rest, protocol) = int(data)?;
             let (rest, epochs) = EpochHistory::decode(rest).map_or((rest, None), |(rest, epochs)| (rest, Some(epochs)));
-            let knows_clickhouse = epochs.is_some() && rest.starts_with(CLICKHOUSE_MARK);
-            Packet::LeaderInfo { zxid, protocol, epochs, knows_clickhouse }
+            let rest = rest.strip_prefix(CLICKHOUSE_MARK).filter(|_| epochs.is_some());
+            let configurations = rest.and_then(configurations).unwrap_or_default();
+            Packet::LeaderInfo { zxid, protocol, epochs, knows_clickhouse: rest.is_some(), configurations }
         }
         (REFUSE, _) => Packet::Refuse(zxid),
         (ACK_EPOCH, _) => Packet::AckEpoch { zxid, epoch: int(data)?.1 },
@@ -429,6 +435,12 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Reader) -> Resu
         (DUPLICATE_MYID, _) => Packet::DuplicateMyid,
         (unknown, _) => Packet::Unknown(unknown),
     })
+}
+
+/// Decodes a list of configurations. `None` if it is missing or invalid.
+fn configurations(data: &[u8]) -> Option<Vec<Ensemble>> {
+    let (_, texts) = vector(text)(data).ok()?;
+    texts?.iter().map(|text| Ensemble::parse(text).ok()).collect()
 }
 
 fn sessions(mut data: &[u8]) -> Result<Vec<(SessionId, i32)>, nom::Err<JuteError>> {
@@ -575,15 +587,25 @@ mod tests {
     }
 
     #[test]
-    fn leader_info_tells_whether_the_leader_knows_clickhouse() {
+    fn leader_info_has_additions_for_zkd_learners() {
         let (zxid, epochs) = (Zxid::new(3, 0), Some(EpochHistory::default()));
         let decode = |bytes: &Bytes| Packet::decode(bytes, Reader::Learner, MAX).map(|decoded| decoded.map(|(_, p)| p));
-        for knows_clickhouse in [false, true] {
-            let info =
-                Packet::LeaderInfo { zxid, protocol: PROTOCOL_VERSION, epochs: epochs.clone(), knows_clickhouse };
+        let members = |text| Ensemble::parse(text).expect("members");
+        let joint = vec![members("server.1=a:1:2"), members("server.1=a:1:2\nserver.2=b:1:2")];
+        let info = |epochs, knows_clickhouse, configurations| Packet::LeaderInfo {
+            zxid,
+            protocol: PROTOCOL_VERSION,
+            epochs,
+            knows_clickhouse,
+            configurations,
+        };
+        for info in [info(epochs.clone(), false, vec![]), info(epochs.clone(), true, joint.clone())] {
             assert_eq!(decode(&info.to_bytes()), Ok(Some(info)));
         }
-        let to_apache = Packet::LeaderInfo { zxid, protocol: PROTOCOL_VERSION, epochs: None, knows_clickhouse: true };
+        let mut of_earlier_release = Vec::new();
+        put(&mut of_earlier_release, LEADER_INFO, zxid, Some(b"\0\x01\0\0\0\0\0\0chk1"));
+        assert_eq!(decode(&of_earlier_release.into()), Ok(Some(info(epochs, true, vec![]))));
+        let to_apache = info(None, true, joint);
         assert_eq!(to_apache.to_bytes().len(), 24, "an Apache server gets the four bytes that it knows");
     }
 

@@ -37,7 +37,7 @@ pub fn next_members(
     if membership.pending().is_some() {
         return Err(ErrorCode::RECONFIG_IN_PROGRESS);
     }
-    let current = &membership.committed;
+    let current = membership.committed();
     if request.config_id != -1 && request.config_id != current.version() {
         return Err(ErrorCode::BAD_VERSION);
     }

@@ -174,7 +174,7 @@ impl World {
             }
         }
         self.notified.retain(|(from, _), _| *from != node);
-        let all = self.settings.members.keys().chain(self.settings.outside.keys());
+        let all = self.settings.members.keys().chain(self.servers.keys());
         let others: Vec<Node> = all.copied().filter(|other| *other != node).collect();
         for other in others {
             if self.connected_for_elections.remove(&pair(node, other)) {

@@ -56,7 +56,7 @@ impl Environment for World {
             Output::RoleStatus(role_status) => self.print_role(node, role_status),
             Output::Listen(Some(LearnerPort::Quorum)) => self.become_role(node, Role::Leading, ""),
             Output::Dial(_, to, _) => {
-                let observes = self.members(node).committed.is_observer(Sid(node));
+                let observes = self.members(node).committed().is_observer(Sid(node));
                 let role = if observes { Role::Observing } else { Role::Following };
                 self.become_role(node, role, &format!(" leader={}", to.0));
             }
@@ -85,8 +85,8 @@ impl Environment for World {
             let ids: Vec<_> = ensemble.servers().map(|(sid, _)| format!("{}{}", sid.0, role(sid))).collect();
             format!("{} of {}", ids.join(" "), ensemble.zxid())
         };
-        let next = members.proposed.as_ref().map(|next| format!(", proposed {}", ids(next)));
-        let line = format!("{node} members {}{}", ids(&members.committed), next.unwrap_or_default());
+        let next = members.proposed().map(|next| format!(", proposed {}", ids(next)));
+        let line = format!("{node} members {}{}", ids(members.committed()), next.unwrap_or_default());
         let (name, what) = ("members", "the members are written");
         if !self.survives_before(node, name, what) {
             return;

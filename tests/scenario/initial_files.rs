@@ -13,7 +13,7 @@ use zkd::storage::recovery::RecoveryTarget;
 use zkd::storage::snapshot::SnapshotDigest;
 use zkd::tree::{TreeOptions, TtlEncoding};
 use zkd::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnHeader};
-use zkd::zab::LoggedTxn;
+use zkd::zab::{EnsembleRecord, EpochStart, LoggedTxn};
 
 use super::support::disk::SimDisk;
 use super::support::log_writer::{LogFiles, LogWriter, Started};
@@ -90,4 +90,16 @@ pub(crate) fn write_epochs(disk: &SimDisk, accepted: i32, current: i32) {
     for (file, epoch) in [(EpochFile::Accepted, accepted), (EpochFile::Current, current)] {
         write_epoch(disk, file, epoch).expect("a disk that works");
     }
+}
+
+/// Writes the record of a member whose history is `txns`. Each epoch has the same mark on all members.
+pub(crate) fn write_record(disk: &SimDisk, txns: impl IntoIterator<Item = Zxid>) {
+    let (mut record, mut after) = (EnsembleRecord::default(), Zxid::ZERO);
+    for zxid in txns {
+        if zxid.epoch() > after.epoch() {
+            record.epochs.begin(EpochStart { epoch: zxid.epoch(), after, mark: zxid.epoch().unsigned_abs().into() });
+        }
+        after = after.max(zxid);
+    }
+    record.save(disk).expect("a disk that works");
 }

@@ -86,7 +86,8 @@ fn number<T: std::str::FromStr>(words: &[&str], key: &str, default: T) -> Result
 
 /// Encodes a packet that a scripted peer sends.
 pub(crate) fn packet_bytes(from: Node, words: &[&str]) -> Result<Vec<u8>, String> {
-    let place = || words.get(1).map(|text| zxid(text)).ok_or("a zxid is missing");
+    let place =
+        || words.get(1).map(|text| if *text == "-1" { Zxid(-1) } else { zxid(text) }).ok_or("a zxid is missing");
     let packet = match words[0] {
         "FOLLOWERINFO" | "OBSERVERINFO" => Packet::LearnerInfo(LearnerInfo {
             observer: words[0] == "OBSERVERINFO",
@@ -96,9 +97,13 @@ pub(crate) fn packet_bytes(from: Node, words: &[&str]) -> Result<Vec<u8>, String
             config_version: 0,
             is_zkd: words.contains(&"zkd"),
         }),
-        "LEADERINFO" => {
-            Packet::LeaderInfo { zxid: place()?, protocol: PROTOCOL_VERSION, epochs: None, knows_clickhouse: false }
-        }
+        "LEADERINFO" => Packet::LeaderInfo {
+            zxid: place()?,
+            protocol: PROTOCOL_VERSION,
+            epochs: None,
+            knows_clickhouse: false,
+            configurations: Vec::new(),
+        },
         "ACKEPOCH" => Packet::AckEpoch { zxid: place()?, epoch: number(words, "epoch", -1)? },
         "DIFF" => Packet::Diff(place()?),
         "TRUNC" => Packet::Trunc(place()?),

@@ -7,12 +7,14 @@
 //! observer 4 · apache 3                a member without a vote · a scripted peer in a server's place
 //! outside 4 [observer] · lose members of N     a server that is no member yet · N's files with the members are lost
 //! group 1 2 3 · weight 3 0             servers of one group · the weight of a server's vote
-//! set window 3 | snapshots 8 | leaderServes no | epochWait 1000 | localSessions | masters | readonlymode | autocreate no | alone | pings | reconfig | standalone no
+//! set window 3 | snapshots 8 | leaderServes no | localSessions | masters | readonlymode | autocreate no | alone | together | pings | reconfig | standalone no
 //! times · watch N                      print the time of each line · print all that N sends, receives and writes
 //! start N.. · stop N · kill N · crash N          SIGTERM · SIGKILL · power cut, which loses unflushed data
 //! crash N before|behind W              a power cut right before or after W: flush, snapshot, acceptedEpoch, currentEpoch, truncate, forget, members
 //! spoil snapshot.100000005 of N         the disk has damaged a file
 //! lose log.100000005 of N · lose logs of N       one log file · all files in dataLogDir are removed
+//! lose text files of N                  only Apache's files are left, as after a migration or in a copy
+//! lines of N 1 2 3                      the voters in N's static configuration from its next start on
 //! initialize N                          the operator creates the marker `initialize` in dataDir
 //! oracle of N says yes|no [for 1 s]    the answer for the process that runs; a yes may expire
 //! hold W of N · release W of N         W does not finish until it is released: flush, snapshot
@@ -28,13 +30,16 @@
 //! N falls quiet                        a scripted peer stops answering pings
 //! ```
 
+use zkd::config::ServerSpec;
 use zkd::ids::{Sid, Zxid};
 use zkd::peer::{Input, OracleAnswer};
 use zkd::storage::{Dir, Disk};
+use zkd::zab::{Ensemble, EnsembleRecord, Membership};
 
 use super::initial_files::{self, zxid, zxids};
 use super::server::Server;
 use super::support::environment::Environment;
+use super::support::storage::{remove_logs, remove_text_files};
 use super::world::{Node, World};
 
 fn node(word: &str) -> Result<Node, String> {
@@ -137,17 +142,29 @@ impl World {
             }
             ["spoil", file, "of", id] => {
                 let dir = if file.starts_with("log") { Dir::Logs } else { Dir::Snapshots };
-                self.disk(node(id)?).write_at(dir, file, 100, b"rubbish", false).map_err(|error| error.to_string())
+                let at = if file == EnsembleRecord::FILE { 0 } else { 100 };
+                self.disk(node(id)?).write_at(dir, file, at, b"rubbish", false).map_err(|error| error.to_string())
             }
             ["lose", "logs", "of", id] => {
-                let disk = self.disk(node(id)?);
-                let lose = || disk.names(Dir::Logs)?.iter().try_for_each(|name| disk.remove(Dir::Logs, name));
-                lose().and_then(|()| disk.sync_dir(Dir::Logs)).map_err(|error| error.to_string())
+                remove_logs(&self.disk(node(id)?));
+                Ok(())
             }
             ["lose", file, "of", id] if file.starts_with("log.") => {
                 let disk = self.disk(node(id)?);
                 let lost = disk.remove(Dir::Logs, file).and_then(|()| disk.sync_dir(Dir::Logs));
                 lost.map_err(|error| error.to_string())
+            }
+            ["lose", "text", "files", "of", id] => {
+                let server = self.servers.get_mut(&node(id)?).ok_or("there is no such server")?;
+                server.committed = Zxid::ZERO;
+                remove_text_files(&server.disk);
+                Ok(())
+            }
+            ["lines", "of", id, ref voters @ ..] => {
+                let line = |voter| ServerSpec::parse(voter, &format!("h{voter}:2888:3888;2181"));
+                let members = Ensemble::new(0, nodes(voters)?.into_iter().filter_map(line));
+                self.servers.entry(node(id)?).or_default().members = Some(Membership::settled(members));
+                Ok(())
             }
             ["initialize", id] => {
                 let disk = self.disk(node(id)?);
@@ -223,6 +240,7 @@ impl World {
         let logged = zxids(txns);
         if let Some(last) = logged.last() {
             initial_files::write(&machine.disk, Zxid::ZERO, &[], &logged);
+            initial_files::write_record(&machine.disk, logged.iter().copied());
             self.servers.insert(node, machine);
             initial_files::write_epochs(&self.disk(node), last.epoch(), last.epoch());
         } else {
@@ -255,6 +273,7 @@ impl World {
         }
         self.settings.members.entry(node).or_insert("participant");
         initial_files::write(&machine.disk, snapshot, &before, &logged);
+        initial_files::write_record(&machine.disk, before.iter().chain(&logged).copied());
         for holds in later {
             initial_files::write(&machine.disk, *holds.last().ok_or("a snapshot of nothing")?, &holds, &[]);
         }
@@ -273,13 +292,13 @@ impl World {
             ["window", _] => settings.history_txns = usize::try_from(number()?).map_err(|error| error.to_string())?,
             ["snapshots", _] => settings.snapshot_txns = number()?,
             ["syncs", _] => settings.syncs_max = usize::try_from(number()?).map_err(|error| error.to_string())?,
-            ["epochWait", _] => settings.epoch_wait_ms = Some(number()?),
             ["leaderServes", "no"] => settings.leader_serves = false,
             ["localSessions"] => settings.local_sessions = true,
             ["masters"] => settings.observer_masters = true,
             ["readonlymode"] => settings.read_only_mode = true,
             ["autocreate", "no"] => settings.autocreate = false,
             ["alone"] => settings.standalone = true,
+            ["together"] => settings.standalone = false,
             ["reconfig"] => settings.reconfig_enabled = true,
             ["standalone", "no"] => settings.standalone_enabled = false,
             ["pings"] => self.pings = true,

@@ -10,7 +10,7 @@ use zkd::session::password;
 
 use super::invariants::reads::Reads;
 use super::invariants::watches::Watches;
-use super::requests::{Request, draw, draw_reconfig, set_watches};
+use super::requests::{ANCHOR, Request, draw, draw_reconfig, set_watches};
 use super::schedule::{Event, Purpose, Us, ms};
 use super::support::environment::ConnId;
 use super::world::{Phase, World};
@@ -138,8 +138,9 @@ impl World {
         let client = &self.clients[number];
         let idle = self.now - client.sent_at > client.timeout / 4;
         let closing = client.pending.back().is_some_and(|pending| matches!(pending.request, Request::Close));
-        let busy =
-            client.pending.len() >= PENDING_MAX || client.stopped || closing || !self.invariants.may_write_more();
+        let needs_anchor = self.invariants.anchor().is_none();
+        let may_write = needs_anchor || self.invariants.may_write_more();
+        let busy = client.pending.len() >= PENDING_MAX || client.stopped || closing || !may_write;
         if client.stopped && !closing {
             self.send_request(number, conn, Request::Close);
             return;
@@ -156,7 +157,9 @@ impl World {
             return;
         }
         let reconfigures = self.plan.reconfigures && self.phase == Phase::Faults && self.random.u32(0..20) == 0;
-        let request = if reconfigures {
+        let request = if needs_anchor {
+            Request::Create { path: ANCHOR.to_owned(), data: String::new(), flags: 0 }
+        } else if reconfigures {
             draw_reconfig(&mut self.random, &self.plan, &self.invariants.members.in_force)
         } else {
             draw(&mut self.random, number, client.xid + 1)

@@ -80,11 +80,15 @@ impl Environment for World {
             Output::RoleStatus(role_status) => {
                 self.process(node).client_port.serves = role_status.serves;
                 self.invariants.role_reported(node, role_status);
+                if role_status.epoch > 0 {
+                    self.servers[node].is_lost = false;
+                    self.recovering.take_if(|recovering| *recovering == node);
+                }
                 if role_status.mode == Mode::Looking {
                     self.process(node).installing = None;
                 }
             }
-            Output::MembershipChanged(members) => self.invariants.members_stored(node, &members.committed),
+            Output::MembershipChanged(members) => self.invariants.members_stored(node, members.committed()),
             Output::ToLearner(_, bytes) => self.invariants.sent_to_learner(node, bytes),
             Output::ToLeader(link, bytes) if self.quorum_port(node).leader_conn(*link).is_some() => {
                 self.invariants.sent_to_leader(node, bytes);

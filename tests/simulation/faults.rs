@@ -3,8 +3,7 @@
 use zkd::zab::Membership;
 
 use super::network::ConnectionKind;
-use super::plan::pick;
-use super::plan::sid;
+use super::plan::{pick, sid};
 use super::schedule::{Event, FaultEnd, Us, ms};
 use super::server::Death;
 use super::support::environment::Environment;
@@ -28,6 +27,7 @@ enum Fault {
     CrashAmidOutputs,
     Client,
     AllDown,
+    Disk,
 }
 
 impl World {
@@ -79,6 +79,10 @@ impl World {
                 let client = self.random.usize(0..self.clients.len());
                 self.client_dies(client);
             }
+            Fault::Disk => {
+                let node = self.pick_server();
+                self.lose_files(node);
+            }
             Fault::AllDown => {
                 for node in 0..self.servers.len() {
                     if self.servers[node].process.is_some() {
@@ -107,6 +111,7 @@ impl World {
             (weights.crash_amid_outputs, Fault::CrashAmidOutputs),
             (weights.client, Fault::Client),
             (weights.all_down, Fault::AllDown),
+            (weights.disk, Fault::Disk),
         ];
         let total: u32 = table.iter().map(|(weight, _)| weight).sum();
         if total == 0 {
@@ -161,21 +166,35 @@ impl World {
     /// An operator changes the server lines in the configuration of one server, and restarts it.
     pub(crate) fn new_lines(&mut self, node: usize) {
         let Some(lines) = self.plan.new_lines.clone().filter(|_| self.phase == Phase::Faults) else { return };
-        // The operator waits until every member serves, as docs/operations.md says. Otherwise a member that has never served
-        // would forget the old members, and could elect a leader with the new ones alone.
-        if node < self.plan.voters && !self.invariants.has_served(node) {
+        if !self.is_ready_for_new_lines(node) {
             self.schedule.at(self.now + self.plan.fault_every, Event::NewLines { node });
             return;
         }
+        if node >= self.plan.voters + self.plan.observers {
+            return self.start(node);
+        }
+        self.servers[node].is_standalone = false;
         // zkd does not start with lines that lack its own, so a removed server restarts with the old ones.
         if lines.server(sid(node)).is_some() {
             self.trace(|world| format!("-- {} has new server lines", world.name(node)));
             self.servers[node].members = Membership::settled(lines);
         }
-        match self.random.u32(0..3) {
-            0 if self.servers[node].process.is_some() => self.die(node, Death::Kill),
-            _ => self.stop_one(node),
+        if self.servers[node].process.is_some() && (self.plan.begins_standalone || self.random.u32(0..3) == 0) {
+            self.die(node, Death::Kill);
+        } else {
+            self.stop_one(node);
         }
+    }
+
+    /// The operator waits until the members serve, as docs/operations.md says. One that has never served would not know the old
+    /// voters, and new ones that wait for data would be missing from the new quorum.
+    fn is_ready_for_new_lines(&self, node: usize) -> bool {
+        if self.plan.begins_standalone {
+            return self.invariants.anchor().is_some();
+        }
+        let spares = self.plan.voters + self.plan.observers..self.plan.servers();
+        let mut awaited = spares.filter(|_| self.plan.spares_wait_for_data()).chain([node]);
+        awaited.all(|node| self.invariants.has_served(node))
     }
 
     fn pause(&mut self) {
@@ -218,7 +237,7 @@ impl World {
         self.end_fault_later(FaultEnd::Partition);
     }
 
-    fn block(&mut self, is_blocked: impl Fn(usize, usize) -> bool) {
+    pub(crate) fn block(&mut self, is_blocked: impl Fn(usize, usize) -> bool) {
         let nodes = self.servers.len() + self.clients.len();
         for from in 0..nodes {
             for to in (0..nodes).filter(|to| *to != from && is_blocked(from, *to)) {

@@ -1,14 +1,15 @@
 //! Runs whole ensembles in one thread from one seed. The servers are the production core; their machines, disks,
 //! networks, clocks and clients are simulated.
 //!
-//! Each run has two halves. In the first half there are faults of all kinds, and the invariants (one file each) are
-//! checked after every step. In the second half there are none: the ensemble must recover, with every acknowledged
-//! write. `cargo test` runs a fixed set of seeds; `scripts/simulate` runs campaigns and replays single seeds.
+//! A run begins with faults of all kinds; the invariants (one file each) are checked after every step. Then an arbitrary quorum
+//! works and the other servers do not: it must find a leader in time. At last all servers return, and must have every
+//! acknowledged write. `cargo test` runs a fixed set of seeds; `scripts/simulate` runs campaigns and replays single seeds.
 #![allow(clippy::print_stdout, clippy::print_stderr, missing_docs, reason = "a program that prints its progress")]
 
 mod campaign;
 mod client;
 mod client_port;
+mod disk_faults;
 mod election;
 mod environment;
 mod faults;
@@ -24,6 +25,7 @@ mod schedule;
 mod server;
 #[path = "../support/mod.rs"]
 mod support;
+mod survival;
 mod trace;
 mod world;
 

@@ -101,7 +101,9 @@ impl Network {
 }
 
 /// The timeout for establishing a connection.
-const DIAL_TIMEOUT: Us = ms(800);
+pub(crate) const DIAL_TIMEOUT: Us = ms(800);
+/// How long TCP retransmits at most before it gives a connection up.
+pub(crate) const TCP_TIMEOUT_MAX: Us = ms(8000);
 
 impl World {
     fn latency(&mut self, from: usize, to: usize) -> Us {
@@ -127,7 +129,13 @@ impl World {
             return;
         }
         if !self.accepts(to, purpose) {
-            self.dial_failed(from, to, purpose);
+            if self.plan.has_proxies {
+                self.accepted_by_proxy(from, to, purpose);
+                let at = self.now + self.latency(to, from);
+                self.schedule.at(at, Event::DialFailed { from, boot, to, purpose });
+            } else {
+                self.dial_failed(from, to, purpose);
+            }
             return;
         }
         let kind = match purpose {
@@ -189,7 +197,7 @@ impl World {
         stream.held.push_back(chunk);
         if stream.held.len() == 1 {
             // TCP gives up after some time.
-            let patience = ms(self.random.u64(1000..8000));
+            let patience = self.random.u64(ms(1000)..TCP_TIMEOUT_MAX);
             self.schedule.at(self.now + patience, Event::Broken { conn, end: from_end });
         }
     }

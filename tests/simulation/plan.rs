@@ -3,7 +3,7 @@
 
 use zkd::config::{ServerRole, ServerSpec};
 use zkd::ids::Sid;
-use zkd::zab::Ensemble;
+use zkd::zab::{ElectionRules, Ensemble};
 
 use super::schedule::{Us, ms};
 
@@ -25,6 +25,46 @@ pub(crate) struct FaultWeights {
     pub(crate) crash_amid_outputs: u32,
     pub(crate) client: u32,
     pub(crate) all_down: u32,
+    pub(crate) disk: u32,
+}
+
+/// All timing settings of the servers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timing {
+    pub(crate) init_limit: u32,
+    pub(crate) sync_limit: u32,
+    pub(crate) connect_limit: u32,
+    pub(crate) connect_retry_ms: u64,
+    pub(crate) observer_reconnect_ms: u64,
+    pub(crate) observer_delay_ms: u64,
+    pub(crate) election: ElectionRules,
+}
+
+impl Timing {
+    /// Each range goes from the smallest valid value, or from one at which a run still ends, to well above the default.
+    fn draw(random: &mut fastrand::Rng) -> Self {
+        let limit = |random: &mut fastrand::Rng, most| u32::try_from(scaled(random, 1, most)).expect("a small number");
+        let resend_min_ms = scaled(random, 1, 2000);
+        Self {
+            init_limit: limit(random, 30),
+            sync_limit: limit(random, 15),
+            connect_limit: if random.bool() { 0 } else { limit(random, 30) },
+            connect_retry_ms: scaled(random, 1, 1000) - 1,
+            observer_reconnect_ms: scaled(random, 1, 1000) - 1,
+            observer_delay_ms: scaled(random, 1, 1000) - 1,
+            election: ElectionRules {
+                resend_min_ms,
+                resend_max_ms: scaled(random, 50, 120_000),
+                finalize_ms: scaled(random, 10, 400),
+            },
+        }
+    }
+}
+
+/// A number from `least` to `most`. Each order of magnitude is equally likely.
+fn scaled(random: &mut fastrand::Rng, least: u64, most: u64) -> u64 {
+    let bits = random.u32(least.ilog2()..=most.ilog2());
+    random.u64((1 << bits).max(least)..=((2 << bits) - 1).min(most))
 }
 
 /// The plan of one run.
@@ -40,14 +80,16 @@ pub(crate) struct Plan {
     pub(crate) reconfigures: bool,
     /// Without `reconfigEnabled`: an operator restarts one server after the other, with these lines if they name it.
     pub(crate) new_lines: Option<Ensemble>,
+    /// The only voter is a standalone server until it gets the new lines.
+    pub(crate) begins_standalone: bool,
     /// A reconfiguration must leave two voters.
     pub(crate) standalone_enabled: bool,
     pub(crate) clients: usize,
     pub(crate) ensemble: Ensemble,
     pub(crate) tick_ms: u64,
-    pub(crate) init_limit: u32,
-    pub(crate) sync_limit: u32,
-    pub(crate) finalize_ms: u64,
+    pub(crate) timing: Timing,
+    /// A proxy before each port accepts every connection, and closes it if nothing listens behind it.
+    pub(crate) has_proxies: bool,
     pub(crate) history_txns: usize,
     pub(crate) sync_from_log: bool,
     pub(crate) force_snapshot: bool,
@@ -78,23 +120,26 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// Draws a plan.
-    pub(crate) fn draw(random: &mut fastrand::Rng, seed: u64) -> Self {
-        // Later additions have random generators of their own, so that the runs of existing seeds stay the same.
-        let mut member_random = fastrand::Rng::with_seed(!seed);
-        // No seed in regressions.txt that is about other ensembles has this remainder.
-        let has_oracle = seed % 16 == 14;
-        let reconfigures = member_random.u32(0..5) < 2 && !has_oracle;
-        let observer_masters = fastrand::Rng::with_seed(seed ^ MASTERS).u32(0..3) > 0;
-        let voters = if has_oracle { 2 } else { *pick(random, &[3, 3, 3, 3, 3, 5, 5, 5, 7]) };
-        let mut line_random = fastrand::Rng::with_seed(seed ^ LINES);
-        let grows_by = match line_random.u32(0..6) {
+    pub(crate) fn draw(random: &mut fastrand::Rng) -> Self {
+        let has_oracle = random.u32(0..12) == 0;
+        let reconfigures = random.u32(0..5) < 2;
+        let begins_standalone = !has_oracle && !reconfigures && random.u32(0..8) == 0;
+        let voters = match (has_oracle, begins_standalone) {
+            (true, _) => 2,
+            (_, true) => 1,
+            (_, _) => *pick(random, &[3, 3, 3, 3, 3, 4, 5, 5, 5, 7]),
+        };
+        // How many voters a change of the static configuration removes, and how many it adds.
+        let change = match random.u32(0..6) {
             _ if reconfigures || has_oracle => None,
-            0 => Some(line_random.i32(1..=2)),
-            1 => Some(-line_random.i32(1..=if voters == 3 { 1 } else { 2 })),
+            _ if begins_standalone => Some((0, *pick(random, &[1, 2, 2, 4]))),
+            0 => Some((0, random.usize(1..=4))),
+            1 => Some((random.usize(1..voters), 0)),
+            2 => Some((random.usize(1..voters), random.usize(1..=2))),
             _ => None,
         };
-        let observers = *pick(random, &[0, 0, 0, 1, 1, 2]);
-        let tick_ms = *pick(random, &[50, 100, 200]);
+        let observers = if begins_standalone { 0 } else { *pick(random, &[0, 0, 0, 1, 1, 2]) };
+        let tick_ms = scaled(random, 20, 3000);
         let mut weight = |chance: u32, most: u32| if random.u32(0..100) < chance { random.u32(1..=most) } else { 0 };
         let weights = FaultWeights {
             kill: weight(70, 6),
@@ -112,35 +157,33 @@ impl Plan {
             crash_amid_outputs: weight(50, 6),
             client: weight(60, 4),
             all_down: weight(15, 1),
+            disk: weight(40, 8),
         };
         Self {
             voters,
             observers,
-            spares: if reconfigures {
-                member_random.usize(0..=2)
-            } else {
-                grows_by.map_or(0, |by| usize::try_from(by).unwrap_or(0))
-            },
-            new_lines: grows_by.map(|by| lines(voters, observers, by)),
+            spares: if reconfigures { random.usize(0..=2) } else { change.map_or(0, |(_, added)| added) },
+            new_lines: change.map(|(removed, added)| lines(voters, observers, removed, added)),
+            begins_standalone,
             has_oracle,
             reconfigures,
-            standalone_enabled: member_random.bool(),
+            standalone_enabled: random.bool(),
             clients: random.usize(2..=4),
             ensemble: ensemble(voters, observers),
             tick_ms,
-            init_limit: random.u32(5..=10),
-            sync_limit: random.u32(3..=6),
-            finalize_ms: *pick(random, &[10, 50, 200]),
+            timing: Timing::draw(random),
+            has_proxies: random.u32(0..4) == 0,
             history_txns: *pick(random, &[3, 10, 50, 500]),
             sync_from_log: random.u32(0..4) > 0,
             force_snapshot: random.u32(0..10) == 0,
             leader_serves: random.u32(0..8) > 0,
             observer_writes: random.u32(0..4) > 0,
-            observer_masters,
+            observer_masters: random.u32(0..3) > 0,
             snapshot_txns: *pick(random, &[8, 30, 100, 10_000]),
-            latency: *pick(random, &[100, 500, 2000, 8000]),
-            flush: *pick(random, &[50, 500, 2000, 10_000]),
-            think: *pick(random, &[10, 30, 80]) * 1000,
+            // The shortest timeout is one tick. A handshake, with its flushes, has to fit into that.
+            latency: scaled(random, 100, ms(tick_ms) / 25),
+            flush: scaled(random, 50, ms(tick_ms) / 25),
+            think: ms(tick_ms) * random.u64(1..10) / 10,
             padded: random.bool(),
             faults_until: ms(tick_ms * random.u64(30..120)),
             fault_every: ms(tick_ms * random.u64(2..12)),
@@ -167,10 +210,17 @@ impl Plan {
         Ensemble::new(0, others.chain([server(node, role, 2000)]))
     }
 
+    /// Whether the servers that the new lines add start with `db.autocreate=false`. They have to if they are a quorum by
+    /// themselves (docs/operations.md), except beside a standalone server.
+    pub(crate) fn spares_wait_for_data(&self) -> bool {
+        let is_spare = |sid| node(sid) >= self.voters + self.observers;
+        !self.begins_standalone && self.new_lines.as_ref().is_some_and(|lines| lines.is_quorum(is_spare))
+    }
+
     /// A summary in one line.
     pub(crate) fn line(&self) -> String {
         format!(
-            "{} voters, {} observers{}, {} outside{}, {} clients, tick {} ms, window {} txns, snapshot every {}, network {} us, flush {} us",
+            "{} voters, {} observers{}, {} outside{}, {} clients, tick {} ms, window {} txns, snapshot every {}, network {} us, flush {} us, {:?}{}{}",
             self.voters,
             self.observers,
             if self.observer_masters { " with masters" } else { "" },
@@ -181,25 +231,19 @@ impl Plan {
             self.history_txns,
             self.snapshot_txns,
             self.latency,
-            self.flush
+            self.flush,
+            self.timing,
+            if self.has_proxies { ", proxies" } else { "" },
+            if self.has_oracle { ", an oracle" } else { "" },
         )
     }
 }
 
-/// Seeds the generator that decides on observer masters.
-const MASTERS: u64 = 0x6d61_7374_6572_7300;
-
-/// Seeds the generator that decides on new server lines.
-const LINES: u64 = 0x6c69_6e65_7300;
-
-/// The server lines with `by` more voters, or fewer if it is negative.
-fn lines(voters: usize, observers: usize, by: i32) -> Ensemble {
+/// The server lines without the first `removed` voters, and with `added` new ones.
+fn lines(voters: usize, observers: usize, removed: usize, added: usize) -> Ensemble {
     let before = ensemble(voters, observers);
-    let kept = before.servers().map(|(_, server)| server.clone()).filter(|server| {
-        by >= 0 || server.role == ServerRole::Observer || node(Sid(server.id)) >= by.unsigned_abs() as usize
-    });
-    let new = (0..usize::try_from(by).unwrap_or(0))
-        .map(|new| server(voters + observers + new, ServerRole::Participant, 2000));
+    let kept = before.servers().skip(removed).map(|(_, server)| server.clone());
+    let new = (0..added).map(|new| server(voters + observers + new, ServerRole::Participant, 2000));
     Ensemble::new(0, kept.chain(new))
 }
 

@@ -1,4 +1,4 @@
-//! The second half of a run: there are no more faults, so the ensemble has to recover. It must have one leader that
+//! The end of a run: there are no more faults, so the ensemble has to recover. It must have one leader that
 //! all other servers follow, serve all clients, and end with the same state on every server, including every
 //! acknowledged write.
 
@@ -8,17 +8,28 @@ use zkd::ids::SessionId;
 use zkd::peer::Mode;
 
 use super::plan::sid;
-use super::schedule::{Event, Us, ms};
+use super::schedule::{Event, ms};
 use super::world::{Phase, World};
-
-/// How often the run checks whether the ensemble has recovered.
-const CHECK_EVERY: Us = ms(50);
 
 impl World {
     /// Checks whether the current phase has reached its goal, and begins the next one.
     pub(crate) fn check(&mut self) {
         match self.phase {
-            Phase::Faults => self.end_faults(),
+            // A standalone server and the servers that join it get their lines first.
+            Phase::Faults
+                if self.plan.begins_standalone
+                    && self.servers.iter().any(|server| server.is_standalone || server.boots == 0) => {}
+            Phase::Faults => {
+                self.network.speed_up();
+                self.begin_survival();
+            }
+            Phase::Survival => {
+                if self.have_survivors_a_leader() {
+                    self.end_faults();
+                } else if self.is_quorum_lost() {
+                    self.enter(Phase::Over);
+                }
+            }
             Phase::Calm => {
                 if self.is_healed() {
                     self.stop_clients();
@@ -32,8 +43,13 @@ impl World {
             }
             Phase::Over => {}
         }
-        // Connection timeouts do not depend on the tick time.
-        let patience = ms(20_000 + 200 * self.plan.tick_ms);
+        let patience = match self.phase {
+            Phase::Survival => self.survival_bound(),
+            Phase::Faults => 20 * self.plan.faults_until,
+            Phase::Calm | Phase::Quiet | Phase::Over => {
+                self.survival_bound() + ms(self.plan.timing.election.resend_max_ms + 20_000 + 200 * self.plan.tick_ms)
+            }
+        };
         assert!(
             self.now - self.phase_since < patience || self.phase == Phase::Over,
             "[liveness] {} ms of {:?}, and not well: {}",
@@ -41,26 +57,28 @@ impl World {
             self.phase,
             self.describe_state()
         );
-        self.schedule.at(self.now + CHECK_EVERY, Event::Check);
+        self.schedule.at(self.now + ms(self.plan.tick_ms) / 2, Event::Check);
     }
 
     fn end_faults(&mut self) {
         self.enter(Phase::Calm);
         self.heal();
-        self.network.speed_up();
-        for node in 0..self.servers.len() {
-            let server = &mut self.servers[node];
-            server.disk.set_full(false);
-            server.disk.set_fuse(None);
-            (server.stalled, server.fails_flush, server.outputs_until_crash) = (false, false, None);
-            if server.process.is_none() {
-                let at = self.now + self.random.u64(0..ms(100));
-                self.schedule.at(at, Event::Start { node });
-            } else {
-                self.resume(node);
-            }
-        }
+        (0..self.servers.len()).for_each(|node| self.revive(node));
         self.clients.iter_mut().for_each(|client| client.served = 0);
+    }
+
+    /// Ends the faults of one machine, and starts its server.
+    pub(crate) fn revive(&mut self, node: usize) {
+        let server = &mut self.servers[node];
+        server.disk.set_full(false);
+        server.disk.set_fuse(None);
+        (server.stalled, server.fails_flush, server.outputs_until_crash) = (false, false, None);
+        if server.process.is_none() {
+            let at = self.now + self.random.u64(0..ms(100));
+            self.schedule.at(at, Event::Start { node });
+        } else {
+            self.resume(node);
+        }
     }
 
     /// One server leads, all others follow it, and all clients are served.
@@ -144,7 +162,7 @@ impl World {
             let zxid = server.process.as_ref().map(|process| process.storage.database.read().last_zxid());
             let sessions = server.process.as_ref().map(|process| process.storage.database.read().sessions().len());
             let (mode, epoch) = (role_status.mode.name(), role_status.epoch);
-            let members = role_status.membership.as_ref().map(|known| (known.committed.zxid(), known.pending()));
+            let members = role_status.membership.as_ref().map(|known| (known.committed().zxid(), known.pending()));
             all.push(format!("{} {mode} {epoch} {zxid:?} {sessions:?} members {members:?}", self.name(server.node)));
         }
         for client in &self.clients {

@@ -127,6 +127,8 @@ pub(crate) fn set_watches(since: Zxid, watches: &Watches, out: &mut Vec<u8>) {
     }
 }
 
+/// A znode that clients create first and never delete, like the root of an application.
+pub(crate) const ANCHOR: &str = "/anchor";
 const NAMES: [&str; 6] = ["/a", "/b", "/c", "/d", "/a/x", "/b/y"];
 const PARENTS: [&str; 4] = ["/", "/a", "/b", "/c"];
 

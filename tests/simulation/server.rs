@@ -13,7 +13,7 @@ use zkd::pipeline::PrepareRules;
 use zkd::session::SessionTimeoutBounds;
 use zkd::storage::recovery::RecoveryOptions;
 use zkd::tree::{TreeOptions, TtlEncoding};
-use zkd::zab::{ElectionRules, Ensemble, Membership};
+use zkd::zab::Membership;
 
 use super::election::ElectionPeer;
 use super::plan::{Plan, sid};
@@ -32,7 +32,15 @@ pub(crate) struct Server {
     /// The members in its configuration files, now and before the last change.
     pub(crate) members: Membership,
     pub(crate) members_before: Membership,
+    /// Its configuration has no server lines.
+    pub(crate) is_standalone: bool,
+    /// `db.autocreate`.
+    pub(crate) autocreate: bool,
     pub(crate) disk: Rc<SimDisk>,
+    /// An earlier copy of the disk, and of `committed`.
+    pub(crate) old_disk: Option<(SimDisk, Zxid)>,
+    /// It has lost its data, or never had any, and knows that.
+    pub(crate) is_lost: bool,
     /// A lower bound of the txns that the last process knew to be committed.
     pub(crate) committed: Zxid,
     pub(crate) process: Option<Box<Process>>,
@@ -78,13 +86,18 @@ pub(crate) enum Death {
 }
 
 impl Server {
-    pub(crate) fn new(node: usize, members: Ensemble) -> Self {
-        let members = Membership::settled(members);
+    pub(crate) fn new(node: usize, plan: &Plan) -> Self {
+        let members = Membership::settled(plan.members_of(node));
+        let waits_for_data = plan.spares_wait_for_data() && node >= plan.voters + plan.observers;
         Self {
             node,
             members_before: members.clone(),
             members,
+            is_standalone: plan.begins_standalone && node == 0,
+            autocreate: !waits_for_data,
             disk: Rc::default(),
+            old_disk: None,
+            is_lost: waits_for_data,
             committed: Zxid::ZERO,
             process: None,
             boots: 0,
@@ -99,10 +112,11 @@ impl Server {
     }
 }
 
-fn rules(plan: &Plan, node: usize, members: Membership, auth: &Arc<AuthRules>, seed: u64) -> PeerRules {
+fn rules(plan: &Plan, server: &Server, auth: &Arc<AuthRules>, seed: u64) -> PeerRules {
     let tick = i32::try_from(plan.tick_ms).expect("a short tick");
+    let timing = plan.timing;
     PeerRules {
-        sid: sid(node),
+        sid: sid(server.node),
         tick_ms: plan.tick_ms,
         session_timeouts: SessionTimeoutBounds { min_ms: tick * 2, max_ms: tick * 20 },
         prepare: PrepareRules {
@@ -114,21 +128,20 @@ fn rules(plan: &Plan, node: usize, members: Membership, auth: &Arc<AuthRules>, s
             digest: true,
             close_session_txn: true,
             record_bytes_max: RecoveryOptions::default().body_bytes_max,
-            epoch_rolls_over: false,
+            epoch_rolls_over: server.is_standalone,
         },
         metrics: Arc::default(),
         snapshots: SnapshotRules { txns: plan.snapshot_txns, bytes: 0 },
         reaper: ReaperRules { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
         seed,
-        ensemble: Some(EnsembleRules {
-            membership: members,
+        ensemble: (!server.is_standalone).then(|| EnsembleRules {
+            membership: server.members.clone(),
             standalone_enabled: plan.standalone_enabled,
             several_addresses: false,
-            init_limit: plan.init_limit,
-            sync_limit: plan.sync_limit,
-            connect_limit: 0,
-            epoch_wait_ms: seed.is_multiple_of(8).then_some(100),
-            election: ElectionRules { resend_min_ms: 200, resend_max_ms: 2000, finalize_ms: plan.finalize_ms },
+            init_limit: timing.init_limit,
+            sync_limit: timing.sync_limit,
+            connect_limit: timing.connect_limit,
+            election: timing.election,
             leader_serves: plan.leader_serves,
             history_txns: plan.history_txns,
             force_snapshot: plan.force_snapshot,
@@ -136,11 +149,11 @@ fn rules(plan: &Plan, node: usize, members: Membership, auth: &Arc<AuthRules>, s
             snap_syncs_max: 2,
             diff_syncs_max: 2,
             sync_from_log: plan.sync_from_log,
-            connect_retry_ms: 100,
+            connect_retry_ms: timing.connect_retry_ms,
             observer_writes: plan.observer_writes,
-            observer_reconnect_ms: 0,
+            observer_reconnect_ms: timing.observer_reconnect_ms,
             observer_masters: plan.observer_masters,
-            observer_delay_ms: 200,
+            observer_delay_ms: timing.observer_delay_ms,
             local_sessions: false,
             local_sessions_upgrade: false,
             read_only_mode: false,
@@ -151,7 +164,7 @@ fn rules(plan: &Plan, node: usize, members: Membership, auth: &Arc<AuthRules>, s
 impl World {
     /// Starts a server's process.
     pub(crate) fn start(&mut self, node: usize) {
-        if self.servers[node].process.is_some() {
+        if self.servers[node].process.is_some() || self.is_left_down(node) {
             return;
         }
         let seed = self.random.u64(..);
@@ -162,8 +175,12 @@ impl World {
         server.boots += 1;
         let (boot, disk) = (server.boots, Rc::clone(&server.disk));
         let options = OpenOptions {
-            recovery: RecoveryOptions::default(),
-            is_member: true,
+            recovery: RecoveryOptions {
+                autocreate: server.autocreate,
+                is_ensemble_member: !server.is_standalone,
+                ..RecoveryOptions::default()
+            },
+            is_member: !server.is_standalone,
             tree,
             history_txns: self.plan.history_txns,
             log_files: if self.plan.padded { LogFiles::Padded } else { LogFiles::Exact },
@@ -175,15 +192,17 @@ impl World {
                 self.die(node, Death::PowerCut);
                 return;
             }
+            // A new or lost database has to be recorded before the server starts.
+            Err(error) if disk.is_full() && error.contains("no space") => return self.die(node, Death::Kill),
             Err(error) => panic!("[recovery] {} does not start: {error}", self.name(node)),
         };
         let (last, epochs) = (recovered_state.durable.zxid(), recovered_state.epochs);
         self.trace(|world| format!("{} starts, last txn {last}, epochs {epochs:?}", world.name(node)));
+        self.servers[node].is_lost = last == Zxid(-1);
         self.invariants.started(node, last, epochs);
         let recovered_state = RecoveredState { committed: self.servers[node].committed, ..recovered_state };
         let now = self.clock(node);
-        let members = self.servers[node].members.clone();
-        let peer = QuorumPeer::new(rules(&self.plan, node, members, &auth, seed), recovered_state, now);
+        let peer = QuorumPeer::new(rules(&self.plan, &self.servers[node], &auth, seed), recovered_state, now);
         let client_port = ClientPort::new(Arc::clone(&storage.database));
         self.servers[node].process = Some(Box::new(Process {
             boot,

@@ -10,17 +10,21 @@ use super::invariants::Invariants;
 use super::network::{ConnectionKind, Network};
 use super::oracle::Oracle;
 use super::plan::{Plan, sid};
+use super::requests::ANCHOR;
 use super::schedule::{Event, FaultEnd, Purpose, Schedule, Us};
 use super::server::{Process, Server};
 use super::support::disk::SimDisk;
 use super::support::environment::{ConnId, Environment};
 use super::support::executor::OutputExecutor;
+use super::survival::Survival;
 
 /// The phases of a run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Phase {
     /// Faults happen.
     Faults,
+    /// A quorum works without faults, and the other servers are down or cut off: the quorum has to find a leader.
+    Survival,
     /// There are no more faults: the ensemble has to recover.
     Calm,
     /// Clients have stopped: all servers must reach the same state.
@@ -40,6 +44,9 @@ pub(crate) struct World {
     pub(crate) clients: Vec<Client>,
     pub(crate) invariants: Invariants,
     pub(crate) oracle: Oracle,
+    pub(crate) survival: Survival,
+    /// The server whose files were lost or replaced last, until it serves again.
+    pub(crate) recovering: Option<usize>,
     pub(crate) phase: Phase,
     pub(crate) phase_since: Us,
     pub(crate) events: u64,
@@ -57,8 +64,8 @@ const EVENTS_MAX: u64 = 3_000_000;
 impl World {
     pub(crate) fn new(seed: u64, tracing: bool) -> Self {
         let mut random = fastrand::Rng::with_seed(seed);
-        let plan = Plan::draw(&mut random, seed);
-        let servers: Vec<_> = (0..plan.servers()).map(|node| Server::new(node, plan.members_of(node))).collect();
+        let plan = Plan::draw(&mut random);
+        let servers: Vec<_> = (0..plan.servers()).map(|node| Server::new(node, &plan)).collect();
         let clients: Vec<_> = (0..plan.clients).map(|number| Client::new(plan.servers() + number)).collect();
         let invariants = Invariants::new(&plan);
         Self {
@@ -70,6 +77,8 @@ impl World {
             clients,
             invariants,
             oracle: Oracle::default(),
+            survival: Survival::default(),
+            recovering: None,
             phase: Phase::Faults,
             phase_since: 0,
             events: 0,
@@ -82,7 +91,8 @@ impl World {
     /// Runs all phases. Panics if an invariant is violated.
     pub(crate) fn run(&mut self) {
         self.trace(|world| world.plan.line());
-        for node in 0..self.plan.servers() {
+        // The servers that join a standalone one are started by the operator who changes the lines.
+        for node in 0..if self.plan.begins_standalone { 1 } else { self.plan.servers() } {
             let at = self.random.u64(0..50_000);
             self.schedule.at(at, Event::Start { node });
         }
@@ -90,9 +100,10 @@ impl World {
             self.schedule.at(self.random.u64(0..200_000), Event::Client { client });
         }
         if self.plan.new_lines.is_some() {
-            for node in 0..self.plan.voters + self.plan.observers {
+            let spares = if self.plan.begins_standalone { self.plan.spares } else { 0 };
+            for node in 0..self.plan.voters + self.plan.observers + spares {
                 // Some servers keep their old lines until after the last fault.
-                let at = self.random.u64(0..self.plan.faults_until * 5 / 4);
+                let at = self.random.u64(0..self.plan.faults_until * if spares > 0 { 3 } else { 5 } / 4);
                 self.schedule.at(at, Event::NewLines { node });
             }
         }
@@ -129,6 +140,7 @@ impl World {
             Event::Start { node } => self.start(node),
             Event::NewLines { node } => self.new_lines(node),
             Event::Resume { node } => self.resume(node),
+            Event::FaultEnds(FaultEnd::Partition) if self.phase == Phase::Survival => {}
             Event::FaultEnds(FaultEnd::Partition) => self.heal(),
             Event::FaultEnds(FaultEnd::Slow) => self.network.speed_up(),
             Event::FaultEnds(FaultEnd::Stall(node)) => self.servers[node].stalled = false,
@@ -158,7 +170,11 @@ impl World {
         let process = self.servers.get(node).and_then(|server| server.process.as_ref());
         process.is_some_and(|process| match purpose {
             Purpose::Follow(_, _, door) => process.quorum_port.listens == Some(door),
-            Purpose::Election => true,
+            Purpose::Election => !self.servers[node].is_standalone,
+            // Clients do not know the new servers before those have the data of the standalone one.
+            Purpose::Client if self.plan.begins_standalone && node > 0 => {
+                !process.stopping && process.storage.database.read().tree().find(ANCHOR).is_some()
+            }
             Purpose::Client => !process.stopping,
         })
     }
@@ -205,6 +221,15 @@ impl World {
             ConnectionKind::Quorum(..) => self.quorum_lost(conn, end),
             ConnectionKind::Client if end == 0 => self.client_lost(conn),
             ConnectionKind::Client => self.server_lost_client(conn),
+        }
+    }
+
+    /// A proxy has accepted a connection to a port at which nothing listens.
+    pub(crate) fn accepted_by_proxy(&mut self, from: usize, to: usize, purpose: Purpose) {
+        match purpose {
+            Purpose::Election => self.give(from, Input::Reachable(sid(to), true)),
+            Purpose::Follow(link, ..) => self.give(from, Input::LeaderConnected(link)),
+            Purpose::Client => {}
         }
     }
 

@@ -111,6 +111,18 @@ impl Pending {
 }
 
 impl SimDisk {
+    /// A disk with the files that this one has now, all flushed.
+    pub(crate) fn copy(&self) -> Self {
+        let (state, mut copy) = (self.state.borrow(), State::default());
+        for (name, inode) in &state.names {
+            let content = &state.inodes[*inode].live;
+            copy.names.insert(name.clone(), copy.inodes.len());
+            copy.inodes.push(Inode { live: content.clone(), flushed: content.clone() });
+        }
+        copy.flushed_names = copy.names.clone();
+        Self { state: RefCell::new(copy) }
+    }
+
     /// Lets the machine crash after this many operations.
     pub(crate) fn set_fuse(&self, operations: Option<u32>) {
         self.state.borrow_mut().fuse = operations;

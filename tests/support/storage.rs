@@ -10,11 +10,12 @@ use zkd::ids::Zxid;
 use zkd::peer::{DatabaseLoader, RecoveredState, SnapshotStart};
 use zkd::pipeline::{Database, SharedDatabase};
 use zkd::storage::compression::Compression;
-use zkd::storage::epochs::{Epochs, open_epochs};
-use zkd::storage::last_logged::write_last_logged;
+use zkd::storage::epochs::{open_epochs, standalone_epochs};
+use zkd::storage::last_logged::{remove_last_logged, write_last_logged};
 use zkd::storage::recovery::{DatabaseOrigin, RecoveryOptions, recover, remove_initialize_marker};
 use zkd::storage::snapshot::Trailer;
 use zkd::storage::snapshot_files::{SnapshotFile, write_snapshot};
+use zkd::storage::{Dir, Disk};
 use zkd::tree::{TreeOptions, WalkProgress};
 use zkd::zab::EnsembleRecord;
 
@@ -84,9 +85,9 @@ impl Storage {
         let _full = write_last_logged(&**disk, recovered.last_zxid, "");
         let epochs = match options.is_member {
             true => open_epochs(&**disk, recovered.last_zxid).map_err(|error| error.to_string())?,
-            false => Epochs::default(),
+            false => standalone_epochs(&**disk, recovered.last_zxid),
         };
-        let record = EnsembleRecord::load(&**disk).map_err(|error| error.to_string())??;
+        let record = EnsembleRecord::load(&**disk).map_err(|error| error.to_string())?.ok();
         let database: SharedDatabase = Arc::new(RwLock::new(database));
         let recovered_state = RecoveredState {
             database: Arc::clone(&database),
@@ -119,4 +120,16 @@ pub(crate) fn write_snapshot_file(disk: &SimDisk, start: &SnapshotStart, body: &
         out.write_body(body)?;
         Ok(trailer)
     })
+}
+
+/// Removes the files that only zkd writes. What is left is what an Apache server would have written.
+pub(crate) fn remove_text_files(disk: &SimDisk) {
+    let _may_be_missing = disk.remove(Dir::Snapshots, EnsembleRecord::FILE);
+    remove_last_logged(disk).and_then(|()| disk.sync_dir(Dir::Snapshots)).expect("a disk that works");
+}
+
+/// Removes everything in `dataLogDir`.
+pub(crate) fn remove_logs(disk: &SimDisk) {
+    let remove = || disk.names(Dir::Logs)?.iter().try_for_each(|name| disk.remove(Dir::Logs, name));
+    remove().and_then(|()| disk.sync_dir(Dir::Logs)).expect("a disk that works");
 }

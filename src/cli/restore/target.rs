@@ -54,7 +54,7 @@ impl TargetArgs {
             let settings = Settings::from_config(&config)?;
             let directories =
                 Directories { data_dir: settings.data_dir, data_log_dir: settings.data_log_dir, autocreate: true };
-            let members = settings.ensemble.map(|ensemble| ensemble.rules.membership.committed);
+            let members = settings.ensemble.map(|ensemble| ensemble.rules.membership.committed().clone());
             Ok(Target { directories, members })
         });
         let named = self.data_dir.iter().map(|dir| {
@@ -168,7 +168,7 @@ pub(in crate::cli) fn refuse_existing(targets: &[(Target, Existing)]) -> anyhow:
 
 /// Reads a file that only zkd writes, with the epochs of a history.
 pub(in crate::cli) fn read_history(disk: &dyn Disk) -> io::Result<EnsembleRecord> {
-    // The record only makes members more careful, so an invalid one may be left out.
+    // The new history has no previous configuration, and is valid without the earlier epochs.
     let record = EnsembleRecord::load(disk)?.unwrap_or_default();
-    Ok(EnsembleRecord { epochs: record.epochs, last_counted: Vec::new() })
+    Ok(EnsembleRecord { epochs: record.epochs, configurations: Vec::new() })
 }

@@ -22,6 +22,8 @@ pub(super) struct Dialling {
     rounds: u32,
     dialled_ms: u64,
     redial_at_ms: Option<u64>,
+    /// Until when the leader may still be waiting for a better vote.
+    undecided_until_ms: u64,
     /// When this server gives up.
     until_ms: u64,
 }
@@ -33,6 +35,7 @@ impl Dialling {
         // Any follower may be an observer master. If the leader is the only voter, there is none, and observers learn from the
         // leader.
         let masters: Vec<_> = core.members().voters().filter(|sid| wants_master && *sid != leader).collect();
+        let undecided_until_ms = now.steady_ms + 2 * rules.election.finalize_ms;
         let mut dialling = Self {
             port: if masters.is_empty() { LearnerPort::Quorum } else { LearnerPort::ObserverMaster },
             candidates: if masters.is_empty() { vec![leader] } else { masters },
@@ -40,6 +43,7 @@ impl Dialling {
             rounds: 0,
             dialled_ms: now.steady_ms,
             redial_at_ms: None,
+            undecided_until_ms,
             until_ms: until_ms(core, now),
         };
         core.random.shuffle(&mut dialling.candidates);
@@ -67,8 +71,8 @@ impl Dialling {
     /// The last attempt has failed. Tries the next server, if there is one. If the leader's machine does not answer at all, it
     /// will not for some time, so an election has to find out whether another server can lead.
     pub(super) fn failed(&mut self, core: &mut Core, now: Now) -> Result<Option<LinkId>, Leave> {
-        if self.port == LearnerPort::Quorum && now.steady_ms.saturating_sub(self.dialled_ms) > REFUSAL_MS {
-            return Err(Leave::because("the leader does not answer"));
+        if self.port == LearnerPort::Quorum && !self.is_recent(now) {
+            return Err(self.give_up(core, "the leader does not answer"));
         }
         self.at += 1;
         if self.at < self.candidates.len() {
@@ -81,18 +85,34 @@ impl Dialling {
             LearnerPort::Quorum => ("the leader", 0),
             LearnerPort::ObserverMaster => ("an observer master", rules.observer_reconnect_ms),
         };
+        if self.rounds >= ROUNDS_MAX && now.steady_ms < self.undecided_until_ms {
+            self.redial_at_ms = Some(self.undecided_until_ms);
+            return Ok(None);
+        }
         if self.rounds >= ROUNDS_MAX {
-            return Err(Leave::because(format!("{target} cannot be reached")));
+            return Err(self.give_up(core, &format!("{target} cannot be reached")));
         }
         let wait_ms = (5 << self.rounds.min(8)).min(rules.connect_retry_ms).max(least_ms);
         self.redial_at_ms = Some(now.steady_ms + wait_ms);
         Ok(None)
     }
 
+    /// Whether the last attempt began only a moment ago.
+    pub(super) const fn is_recent(&self, now: Now) -> bool {
+        now.steady_ms.saturating_sub(self.dialled_ms) <= REFUSAL_MS
+    }
+
+    fn give_up(&self, core: &Core, reason: &str) -> Leave {
+        match self.port {
+            LearnerPort::Quorum => Leave::avoiding(self.target(), core.avoid_ms(), reason),
+            LearnerPort::ObserverMaster => Leave::because(reason),
+        }
+    }
+
     /// Time has passed, and no server was reached yet.
     pub(super) fn tick(&mut self, core: &mut Core, now: Now) -> Result<Option<LinkId>, Leave> {
         if now.steady_ms >= self.until_ms {
-            return Err(Leave::because("the leader was not reached in time"));
+            return Err(self.give_up(core, "the leader was not reached in time"));
         }
         let is_due = self.redial_at_ms.is_some_and(|at| now.steady_ms >= at);
         Ok(is_due.then(|| self.dial(core, now)))

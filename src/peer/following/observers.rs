@@ -91,7 +91,7 @@ impl Observers {
     }
 
     fn report_status(&self, core: &mut Core) {
-        let learners = learner_statuses(&self.learners, &core.quorums());
+        let learners = learner_statuses(&self.learners, core.membership());
         core.report_status(RoleStatus { learners, ..core.role_status.clone() });
     }
 
@@ -163,7 +163,9 @@ impl Observers {
         // The observer's writes go to the leader.
         let knows_clickhouse = core.database.read().leader_knows_clickhouse();
         let (zxid, protocol) = (self.epoch.zxid, PROTOCOL_VERSION);
-        core.outbox.send_to_learner(link, &Packet::LeaderInfo { zxid, protocol, epochs, knows_clickhouse });
+        let configurations = vec![core.membership().of_leader().clone()];
+        let leader_info = Packet::LeaderInfo { zxid, protocol, epochs, knows_clickhouse, configurations };
+        core.outbox.send_to_learner(link, &leader_info);
     }
 
     /// Synchronises the observers that wait for it, as far as that is possible now.

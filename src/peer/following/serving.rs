@@ -283,7 +283,9 @@ impl Learner {
                 serving.synced(core, now, wake)?;
             }
             Packet::Revalidated { session, valid } => serving.revalidated(core, now, session, valid, wake),
-            Packet::HandOver(next) => return Err(Leave::to(next, "the leader stops, and hands over to")),
+            Packet::HandOver(next) => {
+                return Err(Leave::to(next, Some(self.leader), "the leader stops, and hands over to"));
+            }
             other => tracing::debug!(?other, "ignored"),
         }
         Ok(())

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::observers::Observers;
 use super::serving::Serving;
-use super::{LeaderEpoch, Learner, LearnerPhase};
+use super::{LeaderEpoch, Learner, LearnerPhase, UNKNOWN_ORIGIN};
 use crate::ids::{Epoch, Now, Sid, Zxid};
 use crate::peer::Output;
 use crate::peer::core::{Core, Leave, Outcome};
@@ -18,7 +18,7 @@ use crate::peer::role_status::{Mode, RoleStatus};
 use crate::pipeline::{DatabaseBuilder, Origin};
 use crate::storage::epochs::EpochFile;
 use crate::storage::log_files::follows;
-use crate::zab::{Ensemble, EpochHistory, EpochStart, LoggedTxn, Packet, reconfiguration};
+use crate::zab::{Ensemble, EpochHistory, EpochStart, HistoryState, LoggedTxn, Packet, reconfiguration};
 
 /// What the leader has sent before UPTODATE.
 #[derive(Debug, Default)]
@@ -37,8 +37,8 @@ pub(super) struct Synchronisation {
     snapshot: Option<Zxid>,
     /// The leader from the last reconfiguration on that was committed meanwhile.
     designated: Option<i64>,
-    /// The members that the leader counts.
-    counted: Option<Ensemble>,
+    /// Without `reconfigEnabled`: the leader's static configuration.
+    leader_members: Option<Ensemble>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -58,6 +58,31 @@ impl Synchronisation {
     /// Begins after the txn `last`, which this server has or gets with a snapshot.
     pub(super) fn begin(epoch: LeaderEpoch, last: Zxid) -> Self {
         Self { epoch, last, ..Self::default() }
+    }
+
+    /// Before anything of the leader's history reaches this server's disk, records the quorums that go with that history: after
+    /// a crash this server could be elected with it.
+    pub(super) fn record_leader(&self, core: &mut Core) {
+        let mut epochs = core.record.epochs.clone();
+        match &self.epoch.history {
+            // After a crash the disk has either history, so the marks of neither may vouch for it.
+            _ if core.history_state == HistoryState::Replaceable => epochs = EpochHistory::default(),
+            Some(of_leader) if core.last_zxid() <= Zxid::ZERO => epochs.clone_from(of_leader),
+            Some(_) => {}
+            // An epoch without txns may never have been established, and then is not in this leader's history.
+            None => epochs.truncate(core.last_logged.epoch()),
+        }
+        core.write_record(epochs, self.configurations(core));
+    }
+
+    /// The configurations of which the leader requires a quorum. If it does not tell them all, the earlier ones are kept.
+    fn configurations(&self, core: &Core) -> Vec<Ensemble> {
+        if !self.epoch.configurations.is_empty() {
+            return self.epoch.configurations.clone();
+        }
+        let earlier = &core.record.configurations;
+        let is_new = |members: &&Ensemble| !earlier.iter().any(|known| known.same_quorums(members));
+        earlier.iter().chain(self.leader_members.as_ref().filter(is_new)).cloned().collect()
     }
 
     /// Whether this server has acknowledged NEWLEADER.
@@ -89,7 +114,7 @@ impl Synchronisation {
             return;
         }
         self.step = Step::Joining;
-        core.write_record(&self.epochs(core), self.counted.as_ref(), false);
+        core.write_record(self.epochs(core), self.configurations(core));
         core.disk_work(Output::WriteEpoch(EpochFile::Current, self.epoch.number));
     }
 
@@ -111,6 +136,7 @@ impl Synchronisation {
         }
         assert!(core.is_log_synced(), "acking an epoch over an unsynced log: {:?}, {}", core.durable, core.last_logged);
         self.step = Step::Joined;
+        core.history_state = HistoryState::Known;
         core.outbox.send_to_leader(&Packet::Ack(self.epoch.zxid()));
         true
     }
@@ -127,7 +153,8 @@ impl Synchronisation {
                 Ok(())
             }
             Ok(members) => {
-                self.counted = Some(members);
+                self.leader_members = Some(members);
+                self.record_leader(core);
                 Ok(())
             }
             Err(error) => Err(Leave::because(format!("the leader has sent an invalid configuration: {error}"))),
@@ -139,15 +166,20 @@ impl Learner {
     /// TRUNC: the leader has fewer txns than this server. A txn that is known to be committed is never removed (zab.md 12.2).
     pub(super) fn truncate(&mut self, core: &mut Core, now: Now, zxid: Zxid) -> Outcome {
         let LearnerPhase::AwaitingSync(epoch) = &mut self.phase else { return Ok(()) };
-        if epoch.history.is_some() {
-            core.check_removal(zxid, self.leader)?;
-        }
-        // An Apache leader may only have a gap in the part of its log that it looks at (ZOOKEEPER-4925).
-        if zxid < core.committed {
-            let reason = format!("it wants {zxid} to be the last txn, but {} is committed", core.committed);
+        if core.has_committed_after(zxid) {
+            if epoch.history.is_some() {
+                return self.diverged(core, true);
+            }
+            // An Apache leader may only have a gap in the part of its log that it looks at (ZOOKEEPER-4925).
+            let reason = format!("it wants {zxid} to be the last txn, but {} is committed", core.known_committed);
             return self.ask_for_snapshot(core, now, &reason);
         }
-        self.phase = LearnerPhase::Truncating(Synchronisation::begin(std::mem::take(epoch), zxid));
+        if core.doubts_origin(epoch.history.as_ref()) {
+            return self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN);
+        }
+        let synchronisation = Synchronisation::begin(std::mem::take(epoch), zxid);
+        synchronisation.record_leader(core);
+        self.phase = LearnerPhase::Truncating(synchronisation);
         core.disk_work(Output::Truncate(zxid));
         Ok(())
     }
@@ -174,7 +206,15 @@ impl Learner {
         let LearnerPhase::Synchronising(synchronisation) = &mut self.phase else {
             return Err(Leave::because("the leader sent a database that was not asked for"));
         };
-        core.check_replacement(&load, self.leader)?;
+        if self.dialling.target() != self.leader && core.has_committed_after(load.last_zxid()) {
+            return Err(Leave::because("the observer master is behind this server"));
+        }
+        let epochs = synchronisation.epoch.history.as_ref();
+        if core.has_diverged_from_snapshot(&load, epochs) {
+            let is_zkd = epochs.is_some();
+            return self.diverged(core, is_zkd);
+        }
+        synchronisation.record_leader(core);
         synchronisation.snapshot = Some(load.last_zxid());
         core.take_over(now, load);
         tracing::info!(zxid = %core.last_logged, "the leader's snapshot has arrived");
@@ -239,6 +279,14 @@ impl Learner {
             let reason = format!("txn {zxid} came after {last}: transactions between them are missing");
             return self.ask_for_snapshot(core, now, &reason);
         }
+        if synchronisation.epoch.history.is_none()
+            && synchronisation.snapshot.is_none()
+            && zxid.epoch() < core.epochs.current
+        {
+            // An Apache server keeps txns that were never committed in its log, below the snapshot that has replaced them.
+            let reason = format!("it sends {zxid}, which was not in the history of epoch {}", core.epochs.current);
+            return self.ask_for_snapshot(core, now, &reason);
+        }
         check_txn(core, txn, zxid)?;
         synchronisation.last = zxid;
         synchronisation.received.push_back((zxid, copy(txn)));
@@ -248,7 +296,7 @@ impl Learner {
     /// UPTODATE: the history that the epoch began with is committed, and its members with it.
     fn serve(&mut self, core: &mut Core, now: Now, synchronisation: Synchronisation) -> Outcome {
         let epochs = synchronisation.epochs(core);
-        let Synchronisation { epoch, received, committed, designated, counted, .. } = synchronisation;
+        let Synchronisation { epoch, received, committed, designated, leader_members, .. } = synchronisation;
         core.outbox.send_to_leader(&Packet::Ack(epoch.zxid()));
         tracing::info!(
             leader = self.leader.0,
@@ -257,10 +305,14 @@ impl Learner {
             "this server follows the leader"
         );
         let began_with = core.last_logged.max(epoch.zxid());
-        let leads_on = core.membership().proposed.as_ref().is_none_or(|next| core.stays_leader(self.leader, next));
+        let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(self.leader, next));
         core.commit(began_with);
-        (core.gives_way, core.refusals) = (false, 0);
-        core.write_record(&epochs, counted.as_ref(), true);
+        core.refusals = 0;
+        // The epoch is established, so its leader's configuration alone is enough from now on.
+        core.write_record(
+            epochs,
+            leader_members.map_or_else(|| core.record.configurations.clone(), |members| vec![members]),
+        );
         core.publish_members(now);
         let mut serving = Serving::begin(core, now, epoch.number, !self.is_observer);
         for (zxid, txn) in received {
@@ -297,7 +349,7 @@ impl Learner {
             return Ok(());
         }
         match u8::try_from(designated) {
-            Ok(next) => Err(Leave::to(Sid(next), "a reconfiguration has changed roles; the leader is")),
+            Ok(next) => Err(Leave::to(Sid(next), None, "a reconfiguration has changed roles; the leader is")),
             Err(_) => Err(Leave::because(format!("a reconfiguration names {designated} as the leader"))),
         }
     }

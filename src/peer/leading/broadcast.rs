@@ -51,16 +51,16 @@ struct Replaced {
 impl Broadcast {
     /// Begins the epoch. Everything in this leader's history is committed.
     pub(super) fn begin(core: &mut Core, now: Now, epoch: NewEpoch) -> Result<Self, Leave> {
-        let members = core.members().clone();
-        core.write_record(&epoch.history, Some(&members), true);
-        // From here on this server has a history of its own to show, and to keep.
-        (core.gives_way, core.refusals) = (false, 0);
+        assert!(core.epochs.current == epoch.number, "epoch {} begins unjoined: {:?}", epoch.number, core.epochs);
+        // A quorum of the previous configurations has joined this epoch, so they can elect nobody with an older history.
+        core.write_record(epoch.history.clone(), vec![core.members().clone()]);
+        core.refusals = 0;
         let zxid = epoch.zxid();
         core.database.write().begin_epoch(zxid);
         tracing::info!(epoch = epoch.number, "this server leads the ensemble");
         // This may complete a reconfiguration of the last leader, and the new members may not include this server as a voter.
         // The others see that at UPTODATE, and hold an election.
-        let leads_on = core.membership().proposed.as_ref().is_none_or(|next| core.stays_leader(core.me(), next));
+        let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(core.me(), next));
         let until_ms = now.steady_ms + core.leave_patience_ms();
         let replaced = (!leads_on).then_some(Replaced { successor: None, until_ms });
         core.commit(zxid);
@@ -171,6 +171,7 @@ impl Leader {
         while self.takes_writes()
             && let Some(upto) = self.committable(core).filter(|upto| *upto > core.committed)
         {
+            assert!(upto <= core.last_logged, "{upto} is committed, and the last proposal is {}", core.last_logged);
             match core.membership().pending().filter(|reconfig| *reconfig <= upto) {
                 Some(reconfig) => {
                     self.commit_upto(core, Zxid(reconfig.0 - 1));
@@ -194,7 +195,7 @@ impl Leader {
     /// this leader, and then it gives up its role. The next leader commits the txns after the reconfiguration.
     fn commit_reconfig(&mut self, core: &mut Core, now: Now, reconfig: Zxid) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
-        let (Some(next), me) = (&core.membership().proposed, core.me()) else { return };
+        let (Some(next), me) = (core.membership().proposed(), core.me()) else { return };
         let mut leader = me;
         if !core.stays_leader(me, next) {
             let successor = designated_leader(&self.learners, next, me);
@@ -320,7 +321,7 @@ impl Leader {
         let has_quorum = |is_heard: &dyn Fn(&LearnerHandler) -> bool| {
             let counts = |learner: &&LearnerHandler| learner.stage >= Stage::Synced && is_heard(learner);
             let heard: BTreeSet<Sid> = learners.values().filter(counts).filter_map(LearnerHandler::follower).collect();
-            core.membership().quorums().is_quorum(|sid| sid == me || heard.contains(&sid))
+            core.membership().quorums(Oracle::Absent).is_quorum(|sid| sid == me || heard.contains(&sid))
         };
         let is_silent = broadcast.silence.is_too_long(now, |since_ms| {
             has_quorum(&|learner| learner.heard_ms + unasked_ms >= since_ms || !learner.is_zkd())
@@ -349,7 +350,9 @@ impl Leader {
         let has_quorum = core.quorums().is_quorum(|sid| sid == core.me() || followers.contains(&sid));
         match replaced {
             Some(Replaced { until_ms, .. }) if has_quorum && now.steady_ms < until_ms => Ok(()),
-            Some(Replaced { successor: Some(next), .. }) => Err(Leave::to(next, "a reconfiguration gives the lead to")),
+            Some(Replaced { successor: Some(next), .. }) => {
+                Err(Leave::to(next, None, "a reconfiguration gives the lead to"))
+            }
             Some(Replaced { successor: None, .. }) => {
                 Err(Leave::because("a reconfiguration takes the lead from this server"))
             }

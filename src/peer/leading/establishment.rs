@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use super::broadcast::Broadcast;
 use super::{Leader, LeaderPhase};
 use crate::ids::{Epoch, LinkId, Now, Sid, Zxid};
-use crate::metrics::Counter;
 use crate::peer::Output;
 use crate::peer::core::{Core, Leave, Outcome};
-use crate::peer::learner_handler::{Stage, sid_of, too_new};
+use crate::peer::learner_handler::{LearnerHandler, Stage, sid_of, too_new};
 use crate::storage::epochs::EpochFile;
 use crate::zab::{EpochAgreement, EpochHistory, EpochStart, LearnerInfo, PROTOCOL_VERSION, Packet, StateSummary};
 
@@ -16,18 +15,13 @@ use crate::zab::{EpochAgreement, EpochHistory, EpochStart, LearnerInfo, PROTOCOL
 #[derive(Debug)]
 pub(super) struct Discovery {
     agreement: EpochAgreement,
-    elected_ms: u64,
     /// When this leader gives up.
     pub(super) until_ms: u64,
 }
 
 impl Discovery {
     pub(super) fn begin(core: &Core, now: Now, patience_ms: u64) -> Self {
-        Self {
-            agreement: EpochAgreement::new(core.me(), least_epoch(core)),
-            elected_ms: now.steady_ms,
-            until_ms: now.steady_ms + patience_ms,
-        }
+        Self { agreement: EpochAgreement::new(core.me(), least_epoch(core)), until_ms: now.steady_ms + patience_ms }
     }
 }
 
@@ -102,7 +96,7 @@ impl Leader {
         let sid = sid_of(info);
         (learner.info, learner.sid, learner.stage) = (Some(info), sid, Stage::Introduced);
         let follower = learner.follower();
-        let voter = follower.is_some_and(|sid| core.quorums().is_voter(sid));
+        let voter = follower.is_some_and(|sid| core.membership().is_voter(sid));
         tracing::debug!(learner = sid.map(|sid| sid.0), observer = info.observer, voter, "a learner has connected");
         if let LeaderPhase::Discovery(discovery) = &mut self.phase {
             discovery.agreement.tell(follower, info.epoch);
@@ -122,31 +116,16 @@ impl Leader {
         Ok(())
     }
 
-    /// A server that has voted for this leader looks for a leader again: it has lost this one, or came too late.
-    pub(in crate::peer) fn deserted(&self, core: &Core, now: Now, sid: Sid) -> Outcome {
-        let (LeaderPhase::Discovery(discovery), Some(wait_ms)) = (&self.phase, core.ensemble().epoch_wait_ms) else {
-            return Ok(());
-        };
-        if now.steady_ms.saturating_sub(discovery.elected_ms) > wait_ms {
-            core.rules.metrics.count(Counter::quit_leading_due_to_disloyal_voter, 1);
-            return Err(Leave::because(format!(
-                "server {} had voted for this server, and looks for a leader again",
-                sid.0
-            )));
-        }
-        Ok(())
-    }
-
     /// Begins the new epoch's establishment once a quorum has told its accepted epochs.
     pub(super) fn try_agree(&mut self, core: &mut Core) {
         let LeaderPhase::Discovery(discovery) = &mut self.phase else { return };
         let Some(number) = discovery.agreement.agree(core.quorums()) else { return };
         let mut history = core.record.epochs.clone();
-        history.begin(EpochStart { epoch: number, after: core.last_zxid(), mark: core.random.u64(1..) });
+        history.begin(EpochStart::of_leader(number, core.last_zxid(), &mut core.random));
         let epoch = NewEpoch { number, history };
         name_first_configuration(core, epoch.zxid());
         core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
-        let (own, until_ms) = (core.state_summary(), discovery.until_ms);
+        let (own, until_ms) = (core.own_history().reported(), discovery.until_ms);
         self.phase = LeaderPhase::Establishment(Establishment { epoch, own, until_ms, step: Step::Accepting });
     }
 
@@ -157,8 +136,9 @@ impl Leader {
         }
         let (Some(epoch), Some(learner)) = (self.phase.epoch(), self.learners.get_mut(&link)) else { return };
         let epochs = learner.is_zkd().then(|| epoch.history.clone());
+        let (zxid, configurations) = (epoch.zxid(), core.membership().configurations().cloned().collect());
         let leader_info =
-            Packet::LeaderInfo { zxid: epoch.zxid(), protocol: PROTOCOL_VERSION, epochs, knows_clickhouse: true };
+            Packet::LeaderInfo { zxid, protocol: PROTOCOL_VERSION, epochs, knows_clickhouse: true, configurations };
         core.outbox.send_to_learner(link, &leader_info);
         learner.stage = Stage::EpochSent;
     }
@@ -186,8 +166,8 @@ impl Leader {
         }
     }
 
-    /// ACKEPOCH: a learner has accepted the epoch. While the quorum is not complete, a server with a newer history
-    /// than this leader is disconnected. Learners that come later were outvoted.
+    /// ACKEPOCH: a learner has accepted the epoch. It is part of the quorum if it has made this promise to this leader and to no
+    /// other, and its history is not newer. Any other learner waits until there is a quorum without it.
     pub(super) fn epoch_accepted(&mut self, core: &mut Core, link: LinkId, zxid: Zxid, epoch: Epoch) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         learner.stage = Stage::Unsynced(zxid);
@@ -195,18 +175,19 @@ impl Leader {
         else {
             return self.synchronise_waiting(core);
         };
-        if epoch == -1 {
-            return;
-        }
-        if (epoch, zxid) > (own.epoch, own.zxid) {
-            return self.close(core, link, "it has newer transactions than this leader");
-        }
-        if zxid != Zxid(-1)
-            && let Some(sid) = learner.follower()
-        {
-            compared.insert(sid);
+        let history = StateSummary::new(epoch, zxid);
+        if history.is_valid() && history <= *own {
+            compared.extend(learner.follower());
         }
         self.try_join(core);
+    }
+
+    /// Whether a learner cannot be part of the quorum that this leader waits for, although it has answered.
+    pub(super) fn is_left_out(&self, learner: &LearnerHandler) -> bool {
+        let LeaderPhase::Establishment(Establishment { step: Step::Comparing { compared }, .. }) = &self.phase else {
+            return false;
+        };
+        learner.stage > Stage::EpochSent && !learner.sid.is_some_and(|sid| compared.contains(&sid))
     }
 
     /// Joins the epoch once a quorum has accepted it.
@@ -216,8 +197,8 @@ impl Leader {
             && core.quorums().is_quorum(|sid| compared.contains(&sid))
         {
             establishment.step = Step::Joining;
-            let members = core.members().clone();
-            core.write_record(&establishment.epoch.history, Some(&members), false);
+            let configurations = core.membership().configurations().cloned().collect();
+            core.write_record(establishment.epoch.history.clone(), configurations);
             core.disk_work(Output::WriteEpoch(EpochFile::Current, establishment.epoch.number));
         }
     }
@@ -262,8 +243,8 @@ fn least_epoch(core: &Core) -> Epoch {
 /// configuration of a server that joins later (EN-31).
 fn name_first_configuration(core: &mut Core, epoch: Zxid) {
     let membership = core.membership();
-    if membership.committed.version() == 0 && membership.proposed.is_none() {
-        let mut members = membership.committed.clone();
+    if membership.committed().version() == 0 && membership.proposed().is_none() {
+        let mut members = membership.committed().clone();
         members.set_version(epoch.0);
         core.propose_members(members);
     }

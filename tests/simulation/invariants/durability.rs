@@ -12,6 +12,8 @@ pub(crate) struct Durability {
     /// The last txn of each log, flushed or not.
     pub(super) logged: Vec<Zxid>,
     pub(super) durable: Vec<Zxid>,
+    /// What was flushed on a disk that has lost it since. An ACK for it may still be under way.
+    lost: Vec<Zxid>,
     /// The zxid to which a log is being truncated, or that of a leader's database that is replacing it.
     cutting: Vec<Option<Zxid>>,
     /// The voter that the oracle has allowed to serve alone since both voters last served together. Its disk is a quorum.
@@ -21,19 +23,39 @@ pub(crate) struct Durability {
 impl Durability {
     pub(super) fn new(servers: usize) -> Self {
         let zero = vec![Zxid::ZERO; servers];
-        Self { logged: zero.clone(), durable: zero, cutting: vec![None; servers], may_be_alone: None }
+        Self {
+            logged: zero.clone(),
+            durable: zero.clone(),
+            lost: zero,
+            cutting: vec![None; servers],
+            may_be_alone: None,
+        }
     }
 
     /// A server has restarted, and its log ends with `zxid`.
-    pub(super) fn recovered(&mut self, lineage: &Lineage, node: usize, zxid: Zxid) {
+    pub(super) fn recovered(&mut self, lineage: &Lineage, node: usize, zxid: Zxid, is_lost: bool) {
         let durable = self.durable[node];
         let cut = self.cutting[node].take();
         assert!(
-            lineage.holds(zxid, durable) || cut.is_some_and(|cut| lineage.holds(zxid, cut)),
+            lineage.holds(zxid, durable)
+                || cut.is_some_and(|cut| lineage.holds(zxid, cut))
+                // A server that has lost files knows that until it has removed their remains.
+                || is_lost && self.lost[node] > Zxid::ZERO,
             "[durability] server {} comes back with {zxid}, and {durable} was flushed",
             node + 1
         );
         (self.logged[node], self.durable[node]) = (zxid, zxid);
+    }
+
+    /// The last txn that a server has flushed.
+    pub(crate) fn flushed_on(&self, node: usize) -> Zxid {
+        self.durable[node]
+    }
+
+    /// A fault has removed flushed txns.
+    pub(super) fn lose(&mut self, node: usize) {
+        self.lost[node] = std::mem::take(&mut self.durable[node]);
+        (self.logged[node], self.cutting[node]) = (Zxid::ZERO, None);
     }
 
     /// The log is flushed up to `zxid`.
@@ -79,7 +101,8 @@ impl Durability {
         }
         for members in members {
             assert!(
-                members.is_quorum(|sid| lineage.holds(self.durable[node(sid)], zxid)),
+                members
+                    .is_quorum(|sid| [&self.durable, &self.lost].iter().any(|of| lineage.holds(of[node(sid)], zxid))),
                 "[durability] {name} commits {zxid}, which no quorum of {} has flushed: {:?}",
                 members.text().replace('\n', " "),
                 self.durable

@@ -22,6 +22,12 @@ impl Lineage {
         self.bases.insert(epoch, last);
     }
 
+    /// A standalone server begins after the txn `last`. It gives the zxids of txns that a crash has removed to others.
+    pub(super) fn begin_standalone(&mut self, last: Zxid) {
+        self.bases.insert(0, Zxid::ZERO);
+        self.bodies.retain(|zxid, _| *zxid <= last);
+    }
+
     /// Replaces the zxid that begins an epoch by the last txn before this epoch.
     pub(crate) fn canonical(&self, zxid: Zxid) -> Zxid {
         if zxid.counter() != 0 || zxid == Zxid::ZERO {

@@ -33,6 +33,7 @@ use self::writes::Writes;
 use super::client::Pending;
 use super::model::Model;
 use super::plan::Plan;
+use super::requests::ANCHOR;
 
 /// Everything that the invariants need to know about servers, clients and txns.
 pub(crate) struct Invariants {
@@ -52,6 +53,8 @@ pub(crate) struct Invariants {
     txns: usize,
     /// Observers keep no log, so their acknowledgements promise nothing.
     observers_forget: bool,
+    /// Empty servers may elect each other before they hear of the standalone server's data. No client reaches them then.
+    begins_standalone: bool,
     /// Which servers follow as observers.
     observes: Vec<bool>,
     /// The number of answered writes.
@@ -78,6 +81,7 @@ impl Invariants {
             leader_epochs: BTreeSet::new(),
             txns: 0,
             observers_forget: !plan.observer_writes,
+            begins_standalone: plan.begins_standalone,
             observes: vec![false; plan.servers()],
             writes_answered: 0,
             reads_answered: 0,
@@ -95,12 +99,38 @@ impl Invariants {
     }
 
     pub(crate) fn started(&mut self, node: usize, last: Zxid, epochs: Epochs) {
-        let last = self.lineage.canonical(last);
-        self.durability.recovered(&self.lineage, node, last);
-        self.promises.started(node, epochs);
+        let is_lost = last == Zxid(-1);
+        self.durability.recovered(&self.lineage, node, self.lineage.canonical(last.max(Zxid::ZERO)), is_lost);
+        self.promises.started(node, epochs, is_lost);
         self.states.forget(node);
         self.role_status[node] = RoleStatus::default();
         self.leader_epochs.retain(|(leader, _)| *leader != node);
+    }
+
+    /// The txn that has created the znode which is never deleted, once it is committed.
+    pub(crate) fn anchor(&self) -> Option<Zxid> {
+        self.model.znode(ANCHOR, self.model.last).map(|znode| znode.czxid)
+    }
+
+    /// Whether every server with txns has that znode, so that all trees have one in common.
+    pub(crate) fn is_anchored(&self) -> bool {
+        let Durability { logged, durable, .. } = &self.durability;
+        let has = |anchor, node: usize| logged[node] == Zxid::ZERO || self.lineage.holds(durable[node], anchor);
+        self.anchor().is_some_and(|anchor| (0..logged.len()).all(|node| has(anchor, node)))
+    }
+
+    /// Whether `other` has flushed all txns of `node`, and joined every epoch that `node` has accepted.
+    pub(crate) fn has_all_of(&self, other: usize, node: usize) -> bool {
+        self.lineage.holds(self.durability.durable[other], self.durability.logged[node])
+            && self.promises.has_overtaken(other, node)
+    }
+
+    /// A server has lost txns that it had flushed, and perhaps its epochs.
+    pub(crate) fn lost_files(&mut self, node: usize, with_epochs: bool) {
+        self.durability.lose(node);
+        if with_epochs {
+            self.promises.forget(node);
+        }
     }
 
     pub(crate) fn appended(&mut self, node: usize, txns: &[LoggedTxn]) {
@@ -185,11 +215,17 @@ impl Invariants {
 
     /// A server reports its role.
     pub(crate) fn role_reported(&mut self, node: usize, role_status: &RoleStatus) {
+        if role_status.mode == Mode::Standalone {
+            self.leaders.established(node, 0, self.leaders.leads(node, 0));
+            self.lineage.begin_standalone(role_status.since);
+        }
         if role_status.mode == Mode::Leader {
             let last = self.durability.logged[node];
             let told_before = !self.leader_epochs.insert((node, role_status.epoch));
             if self.leaders.established(node, role_status.epoch, told_before) {
-                self.leaders.has_all(&self.lineage, role_status.epoch, last, self.agreement.committed);
+                if !self.begins_standalone || last > Zxid::ZERO {
+                    self.leaders.has_all(&self.lineage, role_status.epoch, last, self.agreement.committed);
+                }
                 self.lineage.begin(role_status.epoch, last);
                 let members = self.members.of(&self.lineage, self.agreement.committed, last);
                 self.durability.committed(&self.lineage, &name(node), last, &members);

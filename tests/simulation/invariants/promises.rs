@@ -22,16 +22,26 @@ impl Promises {
         Self { accepted: zero.clone(), joined: zero.clone(), invited: zero }
     }
 
-    /// A server starts with these epochs.
-    pub(super) fn started(&mut self, node: usize, epochs: Epochs) {
+    /// A server starts with these epochs. Without its database it has joined none.
+    pub(super) fn started(&mut self, node: usize, epochs: Epochs, is_lost: bool) {
         assert!(
-            epochs.accepted >= self.accepted[node] && epochs.current >= self.joined[node],
+            epochs.accepted.max(0) >= self.accepted[node] && (epochs.current >= self.joined[node] || is_lost),
             "[promises] server {} starts with {epochs:?}, and has promised {} and joined {}",
             node + 1,
             self.accepted[node],
             self.joined[node]
         );
         (self.accepted[node], self.joined[node]) = (epochs.accepted, epochs.current);
+    }
+
+    /// A fault has removed or replaced a server's epoch files.
+    pub(super) fn forget(&mut self, node: usize) {
+        (self.accepted[node], self.joined[node], self.invited[node]) = (-1, -1, 0);
+    }
+
+    /// Whether `other` has joined every epoch that `node` has accepted.
+    pub(super) fn has_overtaken(&self, other: usize, node: usize) -> bool {
+        self.joined[other] >= self.accepted[node]
     }
 
     /// Whether a server has ever joined an epoch.

@@ -1,0 +1,100 @@
+//! Faults that make a server forget what it has flushed, within the assumptions of docs/replication.md. Beyond them writes can be
+//! lost; the exhaustive search checks what zkd does then.
+
+use std::rc::Rc;
+
+use zkd::ids::Zxid;
+use zkd::storage::last_logged::write_last_logged;
+
+use super::plan::{node as node_of, sid};
+use super::server::Death;
+use super::support::disk::SimDisk;
+use super::support::storage::{remove_logs, remove_text_files};
+use super::world::World;
+
+/// What happens to the files of a server while it is down.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Loss {
+    /// `dataLogDir` is empty, and the server notices that.
+    Log,
+    /// Both directories are empty. With `db.autocreate=false` the server does not take that for a new database.
+    Disk { autocreate: bool },
+    /// The directories are replaced by an earlier copy.
+    OldDisk,
+    /// Only Apache's files are left.
+    TextFiles,
+}
+
+impl World {
+    /// Stops a server, and removes or replaces files. Only one server at a time recovers from that.
+    pub(crate) fn lose_files(&mut self, node: usize) {
+        let server = &self.servers[node];
+        if self.recovering.is_some() || server.is_lost || server.is_standalone || !self.invariants.is_anchored() {
+            return;
+        }
+        let loss = match self.random.u32(0..6) {
+            0 => Loss::Log,
+            1 => Loss::Disk { autocreate: self.random.bool() },
+            2 => Loss::TextFiles,
+            _ => Loss::OldDisk,
+        };
+        if self.servers[node].process.is_some() {
+            self.die(node, Death::PowerCut);
+        }
+        if loss == Loss::OldDisk && self.servers[node].old_disk.is_none() {
+            let server = &mut self.servers[node];
+            server.old_disk = Some((server.disk.copy(), server.committed));
+            return;
+        }
+        if !self.is_tolerated(node, loss) {
+            return;
+        }
+        self.trace(|world| format!("{} loses files: {loss:?}", world.name(node)));
+        self.recovering = Some(node);
+        let server = &mut self.servers[node];
+        server.disk.set_full(false);
+        server.disk.set_fuse(None);
+        match loss {
+            Loss::Log => {
+                write_last_logged(&*server.disk, self.invariants.durability.flushed_on(node), "")
+                    .expect("a disk that works");
+                remove_logs(&server.disk);
+                server.is_lost = true;
+            }
+            Loss::Disk { autocreate } => {
+                (server.disk, server.committed) = (Rc::default(), Zxid::ZERO);
+                (server.autocreate, server.is_lost) = (autocreate, !autocreate);
+            }
+            Loss::OldDisk => {
+                let (disk, committed): (SimDisk, _) = server.old_disk.take().expect("a copy");
+                (server.disk, server.committed) = (Rc::new(disk), committed);
+            }
+            Loss::TextFiles => {
+                remove_text_files(&server.disk);
+                server.committed = Zxid::ZERO;
+                return;
+            }
+        }
+        self.invariants.lost_files(node, loss != Loss::Log);
+    }
+
+    /// Whether zkd promises to lose nothing and to find a leader after this loss.
+    fn is_tolerated(&self, node: usize, loss: Loss) -> bool {
+        let mut configurations = self.configurations_of(0..self.servers.len());
+        configurations.extend(self.plan.new_lines.clone());
+        let is_other = |other| other != sid(node) && self.can_vote(node_of(other));
+        let has_quorum = configurations.iter().all(|members| members.is_quorum(is_other));
+        let mut others =
+            configurations.iter().flat_map(|members| members.voters()).map(node_of).filter(|other| *other != node);
+        match loss {
+            // `ensembleRecord` is what makes a change of the static configuration safe.
+            Loss::TextFiles => self.plan.new_lines.is_none(),
+            // What a standalone server has committed is on its disk alone, until the others have copied it.
+            Loss::Log if !self.plan.begins_standalone => has_quorum,
+            // The server cannot tell what it has promised, or acknowledged. So all others must know it.
+            Loss::Log | Loss::Disk { .. } | Loss::OldDisk => {
+                has_quorum && others.all(|other| self.invariants.has_all_of(other, node))
+            }
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The phase after the faults: an arbitrary quorum works, and the other servers stay down or cut off. The quorum must find a leader
+//! within a bound, under the conditions of docs/replication.md.
+
+use std::collections::BTreeSet;
+
+use zkd::ids::Sid;
+use zkd::peer::Mode;
+use zkd::zab::{Ensemble, EnsembleRecord};
+
+use super::network::{DIAL_TIMEOUT, TCP_TIMEOUT_MAX};
+use super::plan::{node as node_of, sid};
+use super::schedule::{Us, ms};
+use super::server::Death;
+use super::world::{Phase, World};
+
+/// Which servers work.
+#[derive(Default)]
+pub(crate) struct Survival {
+    survivors: BTreeSet<usize>,
+    /// Servers that do not start again. The other non-survivors run, and reach no survivor.
+    down: BTreeSet<usize>,
+}
+
+impl World {
+    /// Chooses the survivors, and takes the others away.
+    pub(crate) fn begin_survival(&mut self) {
+        self.enter(Phase::Survival);
+        self.complete_quorum();
+        for node in (0..self.servers.len()).filter(|node| !self.survival.survivors.contains(node)).collect::<Vec<_>>() {
+            let death = [None, Some(Death::Kill), Some(Death::PowerCut)][self.random.usize(0..3)];
+            let Some(death) = death else { continue };
+            self.survival.down.insert(node);
+            if self.servers[node].process.is_some() {
+                self.die(node, death);
+            }
+        }
+        self.isolate_survivors();
+    }
+
+    /// Whether the survivors have a leader. A reconfiguration that was in flight can call for more of them; then their time
+    /// begins anew.
+    pub(crate) fn have_survivors_a_leader(&mut self) -> bool {
+        if self.complete_quorum() {
+            self.isolate_survivors();
+            self.phase_since = self.now;
+        }
+        let role = |node: usize| self.servers[node].process.as_ref().map(|_| &self.invariants.role_status[node]);
+        self.survival.survivors.iter().filter_map(|node| role(*node)).filter(|role| role.mode == Mode::Leader).any(
+            |leader| {
+                let serves = |sid| {
+                    let node = node_of(sid);
+                    self.survival.survivors.contains(&node) && role(node).is_some_and(|role| role.epoch == leader.epoch)
+                };
+                leader.membership.as_ref().is_some_and(|members| self.is_quorum(members.committed(), serves))
+            },
+        )
+    }
+
+    /// Whether all servers together are no quorum: a reconfiguration has made one indispensable that has lost its data. Then zkd
+    /// waits for an operator.
+    pub(crate) fn is_quorum_lost(&self) -> bool {
+        let is_hopeless = self.plan.reconfigures && self.servers.iter().any(|server| server.is_lost);
+        is_hopeless && !self.are_survivors_a_quorum() && self.now - self.phase_since > self.survival_bound() / 2
+    }
+
+    /// How long the survivors may take. Silent servers are noticed only by timeouts: one wait for TCP, one for a leader that is
+    /// gone, and one for each candidate that is tried. After a partition nobody connects before a vote is due again.
+    pub(crate) fn survival_bound(&self) -> Us {
+        let (timing, tick_ms) = (self.plan.timing, self.plan.tick_ms);
+        let limits = timing.init_limit.max(timing.connect_limit) + timing.sync_limit;
+        let resend_ms =
+            timing.election.resend_max_ms.min(self.plan.faults_until / 500).max(timing.election.resend_min_ms);
+        let each_candidate = ms(tick_ms + 6 * timing.election.finalize_ms) + DIAL_TIMEOUT;
+        TCP_TIMEOUT_MAX + ms(tick_ms * u64::from(limits) + resend_ms) + each_candidate * self.servers.len() as u64
+    }
+
+    pub(crate) fn is_left_down(&self, node: usize) -> bool {
+        self.phase == Phase::Survival && self.survival.down.contains(&node)
+    }
+
+    /// Adds random servers until the survivors are a quorum of every configuration that one of them requires. Returns whether it
+    /// has added any.
+    fn complete_quorum(&mut self) -> bool {
+        let before = self.survival.survivors.len();
+        let mut others: Vec<_> =
+            (0..self.servers.len()).filter(|node| !self.survival.survivors.contains(node)).collect();
+        self.random.shuffle(&mut others);
+        while !self.are_survivors_a_quorum()
+            && let Some(node) = others.pop()
+        {
+            self.trace(|world| format!("{} is among the survivors", world.name(node)));
+            self.survival.survivors.insert(node);
+            self.survival.down.remove(&node);
+            self.revive(node);
+        }
+        self.survival.survivors.len() > before
+    }
+
+    fn are_survivors_a_quorum(&self) -> bool {
+        let survivors = &self.survival.survivors;
+        let votes = |sid| survivors.contains(&node_of(sid)) && self.can_vote(node_of(sid));
+        let mut configurations = self.configurations_of(survivors.iter().copied());
+        if self.plan.reconfigures {
+            configurations.push(self.invariants.members.in_force.clone());
+        }
+        // Servers that have given way wait for the one with the data.
+        let has_data = !self.plan.begins_standalone || survivors.contains(&0);
+        has_data && !survivors.is_empty() && configurations.iter().all(|members| self.is_quorum(members, votes))
+    }
+
+    fn is_quorum(&self, members: &Ensemble, is_in: impl Fn(Sid) -> bool) -> bool {
+        let is_allowed = |node| members.is_voter(sid(node)) && is_in(sid(node)) && !self.plan.reconfigures;
+        members.is_quorum(&is_in) || self.allowed_alone().is_some_and(is_allowed)
+    }
+
+    /// Whether a server has its data, and does not take itself for an observer.
+    pub(crate) fn can_vote(&self, node: usize) -> bool {
+        !self.servers[node].is_lost && !self.servers[node].members.committed().is_observer(sid(node))
+    }
+
+    /// The configurations in the files of these servers, without those that one of them knows to be outdated.
+    pub(crate) fn configurations_of(&self, nodes: impl Iterator<Item = usize> + Clone) -> Vec<Ensemble> {
+        let servers = nodes.map(|node| &self.servers[node]);
+        let newest = servers.clone().map(|server| server.members.committed().version()).max().unwrap_or(0);
+        let of_server = servers.flat_map(|server| {
+            let record = EnsembleRecord::load(&*server.disk).expect("a disk that can be read").expect("a valid record");
+            server.members.configurations().cloned().chain(record.configurations).collect::<Vec<_>>()
+        });
+        of_server.filter(|members| members.version() >= newest).collect()
+    }
+
+    fn isolate_survivors(&mut self) {
+        self.heal();
+        let (servers, survivors) = (self.servers.len(), self.survival.survivors.clone());
+        self.block(|from, to| from < servers && to < servers && survivors.contains(&from) != survivors.contains(&to));
+    }
+}
