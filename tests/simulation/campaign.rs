@@ -7,12 +7,18 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use super::search::{Bound, search};
 use super::world::World;
 
 /// Seeds that once showed a bug, each with a description of it.
 const REGRESSIONS: &str = include_str!("regressions.txt");
 /// Seeds that `cargo test` runs.
 const TEST_SEEDS: u64 = 40;
+/// The part of the exhaustive search that `cargo test` runs.
+const TEST_BOUNDS: [Bound; 2] =
+    [Bound { servers: 2, restarts: 2, delays: 0 }, Bound { servers: 3, restarts: 1, delays: 0 }];
+/// The search ends after so many failures.
+const SEARCH_FAILURES_MAX: usize = 10;
 /// How often a campaign prints its progress.
 const REPORT_EVERY: Duration = Duration::from_secs(20);
 
@@ -23,6 +29,8 @@ pub(crate) struct Options {
     pub(crate) trace: bool,
     /// `--list`: a test harness asks for the names of the tests.
     pub(crate) list: bool,
+    /// Run the exhaustive search instead of seeds.
+    pub(crate) search: Option<Bound>,
     from: u64,
     seeds: Option<u64>,
     minutes: Option<u64>,
@@ -37,6 +45,7 @@ impl Options {
             seed: None,
             trace: false,
             list: false,
+            search: None,
             from: 1,
             seeds: None,
             minutes: None,
@@ -54,6 +63,15 @@ impl Options {
                 "--seeds" => options.seeds = Some(number()?),
                 "--minutes" => options.minutes = Some(number()?),
                 "--threads" => options.threads = usize::try_from(number()?).map_err(|error| error.to_string())?.max(1),
+                "--search" | "--restarts" | "--delays" => {
+                    let number = usize::try_from(number()?).map_err(|error| error.to_string())?;
+                    let bound = options.search.get_or_insert(Bound { servers: 3, restarts: 5, delays: 0 });
+                    match arg.as_str() {
+                        "--search" => bound.servers = number,
+                        "--restarts" => bound.restarts = number,
+                        _ => bound.delays = number,
+                    }
+                }
                 "--trace" => options.trace = true,
                 "--until-failure" => options.until_failure = true,
                 "--list" => options.list = true,
@@ -130,6 +148,13 @@ pub(crate) fn replay(seed: u64, trace: bool) -> ExitCode {
     }
 }
 
+/// Runs the exhaustive search.
+pub(crate) fn run_search(bound: Bound, options: &Options) -> ExitCode {
+    keep_panics();
+    let failures_max = if options.trace || options.until_failure { 1 } else { SEARCH_FAILURES_MAX };
+    if search(bound, options.threads, failures_max, options.trace) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
 /// A run over many seeds.
 pub(crate) struct Campaign {
     options: Options,
@@ -169,6 +194,9 @@ impl Campaign {
         if is_test {
             self.regressions();
             self.same_seed_same_bytes();
+            if !TEST_BOUNDS.iter().all(|bound| search(*bound, self.options.threads, SEARCH_FAILURES_MAX, false)) {
+                return ExitCode::FAILURE;
+            }
         }
         std::thread::scope(|scope| {
             for _ in 0..self.options.threads {

@@ -22,6 +22,7 @@ mod quorum;
 mod recovery;
 mod requests;
 mod schedule;
+mod search;
 mod server;
 #[path = "../support/mod.rs"]
 mod support;
@@ -43,6 +44,9 @@ fn main() -> ExitCode {
     };
     if options.list {
         return ExitCode::SUCCESS;
+    }
+    if let Some(bound) = options.search {
+        return campaign::run_search(bound, &options);
     }
     match options.seed {
         Some(seed) => campaign::replay(seed, options.trace),

@@ -1,0 +1,526 @@
+//! The servers of a search. Nothing is random: each message takes a millisecond unless the search makes it late, and disks
+//! take no time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use zkd::auth::AuthRules;
+use zkd::config::ServerSpec;
+use zkd::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
+use zkd::jute::JuteWrite;
+use zkd::peer::{
+    EnsembleRules, Input, LearnerPort, Mode, OracleAnswer, Output, PeerRules, QuorumPeer, ReaperRules, RecoveredState,
+    SnapshotRules, StateMachine,
+};
+use zkd::pipeline::PrepareRules;
+use zkd::proto::{ConnectRequest, OPEN_ACL, OpCode, RequestHeader};
+use zkd::session::SessionTimeoutBounds;
+use zkd::storage::recovery::RecoveryOptions;
+use zkd::tree::{TreeOptions, TtlEncoding};
+use zkd::zab::{ElectionRules, Ensemble, Membership, Notification};
+
+use crate::support::client_port::ClientPort;
+use crate::support::disk::SimDisk;
+use crate::support::environment::{ConnId, Environment, LEADER_END, LEARNER_END, Work};
+use crate::support::executor::OutputExecutor;
+use crate::support::log_writer::LogFiles;
+use crate::support::quorum_port::{QuorumPort, QuorumPortExecutor};
+use crate::support::storage::{OpenOptions, Storage, remove_logs};
+
+/// With more events than this, a run is in an endless loop.
+const EVENTS_MAX: u64 = 200_000;
+
+/// A message that is late. Later ones on its connection wait for it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Delay {
+    pub(super) message: usize,
+    pub(super) ms: u64,
+}
+
+/// Something that happens to one process.
+enum Event {
+    Input(Input),
+    Work(Work),
+    Tick,
+    /// A notification of this server, with the number of its process.
+    Vote(u8, u32, Notification),
+    /// An attempt to connect to this server's election port ends.
+    DialElection(u8),
+    /// An attempt to connect to this server's quorum port ends.
+    DialLeader(u8, LinkId),
+    /// Bytes arrive at this end of a quorum connection; `None` is its end.
+    Stream(ConnId, usize, Option<Vec<u8>>),
+}
+
+#[derive(Default)]
+struct Machine {
+    disk: Rc<SimDisk>,
+    committed: Zxid,
+    boot: u32,
+    process: Option<Process>,
+}
+
+struct Process {
+    peer: QuorumPeer,
+    storage: Storage,
+    quorum_port: QuorumPort,
+    role: (Mode, Epoch),
+    /// The servers to which it has an election connection, each with the number of its process.
+    connected: BTreeMap<u8, u32>,
+    dialling: BTreeSet<u8>,
+    tick_at_ms: u64,
+}
+
+/// One end of a quorum connection.
+#[derive(Clone, Copy)]
+struct End {
+    id: u8,
+    boot: u32,
+    link: LinkId,
+    is_open: bool,
+}
+
+pub(super) struct World {
+    now_ms: u64,
+    machines: Vec<Machine>,
+    connections: Vec<[End; 2]>,
+    /// Events by their time and their number, each with the server and the number of its process.
+    events: BTreeMap<(u64, u64), (u8, u32, Event)>,
+    scheduled: u64,
+    /// When the last message arrives, for each sender, receiver, and whether it is a vote.
+    arrivals: BTreeMap<(u8, u8, bool), u64>,
+    messages: usize,
+    delays: Vec<Delay>,
+    allowed: Option<u8>,
+    /// Whether outputs are printed.
+    is_traced: bool,
+}
+
+impl World {
+    pub(super) fn new(servers: usize, is_traced: bool) -> Self {
+        Self {
+            now_ms: 0,
+            machines: (0..servers).map(|_| Machine::default()).collect(),
+            connections: Vec::new(),
+            events: BTreeMap::new(),
+            scheduled: 0,
+            arrivals: BTreeMap::new(),
+            messages: 0,
+            delays: Vec::new(),
+            allowed: None,
+            is_traced,
+        }
+    }
+
+    pub(super) const fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
+    /// The number of messages since [`World::count_messages`].
+    pub(super) const fn messages(&self) -> usize {
+        self.messages
+    }
+
+    /// From now on messages are counted, and these are late.
+    pub(super) fn count_messages(&mut self, delays: &[Delay]) {
+        (self.messages, self.delays) = (0, delays.to_vec());
+    }
+
+    /// From now on there is an oracle, and it allows this server to serve alone.
+    pub(super) fn allow(&mut self, id: u8) {
+        self.allowed = Some(id);
+        (1..=2).for_each(|id| self.ask_oracle(id));
+    }
+
+    fn ask_oracle(&mut self, id: u8) {
+        let answer = |allowed| if allowed == id { OracleAnswer::Yes { until_ms: u64::MAX } } else { OracleAnswer::No };
+        if let Some(answer) = self.allowed.map(answer) {
+            self.give(id, Input::Oracle(answer));
+        }
+    }
+
+    pub(super) fn start(&mut self, id: u8, voters: &[u8]) {
+        let auth = Arc::new(AuthRules::default());
+        let options = OpenOptions {
+            recovery: RecoveryOptions { is_ensemble_member: true, ..RecoveryOptions::default() },
+            is_member: true,
+            tree: TreeOptions { hash_seed: 1, ttl_encoding: TtlEncoding::None, digest: true },
+            history_txns: 500,
+            log_files: LogFiles::Exact,
+        };
+        let now = self.clock();
+        let machine = self.machine(id);
+        let (storage, state) = Storage::open(&machine.disk, &options, Arc::clone(&auth)).expect("a server that starts");
+        let seed = u64::from(id) << 32 | u64::from(machine.boot);
+        let peer = QuorumPeer::new(
+            rules(id, voters, auth, seed),
+            RecoveredState { committed: machine.committed, ..state },
+            now,
+        );
+        let (quorum_port, connected, dialling) = Default::default();
+        machine.process =
+            Some(Process { peer, storage, quorum_port, role: (Mode::Looking, 0), connected, dialling, tick_at_ms: 0 });
+        self.ask_oracle(id);
+        self.carry_out_outputs(id);
+    }
+
+    /// Ends a process. Its peers are told, unless it `is_silent`.
+    pub(super) fn kill(&mut self, id: u8, is_silent: bool) {
+        let machine = self.machine(id);
+        let Some(process) = machine.process.take() else { return };
+        (machine.committed, machine.boot) = (process.peer.known_committed(), machine.boot + 1);
+        for conn in 0..self.connections.len() {
+            for end in (0..2).filter(|end| self.connections[conn][*end].id == id).collect::<Vec<_>>() {
+                self.connections[conn][end].is_open &= !is_silent;
+                self.hang_up(conn, end);
+            }
+        }
+        for other in process.connected.into_keys().filter(|_| !is_silent) {
+            self.disconnect(other, id);
+        }
+    }
+
+    pub(super) fn lose_log(&mut self, id: u8) {
+        remove_logs(&self.machine(id).disk);
+    }
+
+    pub(super) fn lose_disk(&mut self, id: u8) {
+        let machine = self.machine(id);
+        (machine.disk, machine.committed) = (Rc::default(), Zxid::ZERO);
+    }
+
+    /// A client of this server opens a session, and creates a znode. Returns whether it gets both responses.
+    pub(super) fn create(&mut self, id: u8, path: &str) -> bool {
+        let (mut connect, mut create) = (Vec::new(), Vec::new());
+        let (last_zxid_seen, session, password) = (Zxid::ZERO, SessionId::NONE, Some(&[0; 16][..]));
+        ConnectRequest { protocol_version: 0, last_zxid_seen, timeout_ms: 40_000, session, password, read_only: None }
+            .encode(&mut connect);
+        RequestHeader { xid: 1, op: OpCode::CREATE }.encode(&mut create);
+        create.ustring(path);
+        create.buffer(None);
+        create.extend_from_slice(OPEN_ACL.as_bytes());
+        create.int(0);
+        let mut port = ClientPort::new(Arc::clone(&self.storage(id).database));
+        let connection = ConnectionId(self.scheduled);
+        port.serves = true;
+        port.open(connection);
+        [connect, create].iter().all(|request| {
+            let mut frame = Vec::new();
+            frame.buffer(Some(request));
+            port.receive(connection, &frame);
+            port.read(connection, self.now_ms).into_iter().for_each(|input| self.give(id, input));
+            self.run_until(self.now_ms + 20, |_| false);
+            port.write(connection).is_some_and(|(response, _)| !response.is_empty())
+        })
+    }
+
+    /// Handles events until `is_done`, and returns whether that was in time.
+    pub(super) fn run_until(&mut self, until_ms: u64, mut is_done: impl FnMut(&Self) -> bool) -> bool {
+        while !is_done(self) {
+            let Some(next) = self.events.first_entry().filter(|next| next.key().0 <= until_ms) else {
+                self.now_ms = until_ms;
+                return false;
+            };
+            let ((at_ms, _), (id, boot, event)) = next.remove_entry();
+            self.now_ms = at_ms;
+            assert!(self.scheduled < EVENTS_MAX, "[liveness] {EVENTS_MAX} events, and no end: {}", self.describe());
+            self.handle(id, boot, event);
+        }
+        true
+    }
+
+    /// Whether nothing but timers is pending.
+    pub(super) fn is_quiet(&self) -> bool {
+        self.events.values().all(|(_, _, event)| matches!(event, Event::Tick))
+    }
+
+    pub(super) fn mode(&self, id: u8) -> Option<Mode> {
+        self.process(id).map(|process| process.role.0)
+    }
+
+    pub(super) fn epoch(&self, id: u8) -> Option<Epoch> {
+        self.process(id).map(|process| process.role.1)
+    }
+
+    pub(super) fn serves(&self, id: u8) -> bool {
+        self.mode(id).is_some_and(|mode| mode != Mode::Looking)
+    }
+
+    pub(super) fn has(&self, id: u8, path: &str) -> bool {
+        self.process(id).is_some_and(|process| process.storage.database.read().tree().find(path).is_some())
+    }
+
+    pub(super) fn describe(&self) -> String {
+        let role = |process: &Process| format!("{} {}", process.role.0.name(), process.role.1);
+        self.machines
+            .iter()
+            .map(|machine| machine.process.as_ref().map_or_else(|| "down".to_owned(), role))
+            .collect::<Vec<_>>()
+            .join(", ")
+    }
+
+    fn clock(&self) -> Now {
+        Now { steady_ms: self.now_ms, wall_ms: self.now_ms.cast_signed() }
+    }
+
+    fn machine(&mut self, id: u8) -> &mut Machine {
+        &mut self.machines[usize::from(id) - 1]
+    }
+
+    fn process(&self, id: u8) -> Option<&Process> {
+        self.machines[usize::from(id) - 1].process.as_ref()
+    }
+
+    fn running(&mut self, id: u8) -> &mut Process {
+        self.machine(id).process.as_mut().expect("a process that runs")
+    }
+
+    fn schedule(&mut self, at_ms: u64, id: u8, boot: u32, event: Event) {
+        self.scheduled += 1;
+        self.events.insert((at_ms, self.scheduled), (id, boot, event));
+    }
+
+    /// Schedules something that crosses the network from `from` to `to`, for this process.
+    fn post(&mut self, (from, to): (u8, u8), (id, boot): (u8, u32), event: Event) {
+        let late_ms = self.delays.iter().find(|delay| delay.message == self.messages).map_or(0, |delay| delay.ms);
+        self.messages += 1;
+        let is_election = !matches!(event, Event::Stream(..) | Event::DialLeader(..));
+        let arrival = self.arrivals.entry((from, to, is_election)).or_default();
+        *arrival = (self.now_ms + 1 + late_ms).max(*arrival);
+        let at_ms = *arrival;
+        self.schedule(at_ms, id, boot, event);
+    }
+
+    /// The election connection of `id` to `gone` ends.
+    fn disconnect(&mut self, id: u8, gone: u8) {
+        let machine = self.machine(id);
+        let boot = machine.boot;
+        if machine.process.as_mut().is_some_and(|process| process.connected.remove(&gone).is_some()) {
+            self.post((gone, id), (id, boot), Event::Input(Input::Reachable(Sid(gone), false)));
+        }
+    }
+
+    fn handle(&mut self, id: u8, boot: u32, event: Event) {
+        if self.process(id).is_none() || self.machine(id).boot != boot {
+            // A machine resets the connections of a process that is gone.
+            match event {
+                Event::Stream(conn, end, Some(_)) => self.transmit(conn, end, None),
+                Event::Vote(from, ..)
+                    if self.process(from).is_some_and(|from| from.connected.get(&id) == Some(&boot)) =>
+                {
+                    self.disconnect(from, id);
+                }
+                _ => {}
+            }
+            return;
+        }
+        match event {
+            Event::Input(input) => self.input(id, input),
+            Event::Work(work) => self.finish(id, work),
+            Event::Tick => {
+                let now_ms = self.now_ms;
+                let process = self.running(id);
+                if process.tick_at_ms <= now_ms {
+                    process.tick_at_ms = 0;
+                    self.input(id, Input::Tick);
+                }
+            }
+            Event::Vote(from, from_boot, vote) => {
+                if self.running(id).connected.get(&from).is_none_or(|boot| *boot == from_boot) {
+                    self.input(id, Input::Notified(Sid(from), vote));
+                }
+            }
+            Event::DialElection(to) => self.connect_for_elections(id, to),
+            Event::DialLeader(to, link) => self.connect_to_leader(id, to, link),
+            Event::Stream(conn, end, bytes) => self.receive(conn, end, bytes),
+        }
+    }
+
+    fn input(&mut self, id: u8, input: Input) {
+        let now = self.clock();
+        self.running(id).peer.handle(now, input, &mut Vec::new());
+        self.carry_out_outputs(id);
+    }
+
+    fn carry_out_outputs(&mut self, id: u8) {
+        while let Some(output) = self.running(id).peer.poll_output() {
+            self.carry_out(id, output);
+        }
+        let (now_ms, boot) = (self.now_ms, self.machine(id).boot);
+        let process = self.running(id);
+        if let Some(at_ms) = process.peer.next_deadline().map(|at_ms| at_ms.max(now_ms + 1))
+            && (process.tick_at_ms == 0 || at_ms < process.tick_at_ms)
+        {
+            process.tick_at_ms = at_ms;
+            self.schedule(at_ms, id, boot, Event::Tick);
+        }
+    }
+
+    fn connect_for_elections(&mut self, id: u8, to: u8) {
+        self.running(id).dialling.remove(&to);
+        if self.running(id).connected.contains_key(&to) {
+            return;
+        }
+        if self.process(to).is_none() {
+            return self.give(id, Input::Reachable(Sid(to), false));
+        }
+        for (here, there) in [(id, to), (to, id)] {
+            let (boot, own_boot) = (self.machine(there).boot, self.machine(here).boot);
+            self.running(here).connected.insert(there, boot);
+            self.post((there, here), (here, own_boot), Event::Input(Input::Reachable(Sid(there), true)));
+        }
+    }
+
+    fn connect_to_leader(&mut self, id: u8, to: u8, link: LinkId) {
+        if self.process(to).is_none_or(|process| process.quorum_port.listens.is_none()) {
+            return self.give(id, Input::LeaderGone(link));
+        }
+        let (conn, accepted) = (self.connections.len(), self.running(to).quorum_port.next_link());
+        let ends =
+            [(id, link), (to, accepted)].map(|(id, link)| End { id, boot: self.machine(id).boot, link, is_open: true });
+        self.connections.push(ends);
+        self.learner_connected(to, accepted, conn);
+        self.leader_connected(id, link, conn);
+    }
+
+    fn transmit(&mut self, conn: ConnId, end: usize, bytes: Option<Vec<u8>>) {
+        let (from, to) = (self.connections[conn][end], self.connections[conn][1 - end]);
+        self.post((from.id, to.id), (to.id, to.boot), Event::Stream(conn, 1 - end, bytes));
+    }
+
+    fn receive(&mut self, conn: ConnId, end: usize, bytes: Option<Vec<u8>>) {
+        let End { id, link, is_open, .. } = self.connections[conn][end];
+        self.connections[conn][end].is_open &= bytes.is_some();
+        match (end, bytes) {
+            _ if !is_open => {}
+            (LEADER_END, None) => self.learner_lost(id, link),
+            (LEARNER_END, None) => self.leader_lost(id, link),
+            (LEADER_END, Some(bytes)) => {
+                let packets = self.quorum_port(id).packets(link, &bytes);
+                packets.into_iter().for_each(|packets| self.give(id, Input::FromLearner(link, packets)));
+            }
+            (_, bytes) => {
+                let arrivals = self.quorum_port(id).arrivals(link, &bytes.unwrap_or_default());
+                arrivals.into_iter().for_each(|(messages, _)| self.give(id, Input::FromLeader(link, messages)));
+            }
+        }
+    }
+}
+
+impl Environment for World {
+    type Node = u8;
+
+    fn storage(&mut self, id: u8) -> &mut Storage {
+        &mut self.running(id).storage
+    }
+
+    fn quorum_port(&mut self, id: u8) -> &mut QuorumPort {
+        &mut self.running(id).quorum_port
+    }
+
+    fn give(&mut self, id: u8, input: Input) {
+        let boot = self.machine(id).boot;
+        if self.process(id).is_some() {
+            self.schedule(self.now_ms, id, boot, Event::Input(input));
+        }
+    }
+
+    fn plan(&mut self, id: u8, work: Work) {
+        let boot = self.machine(id).boot;
+        self.schedule(self.now_ms, id, boot, Event::Work(work));
+    }
+
+    fn before_output(&mut self, id: u8, output: &Output) {
+        if self.is_traced {
+            let text = match output {
+                Output::Notify(to, heard) => format!("to {}: {:?} {:?}", to.0, heard.state, heard.vote),
+                other => format!("{other:?}"),
+            };
+            println!("{:>6} S{id} {text:.160}", self.now_ms);
+        }
+        if let Output::RoleStatus(status) = output {
+            self.running(id).role = (status.mode, status.epoch);
+        }
+    }
+
+    /// Without `reconfigEnabled` no file is written.
+    fn write_members(&mut self, _id: u8, _members: Membership) {}
+
+    /// As at the real port, a message without a connection is dropped: the server repeats it once it is connected.
+    fn notify(&mut self, id: u8, Sid(to): Sid, notification: &Notification) {
+        let boot = self.machine(id).boot;
+        let process = self.running(id);
+        match process.connected.get(&to).copied() {
+            Some(to_boot) => self.post((id, to), (to, to_boot), Event::Vote(id, boot, notification.clone())),
+            None if process.dialling.insert(to) => self.post((id, to), (id, boot), Event::DialElection(to)),
+            None => {}
+        }
+    }
+
+    fn dial(&mut self, id: u8, link: LinkId, Sid(to): Sid, _port: LearnerPort) {
+        let boot = self.machine(id).boot;
+        self.post((id, to), (id, boot), Event::DialLeader(to, link));
+    }
+
+    fn send(&mut self, conn: ConnId, end: usize, bytes: Vec<u8>) {
+        if self.connections[conn][end].is_open {
+            self.transmit(conn, end, Some(bytes));
+        }
+    }
+
+    fn hang_up(&mut self, conn: ConnId, end: usize) {
+        if std::mem::take(&mut self.connections[conn][end].is_open) {
+            self.transmit(conn, end, None);
+        }
+    }
+}
+
+/// The settings of the sample configuration.
+fn rules(id: u8, voters: &[u8], auth: Arc<AuthRules>, seed: u64) -> PeerRules {
+    let servers = voters.iter().filter_map(|id| ServerSpec::parse(*id, "h:1:2"));
+    PeerRules {
+        sid: Sid(id),
+        tick_ms: 2000,
+        session_timeouts: SessionTimeoutBounds { min_ms: 4000, max_ms: 40_000 },
+        prepare: PrepareRules {
+            auth,
+            extended_types: false,
+            enforce_quota: false,
+            namespaces: Arc::default(),
+            reconfig_enabled: false,
+            digest: true,
+            close_session_txn: true,
+            record_bytes_max: RecoveryOptions::default().body_bytes_max,
+            epoch_rolls_over: false,
+        },
+        metrics: Arc::default(),
+        snapshots: SnapshotRules { txns: 100_000, bytes: 0 },
+        reaper: ReaperRules { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
+        seed,
+        ensemble: Some(EnsembleRules {
+            membership: Membership::settled(Ensemble::new(0, servers)),
+            standalone_enabled: false,
+            several_addresses: false,
+            init_limit: 10,
+            sync_limit: 5,
+            connect_limit: 0,
+            election: ElectionRules::default(),
+            leader_serves: true,
+            history_txns: 500,
+            force_snapshot: false,
+            ack_latency_every: 0,
+            snap_syncs_max: 10,
+            diff_syncs_max: 100,
+            sync_from_log: true,
+            connect_retry_ms: 100,
+            observer_writes: true,
+            observer_reconnect_ms: 0,
+            observer_masters: false,
+            observer_delay_ms: 200,
+            local_sessions: false,
+            local_sessions_upgrade: false,
+            read_only_mode: false,
+        }),
+    }
+}
