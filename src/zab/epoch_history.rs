@@ -57,9 +57,10 @@ impl EpochHistory {
         &self.starts
     }
 
-    /// Adds a new epoch. It replaces an earlier attempt with the same number, and all epochs after that.
+    /// Adds a new epoch. It replaces an earlier attempt with the same number, and all epochs after that. Epochs that began after
+    /// a later txn are not in this history either: a learner records them before it has their txns.
     pub fn begin(&mut self, start: EpochStart) {
-        self.starts.retain(|earlier| earlier.epoch < start.epoch);
+        self.starts.retain(|earlier| earlier.epoch < start.epoch && earlier.after <= start.after);
         self.starts.push(start);
         if self.starts.len() > EPOCHS_MAX {
             self.starts.remove(0);
