@@ -71,8 +71,8 @@ struct Candidacy {
     /// When a vote changed last, ms.
     changed_ms: u64,
     timeout_ms: u64,
-    /// When this server withdraws or stands again, unless a vote changes before, ms.
-    turns_at_ms: Option<u64>,
+    /// Since when this server is withdrawn, or stands without a quorum, ms.
+    waits_since_ms: Option<u64>,
 }
 
 impl Search {
@@ -91,7 +91,7 @@ impl Search {
     }
 
     pub(super) fn next_deadline(&self) -> u64 {
-        self.final_at_ms.into_iter().chain(self.candidacy.turns_at_ms).fold(self.resend_at_ms, u64::min)
+        self.final_at_ms.into_iter().chain(self.candidacy.turns_at_ms()).fold(self.resend_at_ms, u64::min)
     }
 
     pub(super) fn has_heard(&self, sid: Sid) -> bool {
@@ -161,7 +161,7 @@ impl Search {
         }
         let elected = self.count_votes(context, now, vote, quorums);
         self.candidacy
-            .schedule(self.choice.is_some_and(|choice| choice.sid == context.me) && self.final_at_ms.is_none());
+            .schedule(now, self.choice.is_some_and(|choice| choice.sid == context.me) && self.final_at_ms.is_none());
         self.send(context, now, vote, membership);
         elected.map(|leader| (leader, vote))
     }
@@ -302,29 +302,34 @@ impl Candidacy {
             participants,
             changed_ms: now.steady_ms,
             timeout_ms: 2 * rules.finalize_ms,
-            turns_at_ms: None,
+            waits_since_ms: None,
         }
     }
 
     /// E5: a candidate that gets no quorum withdraws, so that the next best can try. It stands again at once when the
-    /// participants change, and otherwise when no vote has changed for twice as long.
+    /// participants change.
     fn update(&mut self, now: Now, participants: BTreeSet<Sid>, rules: ElectionRules) {
         if participants != self.participants {
             *self = Self::new(now, participants, rules);
-        } else if self.turns_at_ms.is_some_and(|at| at <= now.steady_ms) && self.changed_ms < now.steady_ms {
+        } else if self.turns_at_ms().is_some_and(|at| at <= now.steady_ms) {
             if self.is_withdrawn {
                 self.timeout_ms = (2 * self.timeout_ms).min(rules.resend_max_ms.max(self.timeout_ms));
             }
-            (self.is_withdrawn, self.changed_ms) = (!self.is_withdrawn, now.steady_ms);
+            (self.is_withdrawn, self.changed_ms, self.waits_since_ms) = (!self.is_withdrawn, now.steady_ms, None);
         }
     }
 
     /// `lacks_quorum`: this server votes for itself, and no quorum agrees.
-    fn schedule(&mut self, lacks_quorum: bool) {
-        self.turns_at_ms = if self.is_withdrawn {
-            Some(self.changed_ms + 2 * self.timeout_ms)
-        } else {
-            (lacks_quorum && !self.participants.is_empty()).then_some(self.changed_ms + self.timeout_ms)
-        };
+    fn schedule(&mut self, now: Now, lacks_quorum: bool) {
+        let waits = self.is_withdrawn || lacks_quorum && !self.participants.is_empty();
+        self.waits_since_ms = waits.then(|| self.waits_since_ms.unwrap_or(now.steady_ms));
+    }
+
+    /// When this server withdraws or stands again: once the votes rest, or once every participant has had time for an attempt.
+    /// Candidates that cannot win may keep the votes changing for ever.
+    fn turns_at_ms(&self) -> Option<u64> {
+        let wait_ms = if self.is_withdrawn { 2 * self.timeout_ms } else { self.timeout_ms };
+        let attempts = self.participants.len() as u64 + 1;
+        Some((self.changed_ms + wait_ms).min(self.waits_since_ms? + attempts * wait_ms))
     }
 }

@@ -381,6 +381,20 @@ fn a_candidate_without_a_quorum_withdraws_for_one_that_has_a_quorum() {
 }
 
 #[test]
+fn a_candidate_withdraws_and_stands_again_although_other_votes_keep_changing() {
+    let mut room = Room::new(voters(&[1, 2, 3]));
+    room.start(3, txns(4));
+    let mut named = Vec::new();
+    for round in 1..=30 {
+        room.now_ms += 100;
+        room.deliver(1, 3, &message(PeerState::Looking, 1, txns(1), round));
+        named.extend(room.sent_by(3).iter().map(|(_, _, leader, _)| *leader));
+    }
+    named.dedup();
+    assert_eq!(named, [3, NO_SERVER, 3]);
+}
+
+#[test]
 fn a_server_asks_again_soon_after_its_vote_may_have_elected_an_apache_server() {
     let mut room = Room::new(changed(&[1, 2, 3], &[1, 2, 3, 4, 5]));
     room.start(1, txns(4));
