@@ -196,6 +196,13 @@ impl World {
             Err(error) if disk.is_full() && error.contains("no space") => return self.die(node, Death::Kill),
             Err(error) => panic!("[recovery] {} does not start: {error}", self.name(node)),
         };
+        // Errors of the last step, which writes `lastLoggedZxid`, are ignored: the machine may have died in it.
+        let unflushed = disk.unflushed_names();
+        assert!(
+            unflushed.is_empty() || disk.is_dead(),
+            "[durability] {} starts, and a power cut could undo {unflushed:?}",
+            self.name(node)
+        );
         let (last, epochs) = (recovered_state.durable.zxid(), recovered_state.epochs);
         self.trace(|world| format!("{} starts, last txn {last}, epochs {epochs:?}", world.name(node)));
         self.servers[node].is_lost = last == Zxid(-1);

@@ -165,6 +165,13 @@ impl SimDisk {
         Ok(())
     }
 
+    /// The files that a power cut could remove, or replace by an earlier file of their name.
+    pub(crate) fn unflushed_names(&self) -> Vec<String> {
+        let state = self.state.borrow();
+        let unflushed = state.names.iter().filter(|(name, inode)| state.flushed_names.get(*name) != Some(inode));
+        unflushed.map(|((_, name), _)| name.clone()).collect()
+    }
+
     /// Renames a file.
     pub(crate) fn rename(&self, dir: Dir, from: &str, to: &str) -> io::Result<()> {
         let mut state = self.state.borrow_mut();

@@ -16,6 +16,9 @@ pub(crate) struct Durability {
     lost: Vec<Zxid>,
     /// The zxid to which a log is being truncated, or that of a leader's database that is replacing it.
     cutting: Vec<Option<Zxid>>,
+    /// What was flushed before a leader's snapshot was written. Its files may remain, and be preferred at a start, until the
+    /// server joins the epoch.
+    replaced: Vec<Option<Zxid>>,
     /// The voter that the oracle has allowed to serve alone since both voters last served together. Its disk is a quorum.
     pub(crate) may_be_alone: Option<usize>,
 }
@@ -28,6 +31,7 @@ impl Durability {
             durable: zero.clone(),
             lost: zero,
             cutting: vec![None; servers],
+            replaced: vec![None; servers],
             may_be_alone: None,
         }
     }
@@ -35,10 +39,10 @@ impl Durability {
     /// A server has restarted, and its log ends with `zxid`.
     pub(super) fn recovered(&mut self, lineage: &Lineage, node: usize, zxid: Zxid, is_lost: bool) {
         let durable = self.durable[node];
-        let cut = self.cutting[node].take();
+        let mut cut = self.cutting[node].take().into_iter().chain(self.replaced[node].take());
         assert!(
             lineage.holds(zxid, durable)
-                || cut.is_some_and(|cut| lineage.holds(zxid, cut))
+                || cut.any(|cut| lineage.holds(zxid, cut))
                 // A server that has lost files knows that until it has removed their remains.
                 || is_lost && self.lost[node] > Zxid::ZERO,
             "[durability] server {} comes back with {zxid}, and {durable} was flushed",
@@ -89,9 +93,17 @@ impl Durability {
     /// A snapshot that includes all txns up to `zxid` is on disk.
     pub(super) fn snapshot(&mut self, lineage: &Lineage, node: usize, zxid: Zxid) {
         let is_installed = self.cutting[node].take_if(|cut| *cut == zxid).is_some();
+        if is_installed {
+            self.replaced[node] = Some(self.durable[node]);
+        }
         if is_installed || !lineage.holds(self.durable[node], zxid) {
             self.durable[node] = zxid;
         }
+    }
+
+    /// A server has joined an epoch, or removed the files that a leader's snapshot has replaced.
+    pub(super) fn replacement_ended(&mut self, node: usize) {
+        self.replaced[node] = None;
     }
 
     /// Checks that a quorum of the voters has flushed a committed txn, in each configuration that counts.

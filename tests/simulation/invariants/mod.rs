@@ -159,6 +159,9 @@ impl Invariants {
 
     pub(crate) fn epoch_written(&mut self, node: usize, file: EpochFile, epoch: Epoch) {
         self.promises.written(node, file, epoch);
+        if file == EpochFile::Current {
+            self.durability.replacement_ended(node);
+        }
     }
 
     /// Whether a server has ever served.
@@ -211,6 +214,7 @@ impl Invariants {
     pub(crate) fn forgotten(&mut self, node: usize, zxid: Zxid) {
         let zxid = self.lineage.canonical(zxid);
         self.durability.durable[node] = zxid;
+        self.durability.replacement_ended(node);
     }
 
     /// A server reports its role.
