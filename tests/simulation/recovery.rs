@@ -23,11 +23,10 @@ impl World {
                 self.network.speed_up();
                 self.begin_survival();
             }
+            Phase::Survival | Phase::Calm if self.is_quorum_lost() => self.enter(Phase::Over),
             Phase::Survival => {
                 if self.have_survivors_a_leader() {
                     self.end_faults();
-                } else if self.is_quorum_lost() {
-                    self.enter(Phase::Over);
                 }
             }
             Phase::Calm => {

@@ -60,7 +60,9 @@ impl World {
     /// waits for an operator.
     pub(crate) fn is_quorum_lost(&self) -> bool {
         let is_hopeless = self.plan.reconfigures && self.servers.iter().any(|server| server.is_lost);
-        is_hopeless && !self.are_survivors_a_quorum() && self.now - self.phase_since > self.survival_bound() / 2
+        is_hopeless
+            && !self.are_a_quorum(&(0..self.servers.len()).collect())
+            && self.now - self.phase_since > self.survival_bound() / 2
     }
 
     /// How long the survivors may take. Silent servers are noticed only by timeouts: one wait for TCP, one for a leader that is
@@ -85,7 +87,7 @@ impl World {
         let mut others: Vec<_> =
             (0..self.servers.len()).filter(|node| !self.survival.survivors.contains(node)).collect();
         self.random.shuffle(&mut others);
-        while !self.are_survivors_a_quorum()
+        while !self.are_a_quorum(&self.survival.survivors)
             && let Some(node) = others.pop()
         {
             self.trace(|world| format!("{} is among the survivors", world.name(node)));
@@ -96,8 +98,7 @@ impl World {
         self.survival.survivors.len() > before
     }
 
-    fn are_survivors_a_quorum(&self) -> bool {
-        let survivors = &self.survival.survivors;
+    fn are_a_quorum(&self, survivors: &BTreeSet<usize>) -> bool {
         let votes = |sid| survivors.contains(&node_of(sid)) && self.can_vote(node_of(sid));
         let mut configurations = self.configurations_of(survivors.iter().copied());
         if self.plan.reconfigures {
