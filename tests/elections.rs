@@ -51,7 +51,9 @@ fn remove_text_files(server: &Server) {
 fn data_without_text_files_survive_if_two_empty_members_start_first() {
     let mut ensemble = Ensemble::start(3, "");
     ensemble[Sid(1)].connect().create("/precious", "data").expect("creates");
-    ensemble.sids().for_each(|sid| drop(ensemble[sid].stop()));
+    for sid in ensemble.sids() {
+        ensemble[sid].stop();
+    }
     remove_text_files(&ensemble[Sid(1)]);
     for sid in [Sid(2), Sid(3)] {
         fs::remove_dir_all(ensemble[sid].data_dir().join("version-2")).expect("removes");
