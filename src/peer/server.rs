@@ -131,10 +131,11 @@ impl QuorumPeer {
         self.core.proposal_bytes = None;
     }
 
-    /// The last txn in the log that is known to be committed. The server needs it at its next start.
+    /// The last txn in the log that is known to be committed. The server needs it at its next start. An observer that keeps
+    /// no log names none: its disk may still have a log that ends with txns which were never committed.
     #[must_use]
-    pub const fn known_committed(&self) -> Zxid {
-        self.core.known_committed
+    pub fn known_committed(&self) -> Zxid {
+        if self.core.keeps_log() { self.core.known_committed } else { Zxid::ZERO }
     }
 
     /// The last txn that is known to be committed.
