@@ -21,9 +21,9 @@ JARS = ":".join("/usr/share/java/%s.jar" % jar for jar in (
 
 
 def compile_java(directory, program):
-    """Compiles curator/<program>.java into this directory; returns the command that runs it, without arguments."""
+    """Compiles clients/curator/<program>.java into this directory; returns the command that runs it, without arguments."""
     subprocess.run(["javac", "-Xlint:all,-path,-classfile", "-cp", JARS, "-d", directory,
-                    os.path.join(HERE, "..", "curator", program + ".java")], check=True)
+                    os.path.join(HERE, "..", "clients", "curator", program + ".java")], check=True)
     return ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
             "-cp", directory + ":" + JARS, program]
 

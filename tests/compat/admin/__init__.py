@@ -1,0 +1,1 @@
+"""Tests of the admin server, metrics and the web console."""

@@ -1,0 +1,1 @@
+"""Tests of real client libraries and applications."""

@@ -1,0 +1,1 @@
+"""Tests of packages, container images and the Helm chart."""

@@ -1,0 +1,276 @@
+"""Can zkd be installed from its packages, as a user would do it?
+
+    tests/compat/run deployment/packages.py --zkd target/static/zkd [--only PART]
+
+The binary must be static: scripts/build-static. `scripts/release` packs it twice, and both results must be the
+same. Then:
+
+    static   three servers find each other by host names in a root directory that has nothing else
+    tarball  unpacked below /usr/local, it runs as a service
+    debian   in a Debian that boots for this test, the package takes over from Debian's ZooKeeper, and back;
+             systemd starts and restarts the server
+    others   the package starts a server on a new machine, and none where there are signs of another server
+
+Needs root. Takes about two minutes.
+"""
+import filecmp
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import time
+
+from support.booted_debian import CACHE, BootedDebian, in_own_mounts
+from support.client import Client
+from support.ensemble import wait_until
+from support.name_server import NameServer
+from support.ports import reserve_port
+from support.program import argument_parser, run_parts
+from support.servers import four_letter_word
+
+ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
+# Nothing else on this machine listens here.
+DNS_ADDRESS = "127.90.75.68"
+DEBIAN_PACKAGES = os.path.join(CACHE, "debian-zookeeper")
+CLI = "zkd cli"
+
+
+def release(zkd, output):
+    """Packs the binary; returns {file name: path}."""
+    subprocess.run([os.path.join(ROOT, "scripts", "release"), "--binary", zkd, "--no-images", "--output", output], check=True,
+                   stdout=subprocess.DEVNULL)
+    return {name: os.path.join(output, name) for name in os.listdir(output)}
+
+
+def check_static(zkd, _):
+    """Two host names are in /etc/hosts, and DNS knows the third."""
+    headers = subprocess.run(["readelf", "--program-headers", zkd], stdout=subprocess.PIPE, text=True, check=True).stdout
+    assert "INTERP" not in headers, "expected a static binary (scripts/build-static), but %s needs a dynamic linker" % zkd
+    root = tempfile.mkdtemp(prefix="zk-test-")
+    servers = []
+    name_server = NameServer(DNS_ADDRESS)
+    name_server.publish("zk3", "127.0.1.3")
+    try:
+        shutil.copy(zkd, os.path.join(root, "zkd"))
+        os.mkdir(os.path.join(root, "etc"))
+        files = {"hosts": "127.0.1.1 zk1\n127.0.1.2 zk2\n", "resolv.conf": "nameserver %s\n" % DNS_ADDRESS,
+                 # The binary has no such module, and must not look for one on the machine.
+                 "nsswitch.conf": "hosts: mymachines resolve [!UNAVAIL=return]\n"}
+        for name, text in files.items():
+            with open(os.path.join(root, "etc", name), "w") as f:
+                f.write(text)
+        ports = {number: reserve_port() for number in (1, 2, 3)}
+        lines = "".join("server.%d=zk%d:%d:%d;%d\n" % (n, n, reserve_port(), reserve_port(), port) for n, port in ports.items())
+        for number in ports:
+            os.mkdir(os.path.join(root, "data%d" % number))
+            with open(os.path.join(root, "data%d" % number, "myid"), "w") as f:
+                f.write(str(number))
+            with open(os.path.join(root, "zoo%d.cfg" % number), "w") as f:
+                f.write("dataDir=/data%d\ninitLimit=10\nsyncLimit=5\nadmin.enableServer=false\n%s" % (number, lines))
+            with open(os.path.join(root, "log%d" % number), "wb") as log:
+                servers.append(subprocess.Popen(["chroot", root, "/zkd", "--config", "/zoo%d.cfg" % number], env={"PATH": os.environ["PATH"]},
+                                                stdin=subprocess.DEVNULL, stdout=log, stderr=log))
+
+        def modes():
+            found = []
+            for port in ports.values():
+                try:
+                    found += re.findall("Mode: (.*)", four_letter_word(port, "srvr"))
+                except OSError:
+                    return None
+            return sorted(found) == ["follower", "follower", "leader"]
+
+        wait_until(modes, lambda: "the servers should form an ensemble:\n" + "\n".join(
+            open(os.path.join(root, "log%d" % number), errors="replace").read()[-3000:] for number in ports))
+        assert name_server.asked == {"zk3"}, "expected only questions for zk3 by DNS, got %s" % name_server.asked
+        with Client(ports[1]) as client:
+            client.create("/static", b"")
+        return "static: three servers found each other by host names in an empty root directory"
+    finally:
+        for server in servers:
+            server.kill()
+            server.wait()
+        name_server.close()
+        shutil.rmtree(root)
+
+
+class Service:
+    """zkd or Apache's server in the booted Debian, asked through `zkd cli`."""
+
+    def __init__(self, debian):
+        self.debian = debian
+
+    def get(self, name):
+        """The data of a znode, or what the shell says instead."""
+        output = self.debian.run("/zkd-static cli get /%s" % name, check=False)
+        lines = [line for line in output.splitlines() if line and not line.startswith(("Connecting", "WATCHER", "WatchedEvent"))]
+        return "\n".join(lines)
+
+    def create(self, name, data):
+        def is_created():
+            self.debian.run("/zkd-static cli create /%s %s" % (name, data), check=False)
+            return self.get(name) == data
+
+        wait_until(is_created, lambda: "the server should create /%s: %s" % (name, self.get(name)))
+
+    def expect(self, title, **znodes):
+        for name, data in znodes.items():
+            wait_until(lambda: self.get(name) == data, lambda: "%s: expected %r in /%s, got %r\n%s" % (
+                title, data, name, self.get(name), self.debian.run("journalctl --no-pager | tail -n 60")))
+
+    def property(self, name):
+        return self.debian.run("systemctl show --value --property %s zkd" % name)
+
+
+def check_debian(zkd, files):
+    package = next(path for name, path in files.items() if name.endswith(".deb"))
+    with BootedDebian() as debian:
+        service = Service(debian)
+        shutil.copy(zkd, debian.path("/zkd-static"))
+        zkd_package = debian.copy(package)
+        apaches = " ".join(debian.copy(os.path.join(DEBIAN_PACKAGES, name)) for name in sorted(os.listdir(DEBIAN_PACKAGES)))
+
+        debian.write("/etc/zookeeper/conf_example/zoo.cfg",
+                     "dataDir=/var/lib/zookeeper\nclientPort=2181\nadmin.enableServer=false\ntickTime=1500\n")
+        debian.write("/etc/zookeeper/conf_example/myid", "7\n")
+        debian.run("dpkg --install %s" % apaches)
+        service.create("by-apache", "one")
+
+        debian.run("apt-get install --yes --no-install-recommends %s" % zkd_package)
+        assert service.property("ActiveState") == "inactive", "zkd must not start while Apache's server is in use"
+        debian.run("systemctl disable zookeeper; systemctl enable --now zkd")
+        assert service.property("StatusText") == "standalone; serves clients", service.property("StatusText")
+        service.expect("after the change to zkd", **{"by-apache": "one"})
+        service.create("by-zkd", "two")
+        debian.run("systemctl disable --now zkd; systemctl enable zookeeper; systemctl start zookeeper")
+        service.expect("after the return to Apache's server", **{"by-apache": "one", "by-zkd": "two"})
+        debian.run("systemctl disable zookeeper; systemctl enable --now zkd")
+
+        # This deletes /var/lib/zookeeper, its configuration and its user.
+        debian.run("systemctl stop zkd; dpkg --purge zookeeperd zookeeper; systemctl start zkd")
+        service.expect("after Debian's package was purged", **{"by-apache": "one", "by-zkd": "two"})
+        assert debian.run("cat /var/lib/zookeeper/myid") == "7"
+
+        check_restarts(debian, service)
+
+        debian.run("dpkg --remove zkd; dpkg --install %s; dpkg --purge zkd" % apaches)
+        service.expect("after zkd was purged", **{"by-apache": "one", "by-zkd": "two"})
+        assert debian.run("cat /var/lib/zookeeper/myid") == "7"
+        assert "tickTime=1500" in debian.run("cat /etc/zookeeper/conf/zoo.cfg")
+    return "debian: the package took over from Debian's ZooKeeper, and back"
+
+
+# What a machine may have before the package is installed, and what the package must say about it.
+OTHER_SERVERS = (
+    ("a stopped member", "/var/lib/zookeeper already has files",
+     "mkdir -p /var/lib/zookeeper/version-2; cd /var/lib/zookeeper; echo 2 >myid; printf 1 >version-2/currentEpoch"),
+    ("a standalone server on another disk", "/var/lib/zookeeper already has files",
+     "mkdir -p /srv/zk/version-2; touch /srv/zk/version-2/log.1; ln -s /srv/zk /var/lib/zookeeper"),
+    ("a configuration with another dataDir", "/etc/zookeeper/conf/zoo.cfg already exists",
+     "mkdir -p /etc/zookeeper/conf; printf 'dataDir=/srv/zk\\nclientPort=2181\\n' >/etc/zookeeper/conf/zoo.cfg"),
+    ("a running server of another unit", "listens on port 2181",
+     "systemd-run --unit=other --service-type=notify /zkd-static --set dataDir=/srv/zk --set admin.enableServer=false"),
+)
+
+
+def check_other_servers(zkd: str, files: dict[str, str]) -> str:
+    with BootedDebian() as debian:
+        service = Service(debian)
+        shutil.copy(zkd, debian.path("/zkd-static"))
+        install = "dpkg --install %s" % debian.copy(next(path for name, path in files.items() if name.endswith(".deb")))
+        clean = "systemctl stop other; dpkg --purge zkd zookeeper && rm -rf /var/lib/zookeeper /var/lib/zkd /etc/zookeeper /srv/zk"
+
+        def expect_state(title: str, *expected: str) -> None:
+            found = service.property("UnitFileState"), service.property("ActiveState")
+            assert found == expected, "%s: expected that zkd.service is %s, it is %s" % (title, expected, found)
+
+        for title, reason, commands in OTHER_SERVERS:
+            debian.run(clean)
+            debian.run(commands)
+            said = debian.run(install)
+            expect_state(title, "disabled", "inactive")
+            assert reason in said and "systemctl enable --now zkd" in said, "%s: expected %r and advice in:\n%s" % (title, reason, said)
+        debian.run(install)
+        expect_state("an upgrade beside another server", "disabled", "inactive")
+
+        debian.run(clean)
+        debian.run(install)
+        expect_state("a new machine", "enabled", "active")
+        service.create("kept", "data")
+        debian.run(install)
+        expect_state("an upgrade", "enabled", "active")
+        # The purge removes the configuration, which may have been that of a member.
+        debian.run("dpkg --purge zkd; %s" % install)
+        expect_state("an installation after a purge", "disabled", "inactive")
+        debian.run("zkd migrate check --config /etc/zookeeper/conf/zoo.cfg && systemctl enable --now zkd")
+        service.expect("after the operator has enabled the service", kept="data")
+    return "others: the package starts a server only on data and a configuration that it has created"
+
+
+def check_tarball(_, files):
+    """The commands of docs/installation.md, on a machine without ZooKeeper."""
+    tarball = next(path for name, path in files.items() if name.endswith("%s.tar.gz" % os.uname().machine))
+    with BootedDebian() as debian:
+        debian.run("dpkg --purge zookeeper")
+        debian.run("""set -e
+            tar --no-overwrite-dir -C /usr/local --strip-components=1 -xzf %s
+            useradd --system --home-dir /var/lib/zookeeper zookeeper
+            install -d -o zookeeper -g zookeeper /var/lib/zookeeper
+            install -D -m 644 /usr/local/share/doc/zkd/examples/zoo_sample.cfg /etc/zookeeper/conf/zoo.cfg
+            sed -i 's|^dataDir=.*|dataDir=/var/lib/zookeeper|' /etc/zookeeper/conf/zoo.cfg
+            systemctl daemon-reload
+            systemctl enable --now zkd""" % debian.copy(tarball))
+        status = debian.run("/usr/local/bin/zkd status --wait 30 localhost:2181")
+        assert "Healthy" in status, status
+        debian.run("sed -i 's/^clientPort=.*/clientPort=181/' /etc/zookeeper/conf/zoo.cfg; systemctl restart zkd")
+        status = debian.run("/usr/local/bin/zkd status --wait 30 localhost:181")
+        assert "Healthy" in status, "ports below 1024 need a capability: %s" % status
+        # Exposures from 0 to 100; up to 20 counts as OK.
+        debian.run("systemd-analyze security --threshold=20 zkd")
+        assert "zkd-status" in debian.run("man /usr/local/share/man/man1/zkd.1")
+    return "tarball: unpacked below /usr/local, and started by systemd"
+
+
+def check_restarts(debian, service):
+    """systemd restarts a server that hangs, and one whose disk comes late."""
+    debian.run("mkdir -p /run/systemd/system/zkd.service.d; "
+               "printf '[Service]\\nWatchdogSec=2\\nRestartSec=200ms\\n' >/run/systemd/system/zkd.service.d/test.conf; "
+               "systemctl daemon-reload; systemctl restart zkd")
+    process = service.property("MainPID")
+    debian.run("kill -STOP %s" % process)
+    wait_until(lambda: service.property("MainPID") not in ("0", process), "systemd should restart a server that hangs")
+    service.expect("after a restart by the watchdog", **{"by-zkd": "two"})
+
+    # A member needs its file myid, which is on the disk of the data.
+    debian.run("cd /var/lib/zookeeper; systemctl stop zkd; cp /etc/zookeeper/conf/zoo.cfg /zoo.cfg; mv myid late; "
+               "printf 'initLimit=5\\nsyncLimit=2\\nserver.7=127.0.0.1:2888:3888\\nserver.8=127.0.0.1:2889:3889\\n' "
+               ">>/etc/zookeeper/conf/zoo.cfg")
+    failed = debian.run("systemctl start zkd", check=False)
+    assert "systemctl status zkd.service" in failed, "expected that the start fails at once, got: %s" % failed
+    wait_until(lambda: int(service.property("NRestarts")) > 6, "systemd should try again and again")
+    debian.run("mv /var/lib/zookeeper/late /var/lib/zookeeper/myid")
+    wait_until(lambda: service.property("ActiveState") == "active", "the server should start when its disk is there")
+    assert service.property("StatusText").startswith("looking for a leader"), service.property("StatusText")
+    debian.run("mv /zoo.cfg /etc/zookeeper/conf/zoo.cfg; systemctl restart zkd")
+
+
+def main():
+    parser = argument_parser(__doc__, with_parts=True)
+    options = parser.parse_args()
+    in_own_mounts()
+    began = time.monotonic()
+    with tempfile.TemporaryDirectory(prefix="zk-test-") as directory:
+        files = release(options.zkd, os.path.join(directory, "one"))
+        os.umask(0o077)
+        again = release(options.zkd, os.path.join(directory, "two"))
+        os.umask(0o022)
+        different = [name for name in files if not filecmp.cmp(files[name], again.get(name, os.devnull), shallow=False)]
+        assert not different and len(files) >= 4, "two releases of the same binary differ in %s" % (different or files)
+        print("release: %d files, the same in both runs (%.0f s)" % (len(files), time.monotonic() - began), flush=True)
+        parts = {"static": check_static, "tarball": check_tarball, "debian": check_debian, "others": check_other_servers}
+        run_parts(parts, options.only, os.path.abspath(options.zkd), files)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,1 @@
+"""Tests of behaviour under faults and overload."""

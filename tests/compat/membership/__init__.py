@@ -1,0 +1,1 @@
+"""Tests of membership changes, observers and the oracle."""

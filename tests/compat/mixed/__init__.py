@@ -1,0 +1,1 @@
+"""Tests of ensembles of zkd and Apache ZooKeeper servers."""

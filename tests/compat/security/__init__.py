@@ -1,0 +1,1 @@
+"""Tests of TLS, SASL, Kerberos, ACLs and the audit log."""
