@@ -310,7 +310,6 @@ impl World {
         client.timeout = ms(u64::try_from(response.timeout_ms).expect("a timeout"));
         client.state = State::Open(conn);
         let again = !client.watches.is_empty();
-        self.invariants.welcomed(response.session);
         self.trace(|world| format!("{} has session {}", world.name(node), response.session));
         if again {
             let number = node - self.servers.len();

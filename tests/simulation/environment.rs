@@ -89,7 +89,7 @@ impl Environment for World {
                 }
             }
             Output::MembershipChanged(members) => self.invariants.members_stored(node, members.committed()),
-            Output::ToLearner(_, bytes) => self.invariants.sent_to_learner(node, bytes),
+            Output::ToLearner(link, bytes) => self.invariants.sent_to_learner(node, *link, bytes),
             Output::ToLeader(link, bytes) if self.quorum_port(node).leader_conn(*link).is_some() => {
                 self.invariants.sent_to_leader(node, bytes);
             }

@@ -23,6 +23,7 @@ impl World {
         if end == LEADER_END {
             let packets = self.quorum_port(node).packets(learner_link, bytes);
             if let Some(packets) = packets.filter(|packets| !packets.is_empty()) {
+                self.invariants.received_from_learner(node, learner_link, &packets);
                 self.give(node, Input::FromLearner(learner_link, packets));
             }
             return;

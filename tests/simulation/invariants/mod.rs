@@ -9,12 +9,13 @@ pub(crate) mod members;
 pub(crate) mod promises;
 pub(crate) mod reads;
 pub(crate) mod states;
+pub(crate) mod syncs;
 pub(crate) mod watches;
 pub(crate) mod writes;
 
 use std::collections::BTreeSet;
 
-use zkd::ids::{Epoch, SessionId, Zxid};
+use zkd::ids::{Epoch, LinkId, SessionId, Zxid};
 use zkd::peer::{Mode, RoleStatus};
 use zkd::pipeline::Database;
 use zkd::proto::{ErrorCode, OpCode, OpKind, ReplyHeader};
@@ -29,6 +30,7 @@ use self::lineage::Lineage;
 use self::members::Members;
 use self::promises::Promises;
 use self::states::States;
+use self::syncs::Syncs;
 use self::writes::Writes;
 use super::client::Pending;
 use super::model::Model;
@@ -44,6 +46,7 @@ pub(crate) struct Invariants {
     pub(crate) members: Members,
     promises: Promises,
     states: States,
+    syncs: Syncs,
     writes: Writes,
     pub(crate) model: Model,
     /// The role that each server reported last.
@@ -75,6 +78,7 @@ impl Invariants {
             members: Members::new(plan.ensemble.clone(), plan.new_lines.is_some()),
             promises: Promises::new(plan.servers()),
             states: States::new(plan.servers()),
+            syncs: Syncs::default(),
             writes: Writes::default(),
             model: Model::default(),
             role_status: vec![RoleStatus::default(); plan.servers()],
@@ -103,6 +107,7 @@ impl Invariants {
         self.durability.recovered(&self.lineage, node, self.lineage.canonical(last.max(Zxid::ZERO)), is_lost);
         self.promises.started(node, epochs, is_lost);
         self.states.forget(node);
+        self.syncs.forget(node);
         self.role_status[node] = RoleStatus::default();
         self.leader_epochs.retain(|(leader, _)| *leader != node);
     }
@@ -142,11 +147,20 @@ impl Invariants {
         }
     }
 
+    pub(crate) fn received_from_learner(&mut self, node: usize, link: LinkId, packets: &[Packet]) {
+        for packet in packets {
+            if let Packet::Request(request) = packet {
+                self.syncs.received(node, link, request, self.durability.logged[node]);
+            }
+        }
+    }
+
     /// A leader sends packets to a learner. The learner may log a proposal before the leader does.
-    pub(crate) fn sent_to_learner(&mut self, node: usize, bytes: &[u8]) {
+    pub(crate) fn sent_to_learner(&mut self, node: usize, link: LinkId, bytes: &[u8]) {
         let mut rest = bytes::Bytes::copy_from_slice(bytes);
         while let Ok(Some((length, packet))) = Packet::decode(&rest, Reader::Learner, 2 << 20) {
             rest = rest.slice(length..);
+            self.syncs.sent(node, link, &packet, &self.lineage);
             if let Packet::Proposal { zxid, txn } = packet {
                 self.lineage.proposed(&name(node), self.leaders.leads(node, zxid.epoch()), zxid, &txn);
             }
@@ -274,11 +288,6 @@ impl Invariants {
                 name(node)
             );
         }
-    }
-
-    /// A server has accepted a client's session.
-    pub(crate) fn welcomed(&self, session: SessionId) {
-        let _may_be_over_already = session;
     }
 
     /// A client has received an answer.

@@ -26,6 +26,7 @@ use crate::support::environment::{ConnId, Environment, LEADER_END, LEARNER_END, 
 use crate::support::executor::OutputExecutor;
 use crate::support::log_writer::LogFiles;
 use crate::support::quorum_port::{QuorumPort, QuorumPortExecutor};
+use crate::support::standalone::prepare_rules;
 use crate::support::storage::{OpenOptions, Storage, remove_logs};
 
 /// With more events than this, a run is in an endless loop.
@@ -483,17 +484,7 @@ fn rules(id: u8, voters: &[u8], auth: Arc<AuthRules>, seed: u64) -> PeerRules {
         sid: Sid(id),
         tick_ms: 2000,
         session_timeouts: SessionTimeoutBounds { min_ms: 4000, max_ms: 40_000 },
-        prepare: PrepareRules {
-            auth,
-            extended_types: false,
-            enforce_quota: false,
-            namespaces: Arc::default(),
-            reconfig_enabled: false,
-            digest: true,
-            close_session_txn: true,
-            record_bytes_max: RecoveryOptions::default().body_bytes_max,
-            epoch_rolls_over: false,
-        },
+        prepare: PrepareRules { epoch_rolls_over: false, ..prepare_rules(auth) },
         metrics: Arc::default(),
         snapshots: SnapshotRules { txns: 100_000, bytes: 0 },
         reaper: ReaperRules { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },

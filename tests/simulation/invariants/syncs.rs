@@ -1,0 +1,64 @@
+//! A learner's `sync` is answered before any write that it forwarded afterwards is committed (zab.md 7). The learner matches what
+//! comes back with its requests by their order, so otherwise that write would never be answered.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use zkd::ids::{LinkId, SessionId, Zxid};
+use zkd::proto::OpCode;
+use zkd::txn::LogEntry;
+use zkd::zab::{LearnerRequest, Packet};
+
+use super::lineage::Lineage;
+
+enum Forwarded {
+    Sync,
+    /// Its txn has a higher zxid than `after`.
+    Write {
+        session: SessionId,
+        cxid: i32,
+        after: Zxid,
+    },
+}
+
+/// The requests that each server has received from each of its learners and not answered, oldest first.
+#[derive(Default)]
+pub(super) struct Syncs {
+    waiting: BTreeMap<(usize, LinkId), VecDeque<Forwarded>>,
+}
+
+impl Syncs {
+    /// A server has started, and numbers its links anew.
+    pub(super) fn forget(&mut self, node: usize) {
+        self.waiting.retain(|(other, _), _| *other != node);
+    }
+
+    /// A request arrives at a server whose log ends at `logged`.
+    pub(super) fn received(&mut self, node: usize, link: LinkId, request: &LearnerRequest, logged: Zxid) {
+        let write = Forwarded::Write { session: request.session, cxid: request.cxid, after: logged };
+        let forwarded = if request.op == OpCode::SYNC { Forwarded::Sync } else { write };
+        self.waiting.entry((node, link)).or_default().push_back(forwarded);
+    }
+
+    pub(super) fn sent(&mut self, node: usize, link: LinkId, packet: &Packet, lineage: &Lineage) {
+        let Some(waiting) = self.waiting.get_mut(&(node, link)) else { return };
+        let first_sync = waiting.iter().position(|request| matches!(request, Forwarded::Sync));
+        match *packet {
+            Packet::Sync => drop(waiting.drain(..first_sync.map_or(0, |at| at + 1))),
+            Packet::Commit(zxid) | Packet::Inform { zxid, .. } if !waiting.is_empty() => {
+                let body = lineage.body(zxid);
+                let header = LogEntry::decode(&body).expect("a txn that was proposed").header;
+                let is_committed = |request: &Forwarded| {
+                    matches!(*request, Forwarded::Write { session, cxid, after }
+                        if session == header.session && cxid == header.cxid && after < zxid)
+                };
+                let Some(at) = waiting.iter().position(is_committed) else { return };
+                assert!(
+                    first_sync.is_none_or(|sync| sync > at),
+                    "[order of syncs] {zxid} is committed before a sync that the same learner had sent earlier is answered"
+                );
+                waiting.drain(..=at);
+            }
+            _ => {}
+        }
+    }
+}
