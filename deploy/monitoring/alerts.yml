@@ -1,5 +1,5 @@
 # Prometheus alert rules for zkd. Name the scrape job "zookeeper", or change the name in ZooKeeperMemberDown.
-# What to do about each alert: docs/operations.md, "Alerts".
+# What to do about each alert: docs/monitoring.md, "Alerts".
 groups:
   - name: zookeeper
     rules:
