@@ -12,18 +12,18 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use zkd::database::storage::compression::Compression;
+use zkd::database::storage::log_files::{LogWalk, list_logs};
+use zkd::database::storage::snapshot::{Trailer, read_snapshot};
+use zkd::database::storage::snapshot_body::{SnapshotSink, put_acl, put_count, put_terminator, put_znode};
+use zkd::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
+use zkd::database::storage::txn_log::{BODY_BYTES_MAX_DEFAULT, LogReader, LogStep, put_header, put_record};
+use zkd::database::storage::{Dir, Disk};
+use zkd::database::tree::StoredStat;
 use zkd::disk::{Directories, LogOptions, LogReport, LogWriter, RealDisk};
-use zkd::ids::{SessionId, Zxid};
-use zkd::proto::{AclBytes, OPEN_ACL, OpCode};
-use zkd::storage::compression::Compression;
-use zkd::storage::log_files::{LogWalk, list_logs};
-use zkd::storage::snapshot::{Trailer, read_snapshot};
-use zkd::storage::snapshot_body::{SnapshotSink, put_acl, put_count, put_terminator, put_znode};
-use zkd::storage::snapshot_files::{SnapshotFile, write_snapshot};
-use zkd::storage::txn_log::{BODY_BYTES_MAX_DEFAULT, LogReader, LogStep, put_header, put_record};
-use zkd::storage::{Dir, Disk};
-use zkd::tree::StoredStat;
-use zkd::txn::{LogEntry, SetDataTxn, Txn, TxnDigest, TxnHeader};
+use zkd::wire::ids::{SessionId, Zxid};
+use zkd::wire::proto::{AclBytes, OPEN_ACL, OpCode};
+use zkd::wire::txn::{LogEntry, SetDataTxn, Txn, TxnDigest, TxnHeader};
 
 const COUNT: i64 = 1_000_000;
 

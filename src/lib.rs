@@ -2,32 +2,20 @@
 //!
 //! The crate's modules are internal: they may change in every release. What stays is in CONTRIBUTING.md, "Promises".
 //!
-//! Modules import only those below them (`tests/tidy.rs` checks it). ARCHITECTURE.md has the map.
+//! The modules are layers, and each imports only from the lower ones (`tests/tidy.rs` checks it). ARCHITECTURE.md has the map.
 
-pub mod admin;
-pub mod auth;
-pub mod backup;
+pub mod apache;
 pub mod cli;
 pub mod client;
 pub mod config;
+pub mod database;
 pub mod disk;
-pub mod id_table;
-pub mod ids;
-pub mod jute;
-pub mod kerberos;
 pub mod metrics;
 pub mod net;
-pub mod node;
-pub mod offline;
-pub mod overview;
-pub mod path;
-pub mod peer;
-pub mod pipeline;
-pub mod proto;
-pub mod recent_events;
-pub mod session;
-pub mod storage;
-pub mod tree;
-pub mod txn;
-pub mod watch;
-pub mod zab;
+pub mod replication;
+pub mod security;
+pub mod server;
+mod sockets;
+mod terminal;
+pub mod tools;
+pub mod wire;

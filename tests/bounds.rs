@@ -5,11 +5,11 @@ mod support;
 use std::time::{Duration, Instant};
 
 use support::standalone::{Client, Server, create, get, set};
-use zkd::jute::JuteWrite;
-use zkd::pipeline::ConnectionPhase;
-use zkd::proto::{Acl, AclBytes, ErrorCode, MultiHeader, OpCode, Perms};
-use zkd::storage::recovery::RecoveryOptions;
-use zkd::txn::{LogEntry, Txn};
+use zkd::database::pipeline::ConnectionPhase;
+use zkd::database::storage::recovery::RecoveryOptions;
+use zkd::wire::jute::JuteWrite;
+use zkd::wire::proto::{Acl, AclBytes, ErrorCode, MultiHeader, OpCode, Perms};
+use zkd::wire::txn::{LogEntry, Txn};
 
 /// More than the longest record.
 const ABOVE_RECORD: usize = 3 << 20;

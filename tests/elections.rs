@@ -5,8 +5,8 @@ mod support;
 
 use std::fs;
 
-use zkd::ids::{SessionId, Sid, Zxid};
-use zkd::proto::{ErrorCode, PASSWORD_LENGTH};
+use zkd::wire::ids::{SessionId, Sid, Zxid};
+use zkd::wire::proto::{ErrorCode, PASSWORD_LENGTH};
 
 use support::{Client, Ensemble, Server, eventually};
 

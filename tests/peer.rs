@@ -8,14 +8,16 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Wake, Waker};
 
 use support::standalone::{Client, NO_LIMIT, Server, create, data, get, set};
-use zkd::jute::JuteWrite;
-use zkd::peer::{Input, StateMachine};
-use zkd::pipeline::{ConnectionPhase, DatabaseBuilder, EarlyRefusalRules, ReceiveRules, SessionRequest, disconnect};
-use zkd::proto::{ErrorCode, MultiHeader, OPEN_ACL, OpCode, ReplyHeader};
-use zkd::storage::Durable;
-use zkd::storage::snapshot_body::{BodyProgress, SnapshotBodyReader};
-use zkd::tree::{TreeOptions, WalkProgress};
-use zkd::txn::{LogEntry, Txn};
+use zkd::database::pipeline::{
+    ConnectionPhase, DatabaseBuilder, EarlyRefusalRules, ReceiveRules, SessionRequest, disconnect,
+};
+use zkd::database::storage::Durable;
+use zkd::database::storage::snapshot_body::{BodyProgress, SnapshotBodyReader};
+use zkd::database::tree::{TreeOptions, WalkProgress};
+use zkd::replication::peer::{Input, StateMachine};
+use zkd::wire::jute::JuteWrite;
+use zkd::wire::proto::{ErrorCode, MultiHeader, OPEN_ACL, OpCode, ReplyHeader};
+use zkd::wire::txn::{LogEntry, Txn};
 
 /// A server with one client and one znode.
 fn with_znode() -> (Server, Client) {
@@ -121,7 +123,7 @@ fn a_server_that_restarts_at_the_same_clock_time_issues_new_session_ids() {
     };
     let (before, after) = (sessions(1), sessions(2));
     assert!(before.iter().all(|id| !after.contains(id)), "{before:?} {after:?}");
-    assert!(before.iter().chain(&after).all(|id| id.issuer() == zkd::ids::Sid(1)));
+    assert!(before.iter().chain(&after).all(|id| id.issuer() == zkd::wire::ids::Sid(1)));
 }
 
 #[test]
@@ -132,7 +134,7 @@ fn a_wrong_password_also_closes_the_live_connection_of_the_session() {
     let thief = server.greet(request);
     assert_eq!(thief.connection.lock().phase(), ConnectionPhase::Closing);
     assert_eq!(client.connection.lock().phase(), ConnectionPhase::Closing);
-    let password = zkd::session::password(session).to_vec();
+    let password = zkd::database::session::password(session).to_vec();
     let owner = server.greet(SessionRequest { session, password, timeout_ms: 4000, read_only: Some(false) });
     assert_eq!(owner.connection.lock().phase(), ConnectionPhase::Open);
 }
@@ -141,13 +143,13 @@ fn a_wrong_password_also_closes_the_live_connection_of_the_session() {
 fn a_late_write_on_the_old_connection_of_a_moved_session_is_refused() {
     let (mut server, mut client) = with_znode();
     let late = client.send(&server, OpCode::SET_DATA, &set("/z", "late")).expect("a write");
-    let password = zkd::session::password(client.session()).to_vec();
+    let password = zkd::database::session::password(client.session()).to_vec();
     let session = client.session();
     server.greet(SessionRequest { session, password, timeout_ms: 4000, read_only: Some(false) });
     server.give(late);
     server.flush();
     let database = server.database.read();
-    assert_eq!(database.tree().find("/z").and_then(zkd::tree::ZnodeRef::data), Some(&b"0"[..]));
+    assert_eq!(database.tree().find("/z").and_then(zkd::database::tree::ZnodeRef::data), Some(&b"0"[..]));
 }
 
 #[test]
@@ -155,14 +157,14 @@ fn a_late_write_on_an_old_connection_is_refused_even_after_the_new_one_is_closed
     let (mut server, mut client) = with_znode();
     let late = client.send(&server, OpCode::SET_DATA, &set("/z", "late")).expect("a write");
     let session = client.session();
-    let password = zkd::session::password(session).to_vec();
+    let password = zkd::database::session::password(session).to_vec();
     let moved = server.greet(SessionRequest { session, password, timeout_ms: 4000, read_only: Some(false) });
     disconnect(&server.database.read(), &moved.connection);
     server.give(Input::Disconnected(moved.connection.id));
     server.give(late);
     server.flush();
     let database = server.database.read();
-    assert_eq!(database.tree().find("/z").and_then(zkd::tree::ZnodeRef::data), Some(&b"0"[..]));
+    assert_eq!(database.tree().find("/z").and_then(zkd::database::tree::ZnodeRef::data), Some(&b"0"[..]));
 }
 
 #[test]
@@ -191,7 +193,7 @@ fn a_write_that_waits_for_disk_space_blocks_no_sync_and_no_reconnect() {
     other.write(&mut server, OpCode::SYNC, &get("/z", false)[..6]);
     assert_eq!(other.frames()[0].1, ErrorCode::OK);
     let (session, timeout_ms) = (client.session(), 4000);
-    let password = zkd::session::password(session).to_vec();
+    let password = zkd::database::session::password(session).to_vec();
     let mut back = server.greet_unflushed(SessionRequest { session, password, timeout_ms, read_only: Some(false) });
     back.frames_of_connect();
     back.send(&server, OpCode::GET_DATA, &get("/z", false));
@@ -226,7 +228,7 @@ fn with_a_full_disk_no_session_expires_and_the_server_can_stop() {
     assert_eq!(server.peer.next_deadline(), None, "nothing can expire, so nothing is due");
     server.now.steady_ms = 60_000;
     server.give(Input::Tick);
-    assert_eq!(server.peer.sessions().map(zkd::session::Sessions::len), Some(1));
+    assert_eq!(server.peer.sessions().map(zkd::database::session::Sessions::len), Some(1));
     assert!(server.peer.is_idle(server.now), "a stopping server does not wait for disk space");
     server.give(Input::DiskFull(false));
     assert!(server.peer.next_deadline().is_some());

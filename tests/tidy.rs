@@ -1,44 +1,50 @@
-//! Checks that the code keeps to ARCHITECTURE.md: modules import only from lower layers, nothing below the waterline
-//! does I/O, and every file begins with a description.
+//! Checks that the code keeps to ARCHITECTURE.md: modules import only from lower layers, the sans-I/O core does no I/O, and every
+//! file begins with a description.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The layers from the bottom up: a module may import only from those before it.
-const FLOORS: [&str; 28] = [
-    "ids",
-    "id_table",
-    "path",
-    "jute",
+/// The layers from the bottom up: a module may import only from those before it. A module belongs to the longest path that
+/// contains it.
+const LAYERS: &[&str] = &[
+    "wire::ids",
+    "wire::id_table",
+    "wire::path",
+    "wire::jute",
+    "wire::proto",
+    "wire::txn",
+    "wire::kerberos",
     "metrics",
-    "proto",
-    "txn",
     "config",
-    "tree",
-    "watch",
-    "session",
-    "kerberos",
-    "auth",
-    "storage",
-    "pipeline",
-    "zab",
-    "peer",
-    WATERLINE,
+    "database::tree",
+    "database::watch",
+    "database::session",
+    "database::auth",
+    "database::storage",
+    "database::pipeline",
+    "replication::zab",
+    "replication::peer",
+    FIRST_WITH_IO,
+    "security",
     "disk",
-    "offline",
-    "backup",
     "net",
     "client",
-    "overview",
-    "recent_events",
-    "admin",
-    "node",
+    "terminal",
+    "server::recent_events",
+    "server::admin",
+    "server::node",
+    "server",
+    "tools::offline",
+    "tools::backup::store",
+    "tools",
+    "apache",
     "cli",
 ];
-const WATERLINE: &str = "~~~~";
+/// The layers before this one are the sans-I/O core.
+const FIRST_WITH_IO: &str = "sockets";
 
-/// Words that are forbidden below the waterline, and what to use instead.
-const BELOW_WATERLINE: [(&str, &str); 14] = [
+/// Words that are forbidden in the sans-I/O core, and what to use instead.
+const FORBIDDEN_IN_CORE: [(&str, &str); 14] = [
     ("tokio", "a state machine with inputs and outputs"),
     ("std::fs", "storage::Disk"),
     ("std::thread", "an output that `node` carries out"),
@@ -92,8 +98,8 @@ fn sources() -> Vec<Source> {
                 continue;
             }
             if path.extension().is_some_and(|extension| extension == "rs") {
-                let first = path.strip_prefix(&root).unwrap().iter().next().unwrap();
-                let module = first.to_str().unwrap().trim_end_matches(".rs").to_owned();
+                let name = path.strip_prefix(&root).unwrap().to_str().unwrap();
+                let module = name.trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::");
                 let text = fs::read_to_string(&path).unwrap();
                 sources.push(Source { path, module, text });
             }
@@ -103,8 +109,37 @@ fn sources() -> Vec<Source> {
     sources
 }
 
-fn floor(module: &str) -> Option<usize> {
-    FLOORS.iter().position(|name| *name == module)
+fn is_within(path: &str, module: &str) -> bool {
+    path.strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+}
+
+fn layer(path: &str) -> Option<usize> {
+    (0..LAYERS.len()).filter(|at| is_within(path, LAYERS[*at])).max_by_key(|at| LAYERS[*at].len())
+}
+
+/// The paths from the crate's root that a line of `module` names with `crate::` or `super::`. A list in braces gives one for each
+/// of its names.
+fn named_paths(module: &str, line: &str) -> Vec<String> {
+    let is_part = |c: char| c.is_alphanumeric() || "_:".contains(c);
+    let listed = line.split_once("::{").map_or("", |(_, list)| list);
+    let mut paths = Vec::new();
+    for word in line.split(|c| !is_part(c)) {
+        let rest = word.trim_start_matches("super::");
+        let path = match (word.strip_prefix("crate::"), (word.len() - rest.len()) / "super::".len()) {
+            (Some(path), _) => path.to_owned(),
+            (None, 0) => continue,
+            (None, ups) => {
+                let ancestors = module.split("::").take(module.split("::").count().saturating_sub(ups));
+                ancestors.chain([rest]).collect::<Vec<_>>().join("::")
+            }
+        };
+        if word.ends_with("::") {
+            paths.extend(listed.split(|c| !is_part(c)).filter(|name| !name.is_empty()).map(|name| path.clone() + name));
+        } else {
+            paths.push(path);
+        }
+    }
+    paths
 }
 
 fn complain(rule: &str, complaints: &[String]) {
@@ -113,27 +148,22 @@ fn complain(rule: &str, complaints: &[String]) {
 
 #[test]
 fn every_module_is_in_the_list_of_layers() {
-    let homeless = |source: &&Source| floor(&source.module).is_none() && !["lib", "main"].contains(&&*source.module);
+    let has_layers =
+        |module: &str| ["lib", "main"].contains(&module) || LAYERS.iter().any(|path| is_within(path, module));
+    let homeless = |source: &&Source| layer(&source.module).is_none() && !has_layers(&source.module);
     let complaints: Vec<_> =
         sources().iter().filter(homeless).map(|source| source.path.display().to_string()).collect();
-    complain("modules that FLOORS does not name", &complaints);
+    complain("modules that LAYERS does not name", &complaints);
 }
 
 #[test]
 fn modules_import_only_from_lower_layers() {
     let mut complaints = Vec::new();
     for source in sources() {
-        let Some(here) = floor(&source.module) else { continue };
+        let Some(here) = layer(&source.module) else { continue };
         for (number, line) in source.lines() {
-            for imported in line.match_indices("crate::").map(|(at, word)| &line[at + word.len()..]) {
-                let imported = imported.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default();
-                if floor(imported).is_some_and(|there| there > here) {
-                    complaints.push(format!(
-                        "{}:{number}: {} imports {imported}",
-                        source.path.display(),
-                        source.module
-                    ));
-                }
+            for imported in named_paths(&source.module, line).iter().filter(|path| layer(path) > Some(here)) {
+                complaints.push(format!("{}:{number}: {imported}", source.path.display()));
             }
         }
     }
@@ -141,19 +171,27 @@ fn modules_import_only_from_lower_layers() {
 }
 
 #[test]
-fn modules_below_the_waterline_use_no_io_clock_or_randomness() {
+fn imports_are_found_in_each_spelling() {
+    let paths = |line| named_paths("server::admin::view", line);
+    assert_eq!(paths("use crate::server::{node, recent_events};"), ["server::node", "server::recent_events"]);
+    assert_eq!(paths("super::super::node::start(crate::cli::main)"), ["server::node::start", "cli::main"]);
+    assert!(layer("server::node::start") > layer("server::admin::view"));
+}
+
+#[test]
+fn the_core_uses_no_io_clock_or_randomness() {
     let mut complaints = Vec::new();
     for source in sources().iter().filter(|source| !source.is_test()) {
-        if floor(&source.module).is_none_or(|here| here > floor(WATERLINE).unwrap()) {
+        if source.module == "main" || layer(&source.module) >= layer(FIRST_WITH_IO) {
             continue;
         }
         for (number, line) in source.lines() {
-            for (word, instead) in BELOW_WATERLINE.iter().filter(|(word, _)| line.contains(word)) {
+            for (word, instead) in FORBIDDEN_IN_CORE.iter().filter(|(word, _)| line.contains(word)) {
                 complaints.push(format!("{}:{number}: {word}; say {instead}", source.path.display()));
             }
         }
     }
-    complain("the world below the waterline", &complaints);
+    complain("I/O in the core", &complaints);
 }
 
 #[test]

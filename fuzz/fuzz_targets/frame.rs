@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::proto::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader};
+use zkd::wire::proto::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader};
 
 fuzz_target!(|data: &[u8]| {
     if let Ok((rest, request)) = ConnectRequest::decode(data) {

@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use libfuzzer_sys::fuzz_target;
-use zkd::kerberos::{
+use zkd::wire::kerberos::{
     Acceptor, ConfFile, CredentialCache, Initiator, Keytab, Krb5Conf, Login, Proof, ReplayCache, ServiceTicket,
     TicketRequest, Wanted,
 };

@@ -4,8 +4,8 @@
 
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
-use zkd::tree::TreeOptions;
-use zkd::zab::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Packet, Reader};
+use zkd::database::tree::TreeOptions;
+use zkd::replication::zab::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Packet, Reader};
 
 const FIELD_BYTES_MAX: usize = 1 << 20;
 

@@ -2,9 +2,9 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::auth::sasl::{NonceGenerator, SaslService, ServerExchange, respond_to_challenge};
 use zkd::config::{Config, Credentials, Secret};
-use zkd::zab::AuthPacket;
+use zkd::database::auth::sasl::{NonceGenerator, SaslService, ServerExchange, respond_to_challenge};
+use zkd::replication::zab::AuthPacket;
 
 fuzz_target!(|bytes: &[u8]| {
     let nonces = NonceGenerator::new([1; 32]);

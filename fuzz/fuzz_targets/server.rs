@@ -6,19 +6,21 @@ use std::sync::Arc;
 
 use libfuzzer_sys::fuzz_target;
 use parking_lot::RwLock;
-use zkd::auth::AuthRules;
-use zkd::ids::{ConnectionId, Now, Sid, Zxid};
-use zkd::peer::{Input, Output, PeerRules, QuorumPeer, ReaperRules, RecoveredState, SnapshotRules, StateMachine};
-use zkd::pipeline::{
+use zkd::database::auth::AuthRules;
+use zkd::database::pipeline::{
     ClientConnection, Database, EarlyRefusalRules, FrameArrival, LargeRequestRules, PrepareRules, ReceiveRules,
     Received, ServerStatistics, SessionRequest, SharedDatabase, receive,
 };
-use zkd::session::SessionTimeoutBounds;
-use zkd::storage::Durable;
-use zkd::storage::epochs::Epochs;
-use zkd::storage::recovery::RecoveryOptions;
-use zkd::tree::{Tree, TreeOptions, TtlEncoding};
-use zkd::zab::EnsembleRecord;
+use zkd::database::session::SessionTimeoutBounds;
+use zkd::database::storage::Durable;
+use zkd::database::storage::epochs::Epochs;
+use zkd::database::storage::recovery::RecoveryOptions;
+use zkd::database::tree::{Tree, TreeOptions, TtlEncoding};
+use zkd::replication::peer::{
+    Input, Output, PeerRules, QuorumPeer, ReaperRules, RecoveredState, SnapshotRules, StateMachine,
+};
+use zkd::replication::zab::EnsembleRecord;
+use zkd::wire::ids::{ConnectionId, Now, Sid, Zxid};
 
 const RULES: ReceiveRules =
     ReceiveRules { large: LargeRequestRules { threshold: None, bytes_max: 0 }, early: EarlyRefusalRules::NONE };
@@ -87,8 +89,12 @@ fuzz_target!(|data: &[u8]| {
     let address = ([127, 0, 0, 1], 5).into();
     let connection = ClientConnection::new(ConnectionId(1), address, 1, Arc::new(ServerStatistics::default()));
     connection.lock().connecting();
-    let request =
-        SessionRequest { session: zkd::ids::SessionId::NONE, password: vec![], timeout_ms: 4000, read_only: None };
+    let request = SessionRequest {
+        session: zkd::wire::ids::SessionId::NONE,
+        password: vec![],
+        timeout_ms: 4000,
+        read_only: None,
+    };
     server.give(Input::Connect(Arc::clone(&connection), request));
     // Frames behind a length of one byte; opcodes above 107 wrap around so that most mean something.
     let mut rest = data;

@@ -2,12 +2,12 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::ids::SessionId;
-use zkd::proto::AclBytes;
-use zkd::storage::compression::Compression;
-use zkd::storage::snapshot::read_snapshot;
-use zkd::storage::snapshot_body::SnapshotSink;
-use zkd::tree::{StoredStat, TreeBuilder, TreeOptions};
+use zkd::database::storage::compression::Compression;
+use zkd::database::storage::snapshot::read_snapshot;
+use zkd::database::storage::snapshot_body::SnapshotSink;
+use zkd::database::tree::{StoredStat, TreeBuilder, TreeOptions};
+use zkd::wire::ids::SessionId;
+use zkd::wire::proto::AclBytes;
 
 struct Loading(TreeBuilder);
 

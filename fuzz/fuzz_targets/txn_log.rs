@@ -2,14 +2,14 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zkd::ids::{SessionId, Zxid};
-use zkd::proto::AclBytes;
-use zkd::storage::recovery::{RecoveryOptions, RecoveryTarget, recover};
-use zkd::storage::snapshot::Trailer;
-use zkd::storage::snapshot_body::SnapshotSink;
-use zkd::storage::{Dir, MemoryDisk};
-use zkd::tree::{StoredStat, Tree, TreeOptions};
-use zkd::txn::LogEntry;
+use zkd::database::storage::recovery::{RecoveryOptions, RecoveryTarget, recover};
+use zkd::database::storage::snapshot::Trailer;
+use zkd::database::storage::snapshot_body::SnapshotSink;
+use zkd::database::storage::{Dir, MemoryDisk};
+use zkd::database::tree::{StoredStat, Tree, TreeOptions};
+use zkd::wire::ids::{SessionId, Zxid};
+use zkd::wire::proto::AclBytes;
+use zkd::wire::txn::LogEntry;
 
 struct Database(Tree);
 

@@ -1,43 +1,16 @@
-//! The command line: the server by default, tools as subcommands.
+//! The command line: the server by default, tools as subcommands. This module only parses and dispatches.
 
-mod admin_client;
-mod backup;
-pub mod bench;
-mod client_args;
-mod container;
-mod ensemble_status;
-mod hidden_settings;
-mod interrupt;
-mod log;
-mod logging;
 mod manual;
-pub mod migrate;
-mod misread_directories;
-mod moment_args;
-mod offline_tools;
-mod probe;
-mod progress;
-mod recover;
-mod restore;
-mod safe_text;
-mod script;
-mod script_names;
 mod serve;
-mod shell;
-mod signals;
-mod snapshot;
-mod source;
-mod status;
-mod top;
-mod transfer;
-mod watched_disk;
 
-use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use self::shell::print::print_text;
+use crate::apache::{container, migrate, script, script_names, shell};
+use crate::server::hidden_settings;
+use crate::terminal::{INVOCATION_ERROR, exit_code};
+use crate::tools::{backup, bench, log, probe, recover, restore, snapshot, status, top, transfer};
 
 /// A coordination server compatible with Apache ZooKeeper.
 #[derive(Debug, Parser)]
@@ -142,18 +115,3 @@ fn run_tool(tool: Tool) -> ExitCode {
         Tool::Manual(args) => exit_code(manual::run(&args).map(|()| ExitCode::SUCCESS)),
     }
 }
-
-fn exit_code(outcome: anyhow::Result<ExitCode>) -> ExitCode {
-    outcome.unwrap_or_else(|error| {
-        report_error(&error);
-        if interrupt::is_interrupted(&error) { ExitCode::from(interrupt::INTERRUPTED) } else { ExitCode::FAILURE }
-    })
-}
-
-/// Prints an error for the user. Standard error may be closed.
-fn report_error(error: &anyhow::Error) {
-    let _closed = writeln!(io::stderr(), "zkd: {error:#}");
-}
-
-/// The exit code for an invalid command line or configuration (CF-01).
-const INVOCATION_ERROR: u8 = 2;

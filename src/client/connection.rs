@@ -14,9 +14,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::error::ConnectionError;
-use crate::ids::{SessionId, Zxid};
-use crate::net::{Stream, explain_for_user};
-use crate::proto::{
+use crate::security::{Stream, explain_for_user};
+use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::proto::{
     ConnectRequest, ConnectResponse, ErrorCode, OpCode, PASSWORD_LENGTH, ReplyHeader, RequestHeader, end_frame,
     start_frame,
 };

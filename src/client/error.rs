@@ -3,8 +3,8 @@
 use std::io;
 
 use super::path::InvalidPath;
-use crate::jute::JuteError;
-use crate::proto::ErrorCode;
+use crate::wire::jute::JuteError;
+use crate::wire::proto::ErrorCode;
 
 /// Why an operation has failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

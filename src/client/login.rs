@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::connection::{Connection, put_request};
 use super::error::ConnectionError;
 use super::security::SecurityError;
-use crate::auth::sasl::{NonceGenerator, SaslError, SaslService, TicketLogin, respond_to_challenge};
 use crate::config::{ClientSaslConfig, Credentials, KerberosClient, OwnLogin};
-use crate::jute::{JuteWrite, buffer};
-use crate::kerberos::{Krb5Conf, Principal, PrincipalError};
-use crate::net::{KerberosLogin, kerberos_credentials, krb5_conf, now_ms};
-use crate::proto::{ErrorCode, OpCode, ReplyHeader};
+use crate::database::auth::sasl::{NonceGenerator, SaslError, SaslService, TicketLogin, respond_to_challenge};
+use crate::security::{KerberosLogin, kerberos_credentials, krb5_conf, now_ms};
+use crate::wire::jute::{JuteWrite, buffer};
+use crate::wire::kerberos::{Krb5Conf, Principal, PrincipalError};
+use crate::wire::proto::{ErrorCode, OpCode, ReplyHeader};
 
 /// Logs in on connections.
 pub(super) struct Login {

@@ -37,6 +37,7 @@ mod error;
 mod login;
 mod multi;
 mod operations;
+pub mod overview;
 mod path;
 mod pending;
 mod security;
@@ -64,7 +65,7 @@ pub use security::{Security, SecurityError};
 pub use watched_event::{EventKind, KeeperState, WatchedEvent};
 
 use crate::config::ClientConfig;
-use crate::proto::ErrorCode;
+use crate::wire::proto::ErrorCode;
 use session::{COMMANDS_MAX, Command, Credentials, Session, SharedState};
 
 /// Where a client connects, and how.

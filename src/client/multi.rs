@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use super::error::ClientError;
 use super::operations::CreateMode;
 use super::path::validate;
-use crate::jute::{JuteError, JuteWrite, int, text};
-use crate::path::RAISE_COUNTER;
-use crate::proto::{AclBytes, ErrorCode, MultiHeader, OPEN_ACL, OpCode, Stat};
+use crate::wire::jute::{JuteError, JuteWrite, int, text};
+use crate::wire::path::RAISE_COUNTER;
+use crate::wire::proto::{AclBytes, ErrorCode, MultiHeader, OPEN_ACL, OpCode, Stat};
 
 /// One operation of [`super::Client::multi`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,7 +18,7 @@ pub enum Op<'a> {
         path: &'a str,
         /// Its data; `None` is null.
         data: Option<&'a [u8]>,
-        /// Its ACL. [`OPEN_ACL`](crate::proto::OPEN_ACL) lets everybody change it.
+        /// Its ACL. [`OPEN_ACL`](crate::wire::proto::OPEN_ACL) lets everybody change it.
         acl: AclBytes<'a>,
         /// What kind of znode.
         mode: CreateMode,

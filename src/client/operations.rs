@@ -13,9 +13,9 @@ use super::path::validate;
 use super::pending::Pending;
 use super::session::{Answer, Command, REQUEST_BYTES_MAX, Request, WatchChange};
 use super::watches::WatchKind;
-use crate::jute::{JuteWrite, buffer, int, text, vector};
-use crate::path::{CONFIG, STORED_OWNER};
-use crate::proto::{
+use crate::wire::jute::{JuteWrite, buffer, int, text, vector};
+use crate::wire::path::{CONFIG, STORED_OWNER};
+use crate::wire::proto::{
     Acl, AclBytes, AddWatchMode, ClientInfo, ErrorCode, MultiHeader, OPEN_ACL, OpCode, Stat, WatcherType,
 };
 

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use super::error::ClientError;
 use super::session::Answer;
-use crate::proto::ErrorCode;
+use crate::wire::proto::ErrorCode;
 
 /// The future answer to a request. Answers arrive in the order of the requests.
 ///

@@ -10,7 +10,7 @@ use super::connection::Connection;
 use super::error::ConnectionError;
 use super::login::Login;
 use crate::config::{ClientConfig, ConfigError, decode};
-use crate::net::{ClientTls, Stream, TlsError, explain_for_user};
+use crate::security::{ClientTls, Stream, TlsError, explain_for_user};
 
 /// How a client protects its connections, and how it logs in. The default is plaintext without a login.
 #[derive(Clone, Debug, Default)]

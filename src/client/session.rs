@@ -20,9 +20,9 @@ use super::watched_event::{EventKind, KeeperState, WatchedEvent};
 use super::watches::{WatchKind, Watches};
 use super::writable_server::find_writable;
 use super::{Options, Security, SessionState};
-use crate::ids::{SessionId, Zxid};
-use crate::jute::{JuteWrite, int, text};
-use crate::proto::{
+use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::jute::{JuteWrite, int, text};
+use crate::wire::proto::{
     ConnectRequest, ConnectResponse, ErrorCode, EventType, OpCode, PASSWORD_LENGTH, ReplyHeader, WatcherType,
 };
 
@@ -436,7 +436,7 @@ impl Session {
         let (_, path) = text(record)?;
         let kinds = [EventType::Created, EventType::Deleted, EventType::DataChanged, EventType::ChildrenChanged];
         let Some(kind) = kinds.into_iter().find(|kind| *kind as i32 == number) else {
-            return Err(ConnectionError::MalformedReply(crate::jute::JuteError::Value(number)));
+            return Err(ConnectionError::MalformedReply(crate::wire::jute::JuteError::Value(number)));
         };
         let path = self.options.connect_string.chroot.client_path(&path);
         if self.watches.trigger(kind, path) {

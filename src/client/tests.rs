@@ -7,9 +7,9 @@ use std::thread;
 use std::time::Duration;
 
 use super::*;
-use crate::ids::{SessionId, Zxid};
-use crate::jute::JuteWrite;
-use crate::proto::{ConnectResponse, OpCode, PASSWORD_LENGTH, ReplyHeader, end_frame, start_frame, start_reply};
+use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::jute::JuteWrite;
+use crate::wire::proto::{ConnectResponse, OpCode, PASSWORD_LENGTH, ReplyHeader, end_frame, start_frame, start_reply};
 
 fn listen() -> TcpListener {
     TcpListener::bind("127.0.0.1:0").expect("a port")

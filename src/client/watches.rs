@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::watched_event::EventKind;
-use crate::jute::JuteWrite;
-use crate::path;
-use crate::proto::{ErrorCode, EventType, OpCode, WatcherType};
+use crate::wire::jute::JuteWrite;
+use crate::wire::path;
+use crate::wire::proto::{ErrorCode, EventType, OpCode, WatcherType};
 
 /// The kinds of watch, in the order in which setWatches2 lists their paths.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::servers::SERVER_LINE_FORM;
 use super::{ConfigError, ServerRole, ServerSpec, properties};
-use crate::ids::Sid;
+use crate::wire::ids::Sid;
 
 /// The servers of an ensemble, and the groups and weights of a hierarchical quorum.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -2,7 +2,7 @@
 
 use super::keys::host;
 use super::{Config, ConfigError, NoteLevel};
-use crate::ids::Sid;
+use crate::wire::ids::Sid;
 
 /// Parses the content of the file `myid`.
 ///

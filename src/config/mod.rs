@@ -14,6 +14,7 @@ mod jaas;
 mod kerberos;
 mod keys;
 mod name_rules;
+mod overrides;
 mod prometheus;
 mod properties;
 mod quorum;
@@ -39,6 +40,7 @@ pub use identity::{MyIdError, parse_myid};
 pub use kerberos::{KerberosClient, KerberosConfig, KerberosService, TicketCache};
 pub use keys::key_of_variable;
 pub use name_rules::NameRules;
+pub use overrides::{jvm_properties, key_value};
 pub use prometheus::PrometheusConfig;
 pub use properties::parse_properties;
 pub use quorum::QuorumConfig;
@@ -51,7 +53,7 @@ pub use tls::{
 };
 
 use self::dynamic_file::DYNAMIC_FILE;
-use crate::ids::Sid;
+use crate::wire::ids::Sid;
 
 /// How snapshots are compressed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

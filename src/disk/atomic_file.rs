@@ -9,9 +9,9 @@ use std::sync::Once;
 use rustix::io::Errno;
 
 use super::direct_io::DirectWriter;
-use crate::storage::disk::temporary_name;
+use crate::database::storage::disk::temporary_name;
 
-/// See [`Disk::replace`](crate::storage::Disk::replace).
+/// See [`Disk::replace`](crate::database::storage::Disk::replace).
 pub(super) fn replace(
     dir: &Path,
     name: &str,

@@ -41,16 +41,16 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use crate::ids::{SessionId, Zxid};
-use crate::peer::DatabaseLoader;
-use crate::proto::AclBytes;
-use crate::storage::Disk;
-use crate::storage::read_until::{ReadDatabase, read_until};
-use crate::storage::recovery::{Recovered, RecoveryError, RecoveryOptions, RecoveryTarget, recover};
-use crate::storage::snapshot::Trailer;
-use crate::storage::snapshot_body::SnapshotSink;
-use crate::tree::{ParsedZnodes, SnapshotZnodeError, StoredStat, TreeBuilder};
-use crate::txn::LogEntry;
+use crate::database::storage::Disk;
+use crate::database::storage::read_until::{ReadDatabase, read_until};
+use crate::database::storage::recovery::{Recovered, RecoveryError, RecoveryOptions, RecoveryTarget, recover};
+use crate::database::storage::snapshot::Trailer;
+use crate::database::storage::snapshot_body::SnapshotSink;
+use crate::database::tree::{ParsedZnodes, SnapshotZnodeError, StoredStat, TreeBuilder};
+use crate::replication::peer::DatabaseLoader;
+use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::proto::AclBytes;
+use crate::wire::txn::LogEntry;
 
 /// Znodes that go to the second thread together.
 const BATCH_ZNODES: usize = 2048;
@@ -219,12 +219,12 @@ impl BuilderThread {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pipeline::Database;
-    use crate::storage::MemoryDisk;
-    use crate::storage::compression::Compression;
-    use crate::storage::snapshot_body::{put_count, put_terminator, put_znode};
-    use crate::storage::snapshot_files::{SnapshotFile, write_snapshot};
-    use crate::tree::TreeOptions;
+    use crate::database::pipeline::Database;
+    use crate::database::storage::MemoryDisk;
+    use crate::database::storage::compression::Compression;
+    use crate::database::storage::snapshot_body::{put_count, put_terminator, put_znode};
+    use crate::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
+    use crate::database::tree::TreeOptions;
 
     fn paths(count: usize) -> Vec<String> {
         let children = (0..count).map(|number| format!("/a/{number}"));
@@ -291,7 +291,7 @@ mod tests {
             let mut damaged = paths(10 * BATCH_ZNODES);
             damaged.insert(place, path.to_owned());
             put_snapshot(&disk, 5, &damaged);
-            disk.put(crate::storage::Dir::Logs, "log.5", log_with_txn_5());
+            disk.put(crate::database::storage::Dir::Logs, "log.5", log_with_txn_5());
             let (database, recovered) = load(&disk, load_database).expect("the older one is good");
             assert_eq!((database.tree().len(), database.last_zxid()), (3000 + 2, Zxid(5)));
             let notes: Vec<_> = recovered.notes.iter().map(ToString::to_string).collect();
@@ -300,9 +300,9 @@ mod tests {
     }
 
     fn log_with_txn_5() -> Vec<u8> {
-        use crate::proto::{ErrorCode, OpCode};
-        use crate::storage::txn_log::{put_header, put_record};
-        use crate::txn::{Txn, TxnHeader};
+        use crate::database::storage::txn_log::{put_header, put_record};
+        use crate::wire::proto::{ErrorCode, OpCode};
+        use crate::wire::txn::{Txn, TxnHeader};
         let header = TxnHeader { session: SessionId(1), cxid: 1, zxid: Zxid(5), time_ms: 1, op: OpCode::ERROR };
         let (mut log, mut record) = (Vec::new(), Vec::new());
         LogEntry { header, txn: Txn::Error(ErrorCode::NO_NODE), digest: None }.encode(&mut record);

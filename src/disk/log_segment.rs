@@ -7,11 +7,11 @@
 use std::io::{self, ErrorKind};
 
 use super::direct_io::BLOCK_BYTES;
-use crate::ids::Zxid;
-use crate::storage::disk::{is_full, temporary_name};
-use crate::storage::log_files::LogFile;
-use crate::storage::txn_log::{HEADER_LENGTH, RECORD_OVERHEAD, put_header, put_record};
-use crate::storage::txns_after::RecordPosition;
+use crate::database::storage::disk::{is_full, temporary_name};
+use crate::database::storage::log_files::LogFile;
+use crate::database::storage::txn_log::{HEADER_LENGTH, RECORD_OVERHEAD, put_header, put_record};
+use crate::database::storage::txns_after::RecordPosition;
+use crate::wire::ids::Zxid;
 
 /// Txns that are written and flushed together.
 #[derive(Debug)]

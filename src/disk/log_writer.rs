@@ -18,9 +18,9 @@ use bytes::Bytes;
 use super::direct_io::BLOCK_BYTES;
 use super::log_segment::{Batch, LogDir, LogSegments, WriteError};
 use super::real_log_file::RealLogDir;
-use crate::ids::Zxid;
-use crate::storage::Durable;
-use crate::storage::txns_after::RecordPosition;
+use crate::database::storage::Durable;
+use crate::database::storage::txns_after::RecordPosition;
+use crate::wire::ids::Zxid;
 
 /// The settings of the log writer.
 #[derive(Clone, Copy, Debug)]
@@ -180,7 +180,7 @@ impl LogWriter {
         Ok(LogWriter { commands, waiting_bytes, stopping, thread, running, stop_max })
     }
 
-    /// Appends txns in the order of their zxids, each with its encoded [`LogEntry`](crate::txn::LogEntry). Never waits
+    /// Appends txns in the order of their zxids, each with its encoded [`LogEntry`](crate::wire::txn::LogEntry). Never waits
     /// for the disk; [`LogWriter::waiting_bytes`] shows how much is queued.
     ///
     /// # Errors

@@ -1,8 +1,8 @@
 //! Real files. Only this module opens files of the database.
 //!
-//! [`RealDisk`] is the [`Disk`](crate::storage::Disk) of a running server, and [`load_database`] reads the database
+//! [`RealDisk`] is the [`Disk`](crate::database::storage::Disk) of a running server, and [`load_database`] reads the database
 //! from it at start. [`LogWriter`] is the thread that appends to the txn log and reports when txns are durable. File
-//! formats and decisions are in [`crate::storage`].
+//! formats and decisions are in [`crate::database::storage`].
 
 mod atomic_file;
 mod background_pace;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::real_disk::{Directories, OpenError, VERSION_DIR, is_same, names, refuse_mixed_up};
-use crate::storage::{Dir, Disk};
+use crate::database::storage::{Dir, Disk};
 
 /// Data directories that are only read.
 #[derive(Debug)]

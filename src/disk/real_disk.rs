@@ -6,8 +6,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::atomic_file::{replace, sync_dir};
-use crate::storage::disk::is_unfinished_file;
-use crate::storage::{Dir, Disk};
+use crate::database::storage::disk::is_unfinished_file;
+use crate::database::storage::{Dir, Disk};
 
 /// The directories of the database, as the configuration names them.
 #[derive(Clone, Debug)]
@@ -230,11 +230,11 @@ pub(crate) const VERSION_DIR: &str = "version-2";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::Zxid;
-    use crate::storage::compression::Compression;
-    use crate::storage::epochs::{EpochFile, read_epoch, write_epoch};
-    use crate::storage::snapshot::Trailer;
-    use crate::storage::snapshot_files::{SnapshotFile, looks_complete, write_snapshot};
+    use crate::database::storage::compression::Compression;
+    use crate::database::storage::epochs::{EpochFile, read_epoch, write_epoch};
+    use crate::database::storage::snapshot::Trailer;
+    use crate::database::storage::snapshot_files::{SnapshotFile, looks_complete, write_snapshot};
+    use crate::wire::ids::Zxid;
 
     fn directories(root: &Path, log_dir: &str) -> Directories {
         Directories { data_dir: root.join("data"), data_log_dir: root.join(log_dir), autocreate: true }

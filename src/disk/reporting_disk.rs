@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::storage::{Dir, Disk};
+use crate::database::storage::{Dir, Disk};
 
 type OnRead = Arc<Mutex<dyn FnMut(usize) -> io::Result<()> + Send>>;
 

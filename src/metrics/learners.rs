@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
 use parking_lot::{Mutex, RwLock};
 
 use super::Summary;
-use crate::ids::Sid;
+use crate::wire::ids::Sid;
 
 /// The metrics of one learner.
 #[derive(Debug, Default)]

@@ -15,10 +15,10 @@ use tokio::sync::mpsc;
 use super::ClientContext;
 use super::connection::ConnectionIo;
 use super::connection_group::ConnectionGroup;
-use super::tls::{Stream, TlsMode, explain_for_client};
 use super::word_thread::WordThread;
+use crate::database::pipeline::{ClientConnection, ClientPortKind, logged_in};
 use crate::metrics::Counter;
-use crate::pipeline::{ClientConnection, ClientPortKind, logged_in};
+use crate::security::tls::{Stream, TlsMode, explain_for_client};
 
 /// A connection on its way from the accepting thread to the thread that serves it.
 pub(super) struct Accepted {

@@ -14,9 +14,9 @@ use tokio::time::timeout;
 use super::ClientContext;
 use super::accepted::{Accepted, AcceptedSocket, count_plaintext, serve_accepted};
 use super::descriptors::{DescriptorReserve, PortKind};
-use super::listen::{self, listen_on};
-use super::tls::{Tls, TlsMode};
 use super::word_thread::WordThread;
+use crate::security::tls::{Tls, TlsMode};
+use crate::sockets::listen::{self, listen_on};
 
 /// Accepted connections that may wait for their thread.
 const HANDOVER_MAX: usize = 1024;

@@ -24,9 +24,9 @@ use super::ClientContext;
 use super::connection_group::ConnectionGroup;
 use super::connections::{UNSENT_BYTES_MAX, WAITING_BYTES_MAX, WAITING_MAX};
 use super::throttle::Stall;
-use super::tls::Stream;
+use crate::database::pipeline::{ClientConnection, ConnectionPhase, UNREAD_COUNTED_BYTES_MIN, disconnect};
 use crate::metrics::Counter;
-use crate::pipeline::{ClientConnection, ConnectionPhase, UNREAD_COUNTED_BYTES_MIN, disconnect};
+use crate::security::tls::Stream;
 
 /// Size of the read buffer that all connections of a thread share.
 const SHARED_BUFFER_BYTES: usize = 64 * 1024;

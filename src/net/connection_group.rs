@@ -20,7 +20,7 @@ use tokio::task::unconstrained;
 
 use super::ClientEventSink;
 use super::word_thread::WordThread;
-use crate::pipeline::WriteRequest;
+use crate::database::pipeline::WriteRequest;
 
 /// The client connections of one thread. A *round* is one poll of the task that runs them.
 pub(super) struct ConnectionGroup {
@@ -141,9 +141,9 @@ mod tests {
     use tokio::sync::Notify;
 
     use super::*;
-    use crate::ids::{ConnectionId, SessionId};
-    use crate::pipeline::{ClientConnection, ServerStatistics, SessionRequest};
-    use crate::proto::OpCode;
+    use crate::database::pipeline::{ClientConnection, ServerStatistics, SessionRequest};
+    use crate::wire::ids::{ConnectionId, SessionId};
+    use crate::wire::proto::OpCode;
 
     #[derive(Default)]
     struct Batches(Mutex<Vec<usize>>);

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
-use crate::auth::{Identities, Identity};
-use crate::id_table::IdTable;
-use crate::ids::ConnectionId;
-use crate::pipeline::{ClientConnection, ClientPortKind, ConnectionPhase, ReceiveRules, ServerStatistics};
+use crate::database::auth::{Identities, Identity};
+use crate::database::pipeline::{ClientConnection, ClientPortKind, ConnectionPhase, ReceiveRules, ServerStatistics};
+use crate::wire::id_table::IdTable;
+use crate::wire::ids::ConnectionId;
 
 /// Limits for client connections.
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +76,7 @@ impl Connections {
         &self,
         limits: &ConnectionLimits,
         (port, address): (ClientPortKind, SocketAddr),
-        now: crate::ids::Now,
+        now: crate::wire::ids::Now,
         statistics: &Arc<ServerStatistics>,
     ) -> Option<Arc<ClientConnection>> {
         let mut table = self.table.lock();
@@ -174,8 +174,8 @@ impl Connections {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::Now;
-    use crate::pipeline::{EarlyRefusalRules, LargeRequestRules};
+    use crate::database::pipeline::{EarlyRefusalRules, LargeRequestRules};
+    use crate::wire::ids::Now;
 
     const LIMITS: ConnectionLimits = ConnectionLimits {
         frame_bytes_max: 1000,

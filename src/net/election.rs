@@ -20,16 +20,16 @@ use tokio::time::timeout;
 
 use self::framing::{encode_hello, is_wildcard, read_hello, read_message};
 use super::PeerInputSink;
-use super::connect::connect;
 use super::ensemble_addresses::{EnsembleAddresses, MemberChanges};
 use super::exposure::warn_if_exposed;
-use super::listen::{keep_listening, listen_for_servers};
 use super::quorum_sasl::QuorumSasl;
-use super::resolve::cache_addresses;
-use super::tls::{QuorumTls, Stream};
-use crate::ids::Sid;
-use crate::peer::Input;
-use crate::zab::{Membership, Notification};
+use crate::replication::peer::Input;
+use crate::replication::zab::{Membership, Notification};
+use crate::security::tls::{QuorumTls, Stream};
+use crate::sockets::connect::connect;
+use crate::sockets::listen::{keep_listening, listen_for_servers};
+use crate::sockets::resolve::cache_addresses;
+use crate::wire::ids::Sid;
 
 /// How long to wait before zkd tries again to listen at an address, while the configured number of attempts lasts.
 const BIND_RETRY: Duration = Duration::from_secs(1);
@@ -223,7 +223,7 @@ impl Shared {
     async fn receive(self: &Arc<Self>, socket: TcpStream) -> io::Result<()> {
         socket.set_nodelay(true)?;
         self.set_up(&socket)?;
-        let mut stream = self.config.quorum_tls.accept(socket, &self.addresses).await?;
+        let mut stream = self.config.quorum_tls.accept(socket, self.addresses.hosts()).await?;
         let hello = timeout(self.config.hello, read_hello(&mut stream)).await??;
         let sid = u8::try_from(hello.sid).map(Sid);
         let sid = sid.map_err(|_| io::Error::other(format!("{} is not the id of a server", hello.sid)))?;

@@ -3,9 +3,9 @@
 use parking_lot::RwLock;
 
 use crate::config::{ServerAddress, ServerSpec};
-use crate::ids::Sid;
-use crate::peer::LearnerPort;
-use crate::zab::{Ensemble, Membership};
+use crate::replication::peer::LearnerPort;
+use crate::replication::zab::{Ensemble, Membership};
+use crate::wire::ids::Sid;
 
 /// The addresses of all servers, as host names. Names are resolved each time a server connects or listens.
 #[derive(Debug)]

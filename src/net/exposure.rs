@@ -5,7 +5,7 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::quorum_sasl::QuorumSasl;
-use super::tls::QuorumTls;
+use crate::security::tls::QuorumTls;
 
 /// Warns if other servers need no proof of identity at `listener`, and its address is a public one.
 pub(super) fn warn_if_exposed(listener: SocketAddr, quorum_tls: &QuorumTls, sasl: &QuorumSasl) {

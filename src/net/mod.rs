@@ -7,7 +7,6 @@
 
 mod accepted;
 mod client_port;
-mod connect;
 mod connection;
 mod connection_group;
 mod connections;
@@ -15,16 +14,9 @@ mod descriptors;
 mod election;
 mod ensemble_addresses;
 mod exposure;
-mod kdc;
-mod kerberos;
-mod kerberos_files;
-mod listen;
 mod quorum;
 mod quorum_sasl;
-mod random;
-mod resolve;
 mod throttle;
-mod tls;
 mod word_thread;
 
 pub use client_port::{ClientPort, ClientPortConfig, ListenError, check_port_free, listen};
@@ -32,24 +24,18 @@ pub use connections::{ConnectionLimits, Connections};
 pub(crate) use descriptors::{DescriptorReserve, PortKind};
 pub use election::{ElectionPort, ElectionPortConfig};
 pub use ensemble_addresses::EnsembleAddresses;
-pub(crate) use kerberos::now_ms;
-pub use kerberos::{KerberosCredentials, KerberosLogin, TicketError, load_krb5_conf};
-pub use kerberos_files::{kerberos_credentials, krb5_conf};
-pub(crate) use listen::listen_on;
 pub use quorum::{QuorumPort, QuorumPortConfig};
 pub use quorum_sasl::{QuorumSasl, QuorumSaslRules, ShownLogin};
-pub(crate) use random::secret_bytes;
 pub use throttle::{ConnectionThrottleRules, RequestThrottleRules, Throttles};
-pub use tls::{ClientTls, QuorumTls, Stream, Tls, TlsError, TlsMode, explain_for_user};
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use crate::ids::{ConnectionId, Now};
-use crate::peer::Input;
-use crate::pipeline::{
+use crate::database::pipeline::{
     ClientConnection, ClientPortKind, ServerStatistics, SessionRequest, SharedDatabase, WriteRequest,
 };
+use crate::replication::peer::Input;
+use crate::wire::ids::{ConnectionId, Now};
 
 /// Where client connections send what only the owner can handle. Its methods never wait. [`ConnectionLimits`] bounds how
 /// much is in process, so the queue to the owner needs no limit of its own.

@@ -23,17 +23,17 @@ use tokio::time::timeout;
 use self::receiver::receive_from_leader;
 use self::sender::{Outgoing, send_all};
 use super::PeerInputSink;
-use super::connect::connect;
 use super::ensemble_addresses::EnsembleAddresses;
-use super::listen::keep_listening;
 use super::quorum_sasl::QuorumSasl;
-use super::tls::QuorumTls;
-use crate::ids::{LinkId, Sid};
+use crate::database::pipeline::SharedDatabase;
+use crate::database::tree::TreeOptions;
 use crate::metrics::{LearnerMetrics, Metrics, ObserverConnection};
-use crate::peer::{Input, LearnerPort, SnapshotStart};
-use crate::pipeline::SharedDatabase;
-use crate::tree::TreeOptions;
-use crate::zab::{FromLeaderDecoder, scan_packets};
+use crate::replication::peer::{Input, LearnerPort, SnapshotStart};
+use crate::replication::zab::{FromLeaderDecoder, scan_packets};
+use crate::security::tls::QuorumTls;
+use crate::sockets::connect::connect;
+use crate::sockets::listen::keep_listening;
+use crate::wire::ids::{LinkId, Sid};
 
 /// If this many bytes wait for one learner, its connection is closed: it reads too slowly to ever catch up.
 const UNSENT_BYTES_MAX: usize = 512 << 20;

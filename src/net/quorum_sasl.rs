@@ -14,15 +14,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::ensemble_addresses::EnsembleAddresses;
-use super::kerberos::{KerberosLogin, TicketError, now_ms};
-use super::tls::{Stream, is_refusal};
-use crate::auth::sasl::{
+use crate::config::Credentials;
+use crate::database::auth::sasl::{
     LoginExchange, LoginMoment, LoginStep, SaslError, SaslLogins, SaslMechanism, SaslService, SaslUser, TicketLogin,
     respond_to_challenge,
 };
-use crate::config::Credentials;
-use crate::kerberos::{Krb5Conf, Principal, PrincipalError};
-use crate::zab::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
+use crate::replication::zab::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
+use crate::security::tls::{Stream, is_refusal};
+use crate::security::{KerberosLogin, TicketError, now_ms};
+use crate::wire::kerberos::{Krb5Conf, Principal, PrincipalError};
 
 /// Which logins this server accepts, and how it logs in itself.
 #[derive(Debug)]

@@ -15,9 +15,9 @@ pub use self::requests::RequestThrottleRules;
 pub(super) use self::requests::Stall;
 pub use self::sessions::ConnectionThrottleRules;
 use self::sessions::TokenBucket;
-use crate::ids::SessionId;
+use crate::database::pipeline::ServerStatistics;
 use crate::metrics::{BasicSummary, Counter, Metrics};
-use crate::pipeline::ServerStatistics;
+use crate::wire::ids::SessionId;
 
 /// Both throttles.
 #[derive(Debug)]

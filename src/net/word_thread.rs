@@ -7,7 +7,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread;
 
 use super::DeferredAnswer;
-use crate::pipeline::ClientConnection;
+use crate::database::pipeline::ClientConnection;
 
 /// Sends work to that thread, which ends when the last clone of this value is dropped.
 #[derive(Clone, Debug)]

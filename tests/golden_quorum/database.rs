@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use zkd::auth::AuthRules;
-use zkd::ids::SessionId;
-use zkd::pipeline::DatabaseBuilder;
-use zkd::proto::AclBytes;
-use zkd::storage::snapshot_body::{
+use zkd::database::auth::AuthRules;
+use zkd::database::pipeline::DatabaseBuilder;
+use zkd::database::storage::snapshot_body::{
     BodyProgress, SnapshotBodyReader, SnapshotSink, put_acl, put_count, put_session, put_terminator, put_znode,
 };
-use zkd::tree::{StoredStat, WalkProgress};
+use zkd::database::tree::{StoredStat, WalkProgress};
+use zkd::wire::ids::SessionId;
+use zkd::wire::proto::AclBytes;
 
 /// The records of a database.
 #[derive(Default)]

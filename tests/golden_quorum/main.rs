@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use bytes::{Bytes, BytesMut};
 use database::Body;
 use recording::{CUTS, Connection, Cut, Port, Recording, Stream};
-use zkd::pipeline::DatabaseBuilder;
-use zkd::proto::{OpCode, Request};
-use zkd::tree::TreeOptions;
-use zkd::txn::{LogEntry, Txn};
-use zkd::zab::{
+use zkd::database::pipeline::DatabaseBuilder;
+use zkd::database::tree::TreeOptions;
+use zkd::replication::zab::{
     AUTH_MAGIC, AuthPacket, Ensemble, FromLeaderDecoder, FromLearnerDecoder, Hello, LeaderMessage,
     NOTIFICATION_BYTES_MAX, Notification, Packet, PeerState, SNAPSHOT_SIGNATURE,
 };
+use zkd::wire::proto::{OpCode, Request};
+use zkd::wire::txn::{LogEntry, Txn};
 
 /// `jute.maxbuffer` and its extra size, by default.
 const FIELD_BYTES_MAX: usize = 2_097_150;

@@ -1,9 +1,9 @@
 //! Random damage to valid files: recovery gives the documented result and never panics.
 
 use proptest::prelude::*;
-use zkd::ids::Zxid;
-use zkd::storage::recovery::{DatabaseOrigin, RecoveryError, RecoveryNote};
-use zkd::storage::{Dir, Disk};
+use zkd::database::storage::recovery::{DatabaseOrigin, RecoveryError, RecoveryNote};
+use zkd::database::storage::{Dir, Disk};
+use zkd::wire::ids::Zxid;
 
 use super::Sample;
 

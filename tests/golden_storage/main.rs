@@ -10,19 +10,21 @@ use std::path::{Path, PathBuf};
 
 use model::Model;
 use serde_json::Value;
-use zkd::ids::{SessionId, Zxid};
-use zkd::proto::AclBytes;
-use zkd::storage::compression::Compression;
-use zkd::storage::log_files::list_logs;
-use zkd::storage::recovery::{DatabaseOrigin, Recovered, RecoveryError, RecoveryNote, RecoveryOptions, recover};
-use zkd::storage::snapshot::{SnapshotWriter, Trailer, read_snapshot};
-use zkd::storage::snapshot_body::{SnapshotSink, put_acl, put_count, put_session, put_terminator, put_znode};
-use zkd::storage::snapshot_files::list_snapshots;
-use zkd::storage::truncate::{carry_out, plan_truncation};
-use zkd::storage::txn_log::{BODY_BYTES_MAX_DEFAULT, LogFault, LogReader, LogStep, put_header, put_record};
-use zkd::storage::{Dir, Disk, MemoryDisk};
-use zkd::tree::StoredStat;
-use zkd::txn::LogEntry;
+use zkd::database::storage::compression::Compression;
+use zkd::database::storage::log_files::list_logs;
+use zkd::database::storage::recovery::{
+    DatabaseOrigin, Recovered, RecoveryError, RecoveryNote, RecoveryOptions, recover,
+};
+use zkd::database::storage::snapshot::{SnapshotWriter, Trailer, read_snapshot};
+use zkd::database::storage::snapshot_body::{SnapshotSink, put_acl, put_count, put_session, put_terminator, put_znode};
+use zkd::database::storage::snapshot_files::list_snapshots;
+use zkd::database::storage::truncate::{carry_out, plan_truncation};
+use zkd::database::storage::txn_log::{BODY_BYTES_MAX_DEFAULT, LogFault, LogReader, LogStep, put_header, put_record};
+use zkd::database::storage::{Dir, Disk, MemoryDisk};
+use zkd::database::tree::StoredStat;
+use zkd::wire::ids::{SessionId, Zxid};
+use zkd::wire::proto::AclBytes;
+use zkd::wire::txn::LogEntry;
 
 /// One recorded data directory.
 struct Sample {

@@ -20,16 +20,16 @@ use std::process::ExitCode;
 
 use bytes::Bytes;
 use support::standalone::{Client, NO_LIMIT, Server, create, get, prepare_rules};
-use zkd::auth::AuthRules;
-use zkd::ids::Zxid;
-use zkd::jute::JuteWrite;
-use zkd::peer::Input;
-use zkd::pipeline::{FrameArrival, Prepared, Requester, TxnPreparer};
-use zkd::proto::{
+use zkd::database::auth::AuthRules;
+use zkd::database::pipeline::{FrameArrival, Prepared, Requester, TxnPreparer};
+use zkd::database::storage::txn_log::put_record;
+use zkd::replication::peer::Input;
+use zkd::wire::ids::Zxid;
+use zkd::wire::jute::JuteWrite;
+use zkd::wire::proto::{
     ErrorCode, MultiHeader, OPEN_ACL, OpCode, ReplyHeader, Request, RequestHeader, Stat, end_frame, start_reply,
 };
-use zkd::storage::txn_log::put_record;
-use zkd::txn::LogEntry;
+use zkd::wire::txn::LogEntry;
 
 const KIB: &[u8] = &[b'x'; 1024];
 const NOW: FrameArrival = FrameArrival::at(0);

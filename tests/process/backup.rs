@@ -11,14 +11,14 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use zkd::auth::AuthRules;
-use zkd::backup::Location;
+use zkd::database::auth::AuthRules;
+use zkd::database::storage::Disk;
+use zkd::database::tree::TreeOptions;
 use zkd::disk::{Directories, ReadOnlyDisk, load_database_until};
-use zkd::ids::Zxid;
-use zkd::offline::Moment;
-use zkd::peer::DatabaseLoader;
-use zkd::storage::Disk;
-use zkd::tree::TreeOptions;
+use zkd::replication::peer::DatabaseLoader;
+use zkd::tools::backup::store::Location;
+use zkd::tools::offline::Moment;
+use zkd::wire::ids::Zxid;
 
 use crate::support::{self, Client, PATIENCE, Server, eventually};
 

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::os::unix::fs::FileExt;
 use std::thread;
 
-use zkd::ids::Zxid;
-use zkd::storage::txn_log::{LogReader, LogStep};
+use zkd::database::storage::txn_log::{LogReader, LogStep};
+use zkd::wire::ids::Zxid;
 
 use crate::support::{ADMIN_SERVER, Answer, Client, Ensemble, Server, admin_address, ask_admin, eventually};
 

@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, channel};
 use zkd::client::{
     Client, ClientError, CreateMode, EventKind, KeeperState, Op, Options, SessionState, Watch, WatchedEvent,
 };
-use zkd::proto::{AddWatchMode, ErrorCode, OPEN_ACL};
+use zkd::wire::proto::{AddWatchMode, ErrorCode, OPEN_ACL};
 
 use crate::support::Server;
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use tempfile::TempDir;
-use zkd::proto::{ErrorCode, OpCode};
+use zkd::wire::proto::{ErrorCode, OpCode};
 
 use crate::support::{Server, eventually};
 

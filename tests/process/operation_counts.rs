@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use zkd::jute::JuteWrite;
-use zkd::proto::{ErrorCode, OPEN_ACL, OpCode};
+use zkd::wire::jute::JuteWrite;
+use zkd::wire::proto::{ErrorCode, OPEN_ACL, OpCode};
 
 use crate::support::Server;
 

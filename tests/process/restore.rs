@@ -7,9 +7,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
 
-use zkd::ids::{Sid, Zxid};
-use zkd::jute::JuteWrite;
-use zkd::proto::{Acl, AclBytes, OPEN_ACL, OpCode, Perms, Stat};
+use zkd::wire::ids::{Sid, Zxid};
+use zkd::wire::jute::JuteWrite;
+use zkd::wire::proto::{Acl, AclBytes, OPEN_ACL, OpCode, Perms, Stat};
 
 use crate::support::{Client, Ensemble, Server, eventually, succeed, zkd};
 

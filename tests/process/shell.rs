@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
 
-use zkd::ids::Sid;
+use zkd::wire::ids::Sid;
 
 use crate::support::{Ensemble, command, eventually, zkd};
 

@@ -1,7 +1,7 @@
 //! Clients that request much and do not read the answers: the server limits its memory.
 
-use zkd::jute::JuteWrite;
-use zkd::proto::{MultiHeader, OpCode};
+use zkd::wire::jute::JuteWrite;
+use zkd::wire::proto::{MultiHeader, OpCode};
 
 use crate::support::{Server, eventually};
 

@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf, BytesMut};
-use zkd::ids::{ConnectionId, SessionId, Zxid};
-use zkd::jute::JuteWrite;
-use zkd::proto::{
+use zkd::database::session::password;
+use zkd::wire::ids::{ConnectionId, SessionId, Zxid};
+use zkd::wire::jute::JuteWrite;
+use zkd::wire::proto::{
     ConnectRequest, ConnectResponse, ErrorCode, FEATURE_FLAGS_PATH, MultiHeader, OPEN_ACL, OpCode, ReplyHeader,
     RequestHeader,
 };
-use zkd::session::password;
 
 use super::support::environment::Environment;
 use super::world::{Event, Node, World};

@@ -2,9 +2,9 @@
 //! messages wait until the scenario releases them.
 
 use bytes::{Bytes, BytesMut};
-use zkd::ids::{LinkId, Sid};
-use zkd::peer::{Input, LearnerPort};
-use zkd::zab::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Notification, Packet};
+use zkd::replication::peer::{Input, LearnerPort};
+use zkd::replication::zab::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Notification, Packet};
+use zkd::wire::ids::{LinkId, Sid};
 
 use super::initial_files::TREE;
 use super::packet_text;

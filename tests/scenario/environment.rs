@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use zkd::ids::{LinkId, Sid};
-use zkd::peer::{Input, LearnerPort, Mode, Output, RoleStatus};
-use zkd::zab::{Ensemble, Membership, Notification};
+use zkd::replication::peer::{Input, LearnerPort, Mode, Output, RoleStatus};
+use zkd::replication::zab::{Ensemble, Membership, Notification};
+use zkd::wire::ids::{LinkId, Sid};
 
 use super::connections::Message;
 use super::server::Role;

@@ -3,17 +3,17 @@
 
 use std::sync::Arc;
 
-use zkd::auth::AuthRules;
-use zkd::ids::{SessionId, Zxid};
-use zkd::peer::{DatabaseLoader, SnapshotStart};
-use zkd::pipeline::Database;
-use zkd::proto::OPEN_ACL;
-use zkd::storage::epochs::{EpochFile, write_epoch};
-use zkd::storage::recovery::RecoveryTarget;
-use zkd::storage::snapshot::SnapshotDigest;
-use zkd::tree::{TreeOptions, TtlEncoding};
-use zkd::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnHeader};
-use zkd::zab::{EnsembleRecord, EpochStart, LoggedTxn};
+use zkd::database::auth::AuthRules;
+use zkd::database::pipeline::Database;
+use zkd::database::storage::epochs::{EpochFile, write_epoch};
+use zkd::database::storage::recovery::RecoveryTarget;
+use zkd::database::storage::snapshot::SnapshotDigest;
+use zkd::database::tree::{TreeOptions, TtlEncoding};
+use zkd::replication::peer::{DatabaseLoader, SnapshotStart};
+use zkd::replication::zab::{EnsembleRecord, EpochStart, LoggedTxn};
+use zkd::wire::ids::{SessionId, Zxid};
+use zkd::wire::proto::OPEN_ACL;
+use zkd::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnHeader};
 
 use super::support::disk::SimDisk;
 use super::support::log_writer::{LogFiles, LogWriter, Started};

@@ -1,11 +1,11 @@
 //! Formats packets and votes for the output, and parses those that scripted peers send.
 
 use bytes::Bytes;
-use zkd::ids::{SessionId, Zxid};
-use zkd::txn::{LogEntry, Txn};
-use zkd::zab::{
+use zkd::replication::zab::{
     LearnerInfo, LearnerRequest, Notification, PROTOCOL_VERSION, Packet, PeerState, SNAPSHOT_SIGNATURE, Vote,
 };
+use zkd::wire::ids::{SessionId, Zxid};
+use zkd::wire::txn::{LogEntry, Txn};
 
 use super::client::request;
 use super::initial_files::{create, database, txn, zxid, zxids};
@@ -144,7 +144,7 @@ pub(crate) fn packet_bytes(from: Node, words: &[&str]) -> Result<Vec<u8>, String
             let rest: Vec<&str> = words[1..].iter().copied().filter(|word| !word.contains('=')).collect();
             let session = SessionId(number(words, "session", 0)?);
             let (op, body) = match rest.first() {
-                Some(&"createSession") => (zkd::proto::OpCode::CREATE_SESSION, 10_000_i32.to_be_bytes().to_vec()),
+                Some(&"createSession") => (zkd::wire::proto::OpCode::CREATE_SESSION, 10_000_i32.to_be_bytes().to_vec()),
                 Some(_) => request(&rest)?,
                 None => return Err("what is asked?".to_owned()),
             };

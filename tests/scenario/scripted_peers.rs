@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use zkd::ids::Zxid;
-use zkd::zab::{LeaderMessage, Notification, Packet};
+use zkd::replication::zab::{LeaderMessage, Notification, Packet};
+use zkd::wire::ids::Zxid;
 
 use super::connections::Message;
 use super::packet_text;
@@ -50,7 +50,7 @@ impl World {
         let known = self.link_between(node, to).filter(|_| !begins);
         let id = match known {
             Some(id) => id,
-            None if begins => self.connect(node, zkd::ids::LinkId(0), to),
+            None if begins => self.connect(node, zkd::wire::ids::LinkId(0), to),
             None => return Err(format!("{node} and {to} are not connected")),
         };
         if words[0] == "UPTODATE" {

@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use zkd::auth::AuthRules;
 use zkd::config::ServerSpec;
-use zkd::ids::{Epoch, Sid, Zxid};
-use zkd::peer::{
+use zkd::database::auth::AuthRules;
+use zkd::database::pipeline::PrepareRules;
+use zkd::database::session::SessionTimeoutBounds;
+use zkd::database::storage::recovery::RecoveryOptions;
+use zkd::replication::peer::{
     EnsembleRules, Input, Mode, PeerRules, QuorumPeer, ReaperRules, RecoveredState, SnapshotRules, StateMachine,
 };
-use zkd::pipeline::PrepareRules;
-use zkd::session::SessionTimeoutBounds;
-use zkd::storage::recovery::RecoveryOptions;
-use zkd::zab::{ElectionRules, Ensemble, Membership};
+use zkd::replication::zab::{ElectionRules, Ensemble, Membership};
+use zkd::wire::ids::{Epoch, Sid, Zxid};
 
 use super::initial_files::TREE;
 use super::support::client_port::ClientPort;

@@ -1,12 +1,12 @@
 //! Shows the state of servers. Servers with the same state share a line.
 
-use zkd::ids::{SessionId, Zxid};
-use zkd::pipeline::Database;
-use zkd::storage::Disk;
-use zkd::storage::epochs::{EpochFile, read_epoch};
-use zkd::storage::log_files::{LogWalk, list_logs};
-use zkd::storage::recovery::RecoveryOptions;
-use zkd::storage::snapshot_files::list_snapshots;
+use zkd::database::pipeline::Database;
+use zkd::database::storage::Disk;
+use zkd::database::storage::epochs::{EpochFile, read_epoch};
+use zkd::database::storage::log_files::{LogWalk, list_logs};
+use zkd::database::storage::recovery::RecoveryOptions;
+use zkd::database::storage::snapshot_files::list_snapshots;
+use zkd::wire::ids::{SessionId, Zxid};
 
 use super::world::{Node, World};
 

@@ -31,10 +31,10 @@
 //! ```
 
 use zkd::config::ServerSpec;
-use zkd::ids::{Sid, Zxid};
-use zkd::peer::{Input, OracleAnswer};
-use zkd::storage::{Dir, Disk};
-use zkd::zab::{Ensemble, EnsembleRecord, Membership};
+use zkd::database::storage::{Dir, Disk};
+use zkd::replication::peer::{Input, OracleAnswer};
+use zkd::replication::zab::{Ensemble, EnsembleRecord, Membership};
+use zkd::wire::ids::{Sid, Zxid};
 
 use super::initial_files::{self, zxid, zxids};
 use super::server::Server;

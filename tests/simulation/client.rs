@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf, BytesMut};
-use zkd::ids::{SessionId, Zxid};
-use zkd::proto::{ConnectRequest, ConnectResponse, OpCode, ReplyHeader, RequestHeader};
-use zkd::session::password;
+use zkd::database::session::password;
+use zkd::wire::ids::{SessionId, Zxid};
+use zkd::wire::proto::{ConnectRequest, ConnectResponse, OpCode, ReplyHeader, RequestHeader};
 
 use super::invariants::reads::Reads;
 use super::invariants::watches::Watches;
@@ -334,7 +334,9 @@ impl World {
         client.reads.answered(session, header.zxid);
         self.invariants.answered(session, &pending, &header, body);
         client.watches.answered(&pending, &header, &self.invariants.model);
-        if pending.request.op().kind() == zkd::proto::OpKind::Write && header.error == zkd::proto::ErrorCode::OK {
+        if pending.request.op().kind() == zkd::wire::proto::OpKind::Write
+            && header.error == zkd::wire::proto::ErrorCode::OK
+        {
             client.served += 1;
         }
         if pending.request.op() == OpCode::CLOSE_SESSION {

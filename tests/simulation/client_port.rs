@@ -1,6 +1,6 @@
 //! Connections to client ports.
 
-use zkd::ids::ConnectionId;
+use zkd::wire::ids::ConnectionId;
 
 use super::support::environment::{ConnId, Environment};
 use super::world::World;

@@ -2,9 +2,9 @@
 //! server is kept. A new connection drops the message that waited for it, because it may belong to an earlier
 //! election.
 
-use zkd::ids::Sid;
-use zkd::peer::Input;
-use zkd::zab::Notification;
+use zkd::replication::peer::Input;
+use zkd::replication::zab::Notification;
+use zkd::wire::ids::Sid;
 
 use super::plan::{node as node_of, sid};
 use super::schedule::{Event, Purpose};

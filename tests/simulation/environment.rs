@@ -2,10 +2,10 @@
 
 use std::rc::Rc;
 
-use zkd::ids::{LinkId, Sid, Zxid};
-use zkd::peer::{Input, LearnerPort, Mode, Output};
-use zkd::storage::Dir;
-use zkd::zab::{Membership, Notification};
+use zkd::database::storage::Dir;
+use zkd::replication::peer::{Input, LearnerPort, Mode, Output};
+use zkd::replication::zab::{Membership, Notification};
+use zkd::wire::ids::{LinkId, Sid, Zxid};
 
 use super::plan::node as node_of;
 use super::schedule::{Event, Purpose, Us, ms};

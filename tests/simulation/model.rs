@@ -1,11 +1,11 @@
 //! A simple model of an ensemble: one sequence of txns, and the state after each of them. The tests compare it with
-//! the state of servers and the answers to clients. It shares no code with `zkd::tree`.
+//! the state of servers and the answers to clients. It shares no code with `zkd::database::tree`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zkd::ids::{SessionId, Zxid};
-use zkd::proto::OpCode;
-use zkd::txn::{CreateKind, LogEntry, Txn};
+use zkd::wire::ids::{SessionId, Zxid};
+use zkd::wire::proto::OpCode;
+use zkd::wire::txn::{CreateKind, LogEntry, Txn};
 
 /// A znode after some txn.
 #[derive(Clone, PartialEq, Eq, Debug)]

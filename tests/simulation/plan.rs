@@ -2,8 +2,8 @@
 //! leaves out some kinds of faults, because a fault that happens all the time hides the effects of others.
 
 use zkd::config::{ServerRole, ServerSpec};
-use zkd::ids::Sid;
-use zkd::zab::{ElectionRules, Ensemble};
+use zkd::replication::zab::{ElectionRules, Ensemble};
+use zkd::wire::ids::Sid;
 
 use super::schedule::{Us, ms};
 

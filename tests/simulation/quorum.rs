@@ -1,7 +1,7 @@
 //! Connections to quorum ports.
 
-use zkd::peer::Input;
-use zkd::zab::{LeaderMessage, Packet};
+use zkd::replication::peer::Input;
+use zkd::replication::zab::{LeaderMessage, Packet};
 
 use super::network::ConnectionKind;
 use super::support::environment::{ConnId, Environment, LEADER_END, LEARNER_END};

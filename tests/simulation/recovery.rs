@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use zkd::ids::SessionId;
-use zkd::peer::Mode;
+use zkd::replication::peer::Mode;
+use zkd::wire::ids::SessionId;
 
 use super::plan::sid;
 use super::schedule::{Event, ms};

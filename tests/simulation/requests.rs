@@ -1,10 +1,10 @@
 //! The random requests of clients.
 
 use zkd::config::ServerRole;
-use zkd::ids::Zxid;
-use zkd::jute::JuteWrite;
-use zkd::proto::{MultiHeader, OPEN_ACL, OpCode};
-use zkd::zab::Ensemble;
+use zkd::replication::zab::Ensemble;
+use zkd::wire::ids::Zxid;
+use zkd::wire::jute::JuteWrite;
+use zkd::wire::proto::{MultiHeader, OPEN_ACL, OpCode};
 
 use super::invariants::watches::Watches;
 use super::plan::{Plan, pick, server, sid};

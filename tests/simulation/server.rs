@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use zkd::auth::AuthRules;
-use zkd::ids::{Sid, Zxid};
-use zkd::peer::{
+use zkd::database::auth::AuthRules;
+use zkd::database::pipeline::PrepareRules;
+use zkd::database::session::SessionTimeoutBounds;
+use zkd::database::storage::recovery::RecoveryOptions;
+use zkd::database::tree::{TreeOptions, TtlEncoding};
+use zkd::replication::peer::{
     EnsembleRules, Input, OracleAnswer, PeerRules, QuorumPeer, ReaperRules, RecoveredState, SnapshotRules, StateMachine,
 };
-use zkd::pipeline::PrepareRules;
-use zkd::session::SessionTimeoutBounds;
-use zkd::storage::recovery::RecoveryOptions;
-use zkd::tree::{TreeOptions, TtlEncoding};
-use zkd::zab::Membership;
+use zkd::replication::zab::Membership;
+use zkd::wire::ids::{Sid, Zxid};
 
 use super::election::ElectionPeer;
 use super::plan::{Plan, sid};

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use zkd::ids::Sid;
-use zkd::peer::Mode;
-use zkd::zab::{Ensemble, EnsembleRecord};
+use zkd::replication::peer::Mode;
+use zkd::replication::zab::{Ensemble, EnsembleRecord};
+use zkd::wire::ids::Sid;
 
 use super::network::{DIAL_TIMEOUT, TCP_TIMEOUT_MAX};
 use super::plan::{node as node_of, sid};

@@ -1,7 +1,7 @@
 //! Prints the inputs and outputs of all servers, for `--trace`.
 
-use zkd::peer::{Input, Output};
-use zkd::zab::{Packet, Reader};
+use zkd::replication::peer::{Input, Output};
+use zkd::replication::zab::{Packet, Reader};
 
 use super::world::World;
 

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use zkd::ids::Now;
-use zkd::peer::Input;
+use zkd::replication::peer::Input;
+use zkd::wire::ids::Now;
 
 use super::client::Client;
 use super::invariants::Invariants;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
-use zkd::ids::ConnectionId;
-use zkd::peer::Input;
-use zkd::pipeline::{
+use zkd::database::pipeline::{
     ClientConnection, ConnectionPhase, EarlyRefusalRules, FrameArrival, LargeRequestRules, ReceiveRules, Received,
     ServerStatistics, SharedDatabase, disconnect, receive, receive_connect_request,
 };
+use zkd::replication::peer::Input;
+use zkd::wire::ids::ConnectionId;
 
 /// Requests are not limited.
 pub(crate) const NO_LIMIT: ReceiveRules =

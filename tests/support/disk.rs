@@ -5,8 +5,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, Cursor, ErrorKind, Read, Write};
 
-use zkd::storage::disk::temporary_name;
-use zkd::storage::{Dir, Disk};
+use zkd::database::storage::disk::temporary_name;
+use zkd::database::storage::{Dir, Disk};
 
 type Name = (Dir, String);
 

@@ -1,9 +1,9 @@
 //! What a test program provides for its simulated servers: time, a network, and faults.
 
-use zkd::ids::{Epoch, LinkId, Sid, Zxid};
-use zkd::peer::{Input, LearnerPort, Output};
-use zkd::storage::epochs::EpochFile;
-use zkd::zab::{Membership, Notification};
+use zkd::database::storage::epochs::EpochFile;
+use zkd::replication::peer::{Input, LearnerPort, Output};
+use zkd::replication::zab::{Membership, Notification};
+use zkd::wire::ids::{Epoch, LinkId, Sid, Zxid};
 
 use super::quorum_port::QuorumPort;
 use super::storage::Storage;

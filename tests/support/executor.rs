@@ -2,15 +2,15 @@
 
 use std::fmt::Display;
 
-use zkd::ids::{LinkId, Zxid};
-use zkd::peer::{DatabaseLoader, Input, Output, SnapshotStart};
-use zkd::storage::Durable;
-use zkd::storage::epochs::write_epoch;
-use zkd::storage::last_logged::write_last_logged;
-use zkd::storage::log_range::read_txns_between;
-use zkd::storage::recovery::{RecoveryOptions, recover};
-use zkd::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
-use zkd::tree::WalkProgress;
+use zkd::database::storage::Durable;
+use zkd::database::storage::epochs::write_epoch;
+use zkd::database::storage::last_logged::write_last_logged;
+use zkd::database::storage::log_range::read_txns_between;
+use zkd::database::storage::recovery::{RecoveryOptions, recover};
+use zkd::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
+use zkd::database::tree::WalkProgress;
+use zkd::replication::peer::{DatabaseLoader, Input, Output, SnapshotStart};
+use zkd::wire::ids::{LinkId, Zxid};
 
 use super::environment::{DiskChange, Environment, Work};
 use super::log_writer::Started;

@@ -4,12 +4,12 @@
 use std::collections::VecDeque;
 use std::io;
 
-use zkd::ids::Zxid;
-use zkd::storage::disk::temporary_name;
-use zkd::storage::log_files::LogFile;
-use zkd::storage::txn_log::{put_header, put_record};
-use zkd::storage::{Dir, Disk};
-use zkd::zab::LoggedTxn;
+use zkd::database::storage::disk::temporary_name;
+use zkd::database::storage::log_files::LogFile;
+use zkd::database::storage::txn_log::{put_header, put_record};
+use zkd::database::storage::{Dir, Disk};
+use zkd::replication::zab::LoggedTxn;
+use zkd::wire::ids::Zxid;
 
 use super::disk::SimDisk;
 

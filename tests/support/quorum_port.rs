@@ -4,10 +4,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::BytesMut;
-use zkd::ids::{LinkId, Sid};
-use zkd::peer::{Input, LearnerPort, SnapshotStart};
-use zkd::tree::WalkProgress;
-use zkd::zab::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Packet, SNAPSHOT_SIGNATURE, StreamError};
+use zkd::database::tree::WalkProgress;
+use zkd::replication::peer::{Input, LearnerPort, SnapshotStart};
+use zkd::replication::zab::{
+    FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Packet, SNAPSHOT_SIGNATURE, StreamError,
+};
+use zkd::wire::ids::{LinkId, Sid};
 
 use super::environment::{ConnId, Environment, LEADER_END, LEARNER_END, Work};
 

@@ -5,18 +5,20 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::Bytes;
-use zkd::auth::AuthRules;
-use zkd::ids::{ConnectionId, Now, SessionId, Sid};
-use zkd::jute::JuteWrite;
-use zkd::peer::{Input, Output, PeerRules, QuorumPeer, ReaperRules, RecoveredState, SnapshotRules, StateMachine};
-use zkd::pipeline::{
+use zkd::database::auth::AuthRules;
+use zkd::database::pipeline::{
     ClientConnection, FrameArrival, PrepareRules, ReceiveRules, Received, ServerStatistics, SessionRequest,
     SharedDatabase, WriteRequest, receive,
 };
-use zkd::proto::{ErrorCode, OPEN_ACL, OpCode, ReplyHeader, RequestHeader};
-use zkd::session::SessionTimeoutBounds;
-use zkd::storage::recovery::RecoveryOptions;
-use zkd::tree::TreeOptions;
+use zkd::database::session::SessionTimeoutBounds;
+use zkd::database::storage::recovery::RecoveryOptions;
+use zkd::database::tree::TreeOptions;
+use zkd::replication::peer::{
+    Input, Output, PeerRules, QuorumPeer, ReaperRules, RecoveredState, SnapshotRules, StateMachine,
+};
+use zkd::wire::ids::{ConnectionId, Now, SessionId, Sid};
+use zkd::wire::jute::JuteWrite;
+use zkd::wire::proto::{ErrorCode, OPEN_ACL, OpCode, ReplyHeader, RequestHeader};
 
 pub(crate) use super::client_port::NO_LIMIT;
 use super::environment::{Environment, Work};

@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::ConnectionIo;
-use crate::ids::Now;
+use crate::database::pipeline::{
+    ConnectionPhase, ConnectionState, Database, FrameArrival, Received, path_of_request, receive,
+    receive_connect_request,
+};
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
 use crate::net::WordAnswer;
 use crate::net::connections::{UNSENT_BYTES_MAX, WAITING_MAX};
 use crate::net::throttle::Stall;
 use crate::net::word_thread::send_and_close;
-use crate::pipeline::{
-    ConnectionPhase, ConnectionState, Database, FrameArrival, Received, path_of_request, receive,
-    receive_connect_request,
-};
-use crate::proto::OpCode;
+use crate::wire::ids::Now;
+use crate::wire::proto::OpCode;
 
 /// How long frames of one connection are processed at a time, ms. The database is locked meanwhile, so no txn is applied.
 const LOCKED_MS_MAX: u64 = 2;

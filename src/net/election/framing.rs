@@ -7,8 +7,8 @@ use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::net::ensemble_addresses::EnsembleAddresses;
-use crate::net::tls::Stream;
-use crate::zab::{HELLO_ADDRESS_BYTES_MAX, Hello, NOTIFICATION_BYTES_MAX};
+use crate::replication::zab::{HELLO_ADDRESS_BYTES_MAX, Hello, NOTIFICATION_BYTES_MAX};
+use crate::security::tls::Stream;
 
 /// This server's hello: its id, and the addresses at which others can connect to it. Addresses that do not fit are left
 /// out, the last ones first.

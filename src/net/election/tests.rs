@@ -5,9 +5,9 @@ use std::net::TcpListener as Listener;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::*;
-use crate::ids::Zxid;
 use crate::net::FlowPermit;
-use crate::zab::{Ensemble, PeerState, Vote};
+use crate::replication::zab::{Ensemble, PeerState, Vote};
+use crate::wire::ids::Zxid;
 
 struct Inputs(UnboundedSender<Input>);
 

@@ -13,15 +13,15 @@ use tokio::sync::mpsc;
 use super::receiver::receive_from_learner;
 use super::sender::send_all;
 use super::{KnownLearner, Learners, Link, QuorumPortConfig};
-use crate::ids::{LinkId, Sid};
+use crate::database::pipeline::SharedDatabase;
 use crate::metrics::{BasicSummary, LearnerMetrics, Metrics, ObserverConnection};
 use crate::net::PeerInputSink;
 use crate::net::ensemble_addresses::EnsembleAddresses;
-use crate::net::listen::listen_for_servers;
-use crate::net::tls::Stream;
-use crate::peer::Input;
-use crate::pipeline::SharedDatabase;
-use crate::zab::{FromLearnerDecoder, LearnerInfo, Packet};
+use crate::replication::peer::Input;
+use crate::replication::zab::{FromLearnerDecoder, LearnerInfo, Packet};
+use crate::security::tls::Stream;
+use crate::sockets::listen::listen_for_servers;
+use crate::wire::ids::{LinkId, Sid};
 
 /// How long to wait after `accept` has failed, and after the first failed attempt to listen. Later attempts wait longer.
 const RETRY: Duration = Duration::from_millis(50);
@@ -121,7 +121,7 @@ impl Acceptor {
     /// Makes the TLS handshake and checks the password, as configured. Returns the connection and the bytes that the
     /// learner has sent instead of a password.
     async fn authenticate(&self, socket: TcpStream) -> io::Result<(Stream, Vec<u8>)> {
-        let mut stream = self.config.quorum_tls.accept(socket, &self.addresses).await?;
+        let mut stream = self.config.quorum_tls.accept(socket, self.addresses.hosts()).await?;
         let received = self.config.sasl.accept(&mut stream, &self.addresses, self.config.connect).await?;
         Ok((stream, received))
     }

@@ -7,11 +7,11 @@ use bytes::BytesMut;
 use tokio::io::AsyncReadExt;
 use tokio::sync::Semaphore;
 
-use crate::ids::LinkId;
-use crate::net::tls::ReadSide;
 use crate::net::{FlowPermit, PeerInputSink};
-use crate::peer::Input;
-use crate::zab::{FromLeaderDecoder, FromLearnerDecoder, Packet};
+use crate::replication::peer::Input;
+use crate::replication::zab::{FromLeaderDecoder, FromLearnerDecoder, Packet};
+use crate::security::tls::ReadSide;
+use crate::wire::ids::LinkId;
 
 /// Room that is reserved before each read, bytes.
 const READ_BYTES: usize = 64 * 1024;

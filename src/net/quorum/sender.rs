@@ -10,13 +10,13 @@ use tokio::sync::mpsc;
 use tokio::task::yield_now;
 
 use super::KnownLearner;
-use crate::ids::LinkId;
+use crate::database::pipeline::SharedDatabase;
+use crate::database::tree::WalkProgress;
 use crate::net::PeerInputSink;
-use crate::net::tls::WriteSide;
-use crate::peer::{Input, SnapshotStart};
-use crate::pipeline::SharedDatabase;
-use crate::tree::WalkProgress;
-use crate::zab::{Packet, SNAPSHOT_SIGNATURE, scan_packets};
+use crate::replication::peer::{Input, SnapshotStart};
+use crate::replication::zab::{Packet, SNAPSHOT_SIGNATURE, scan_packets};
+use crate::security::tls::WriteSide;
+use crate::wire::ids::LinkId;
 
 /// Queued messages are joined up to this many bytes, for one write to the socket. Copying more would cost more than another write.
 const BATCH_BYTES: usize = 64 * 1024;

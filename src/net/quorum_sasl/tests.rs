@@ -1,10 +1,10 @@
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
-use crate::auth::sasl::NonceGenerator;
 use crate::config::Secret;
-use crate::ids::Sid;
-use crate::zab::{Ensemble, Membership};
+use crate::database::auth::sasl::NonceGenerator;
+use crate::replication::zab::{Ensemble, Membership};
+use crate::wire::ids::Sid;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -215,7 +215,7 @@ class Run:
 
 def main():
     # How a leader synchronises a learner is no news for operators, but for this test.
-    os.environ["RUST_LOG"] = "info,zkd::peer::learner_sync=debug"
+    os.environ["RUST_LOG"] = "info,zkd::replication::peer::learner_sync=debug"
     parser = argument_parser(__doc__)
     parser.add_argument("--ensemble", action="append", required=True, metavar="KINDS",
                         help="kinds of the servers, with commas between; may be given several times")

@@ -3,8 +3,8 @@
 
 use std::fs;
 
-use zkd::ids::Sid;
-use zkd::proto::ErrorCode;
+use zkd::wire::ids::Sid;
+use zkd::wire::proto::ErrorCode;
 
 use crate::support::{Ensemble, Server, eventually};
 

@@ -3,9 +3,9 @@
 use std::io::{self, Read, Write};
 use std::net::{SocketAddrV4, TcpStream};
 
-use zkd::ids::{SessionId, Zxid};
-use zkd::jute::{JuteWrite, buffer, int, text, vector};
-use zkd::proto::{
+use zkd::wire::ids::{SessionId, Zxid};
+use zkd::wire::jute::{JuteWrite, buffer, int, text, vector};
+use zkd::wire::proto::{
     AclBytes, ConnectRequest, ConnectResponse, ErrorCode, OPEN_ACL, OpCode, PASSWORD_LENGTH, ReplyHeader,
     RequestHeader, Stat,
 };

@@ -2,7 +2,7 @@
 
 use std::ops::{Index, IndexMut};
 
-use zkd::ids::Sid;
+use zkd::wire::ids::Sid;
 
 use super::{Server, eventually};
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use zkd::ids::{Epoch, Zxid};
+use zkd::wire::ids::{Epoch, Zxid};
 
 use super::lineage::Lineage;
 

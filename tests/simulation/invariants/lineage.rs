@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
-use zkd::ids::{Epoch, Zxid};
+use zkd::wire::ids::{Epoch, Zxid};
 
 /// All txns that any log ever had, and the txn before each.
 #[derive(Default)]

@@ -15,13 +15,13 @@ pub(crate) mod writes;
 
 use std::collections::BTreeSet;
 
-use zkd::ids::{Epoch, LinkId, SessionId, Zxid};
-use zkd::peer::{Mode, RoleStatus};
-use zkd::pipeline::Database;
-use zkd::proto::{ErrorCode, OpCode, OpKind, ReplyHeader};
-use zkd::storage::epochs::{EpochFile, Epochs};
-use zkd::txn::LogEntry;
-use zkd::zab::{Ensemble, LoggedTxn, Packet, Reader};
+use zkd::database::pipeline::Database;
+use zkd::database::storage::epochs::{EpochFile, Epochs};
+use zkd::replication::peer::{Mode, RoleStatus};
+use zkd::replication::zab::{Ensemble, LoggedTxn, Packet, Reader};
+use zkd::wire::ids::{Epoch, LinkId, SessionId, Zxid};
+use zkd::wire::proto::{ErrorCode, OpCode, OpKind, ReplyHeader};
+use zkd::wire::txn::LogEntry;
 
 use self::agreement::Agreement;
 use self::durability::Durability;

@@ -3,8 +3,8 @@
 
 use std::collections::HashMap;
 
-use zkd::ids::Zxid;
-use zkd::pipeline::Database;
+use zkd::database::pipeline::Database;
+use zkd::wire::ids::Zxid;
 
 /// The state at each zxid, as the first server there had it.
 #[derive(Default)]

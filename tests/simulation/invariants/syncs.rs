@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use zkd::ids::{LinkId, SessionId, Zxid};
-use zkd::proto::OpCode;
-use zkd::txn::LogEntry;
-use zkd::zab::{LearnerRequest, Packet};
+use zkd::replication::zab::{LearnerRequest, Packet};
+use zkd::wire::ids::{LinkId, SessionId, Zxid};
+use zkd::wire::proto::OpCode;
+use zkd::wire::txn::LogEntry;
 
 use super::lineage::Lineage;
 

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use zkd::ids::Zxid;
-use zkd::jute::{int, ustring};
-use zkd::proto::{ErrorCode, ReplyHeader};
+use zkd::wire::ids::Zxid;
+use zkd::wire::jute::{int, ustring};
+use zkd::wire::proto::{ErrorCode, ReplyHeader};
 
 use super::super::client::Pending;
 use super::super::model::Model;

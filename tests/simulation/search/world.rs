@@ -5,20 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use zkd::auth::AuthRules;
 use zkd::config::ServerSpec;
-use zkd::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
-use zkd::jute::JuteWrite;
-use zkd::peer::{
+use zkd::database::auth::AuthRules;
+use zkd::database::pipeline::PrepareRules;
+use zkd::database::session::SessionTimeoutBounds;
+use zkd::database::storage::recovery::RecoveryOptions;
+use zkd::database::tree::{TreeOptions, TtlEncoding};
+use zkd::replication::peer::{
     EnsembleRules, Input, LearnerPort, Mode, OracleAnswer, Output, PeerRules, QuorumPeer, ReaperRules, RecoveredState,
     SnapshotRules, StateMachine,
 };
-use zkd::pipeline::PrepareRules;
-use zkd::proto::{ConnectRequest, OPEN_ACL, OpCode, RequestHeader};
-use zkd::session::SessionTimeoutBounds;
-use zkd::storage::recovery::RecoveryOptions;
-use zkd::tree::{TreeOptions, TtlEncoding};
-use zkd::zab::{ElectionRules, Ensemble, Membership, Notification};
+use zkd::replication::zab::{ElectionRules, Ensemble, Membership, Notification};
+use zkd::wire::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
+use zkd::wire::jute::JuteWrite;
+use zkd::wire::proto::{ConnectRequest, OPEN_ACL, OpCode, RequestHeader};
 
 use crate::support::client_port::ClientPort;
 use crate::support::disk::SimDisk;

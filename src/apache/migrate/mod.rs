@@ -1,0 +1,46 @@
+//! `zkd migrate`: helps to replace Apache ZooKeeper servers.
+
+mod check;
+mod report;
+
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+
+pub use check::{CheckArgs, check};
+pub use report::Report;
+
+use crate::terminal::{INVOCATION_ERROR, print_text, report_error};
+
+#[derive(Debug, Args)]
+pub(crate) struct MigrateArgs {
+    #[command(subcommand)]
+    step: Step,
+}
+
+#[derive(Debug, Subcommand)]
+enum Step {
+    /// Check whether zkd can replace the Apache server with this configuration. Changes nothing. Exit code 0: it can; 2: it
+    /// cannot, or the configuration cannot be read.
+    Check(CheckArgs),
+}
+
+pub(crate) fn run(args: &MigrateArgs) -> ExitCode {
+    let Step::Check(args) = &args.step;
+    let report = match check(args) {
+        Ok(report) => report,
+        Err(error) => {
+            report_error(&error);
+            return ExitCode::from(INVOCATION_ERROR);
+        }
+    };
+    if args.json {
+        match serde_json::to_string_pretty(&report) {
+            Ok(json) => print_text(&format!("{json}\n")),
+            Err(error) => report_error(&error.into()),
+        }
+    } else {
+        print_text(&report.to_string());
+    }
+    ExitCode::from(if report.ready { 0 } else { INVOCATION_ERROR })
+}

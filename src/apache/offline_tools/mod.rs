@@ -1,0 +1,127 @@
+//! Apache's tools for files of a server: `zkTxnLogToolkit.sh`, `zkSnapShotToolkit.sh`, `zkSnapshotComparer.sh` and
+//! `zkSnapshotRecursiveSummaryToolkit.sh`.
+//!
+//! Scripts read their output, so it is Apache's byte for byte, including what users have written into paths and data. Only where
+//! Apache prints a stack trace, there is one line that names the file.
+
+mod comparer;
+mod java_text;
+mod log_chopper;
+mod options;
+mod raw_log;
+mod snapshot_formatter;
+mod snapshot_tree;
+mod summary;
+mod txn_log_toolkit;
+mod txn_text;
+
+use std::fs::File;
+use std::io::{self, BufReader, Read, Write};
+use std::path::Path;
+use std::process::ExitCode;
+
+use crate::terminal::print_error_line;
+
+/// How a tool ends before its work is done.
+#[derive(Debug)]
+enum Failure {
+    /// Apache's message and exit code.
+    Apache { message: String, code: u8 },
+    /// Apache's usage on standard output, after a message.
+    Usage { message: Option<String>, code: u8 },
+    /// Apache prints a stack trace, and ends with 1.
+    Other(anyhow::Error),
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        Self::Other(error)
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Self::Other(error.into())
+    }
+}
+
+fn apache(message: impl Into<String>, code: u8) -> Failure {
+    Failure::Apache { message: message.into(), code }
+}
+
+type Outcome<T = ()> = Result<T, Failure>;
+
+/// Runs a tool with buffered output.
+fn run(usage: &str, tool: impl FnOnce(&mut dyn Write) -> Outcome) -> ExitCode {
+    let mut out = io::BufWriter::with_capacity(OUTPUT_BYTES, io::stdout().lock());
+    let ended = tool(&mut out);
+    if let Err(Failure::Usage { message, .. }) = &ended {
+        message.iter().for_each(print_error_line);
+        let _closed = out.write_all(usage.as_bytes());
+    }
+    // Whoever read the output may have seen enough.
+    let _closed = out.flush();
+    match ended {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(Failure::Apache { message, code }) => {
+            print_error_line(message);
+            ExitCode::from(code)
+        }
+        Err(Failure::Usage { code, .. }) => ExitCode::from(code),
+        Err(Failure::Other(error)) if is_closed(&error) => ExitCode::SUCCESS,
+        Err(Failure::Other(error)) => {
+            crate::terminal::report_error(&error);
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn is_closed(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+}
+
+pub(super) fn txn_log_toolkit(args: &[String]) -> ExitCode {
+    run(txn_log_toolkit::USAGE, |out| txn_log_toolkit::run(args, out))
+}
+
+pub(super) fn snapshot_formatter(args: &[String]) -> ExitCode {
+    run("", |out| snapshot_formatter::run(args, out))
+}
+
+pub(super) fn snapshot_comparer(args: &[String]) -> ExitCode {
+    run(comparer::USAGE, |out| comparer::run(args, out))
+}
+
+pub(super) fn snapshot_summary(args: &[String]) -> ExitCode {
+    run("", |out| summary::run(args, out))
+}
+
+/// Opens a file. The error names it.
+fn open(path: &str) -> anyhow::Result<BufReader<File>> {
+    let named = |error: io::Error| anyhow::anyhow!("{path}: {error}");
+    let file = File::open(path).map_err(named)?;
+    if file.metadata().map_err(named)?.is_dir() {
+        anyhow::bail!("{path} is a directory, not a file");
+    }
+    Ok(BufReader::with_capacity(OUTPUT_BYTES, file))
+}
+
+/// The last part of a path.
+fn file_name(path: &str) -> &str {
+    Path::new(path).file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+/// Reads one byte. Returns `None` at the end of the file.
+fn next_byte(source: &mut impl Read) -> io::Result<Option<u8>> {
+    let mut byte = [0];
+    match source.read_exact(&mut byte) {
+        Ok(()) => Ok(Some(byte[0])),
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+const OUTPUT_BYTES: usize = 64 << 10;
+/// Apache's exit codes: an error, and an invalid command line or file.
+const FAILED: u8 = 1;
+const INVALID: u8 = 2;

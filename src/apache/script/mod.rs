@@ -1,0 +1,184 @@
+//! What Apache's scripts have in common: they find the configuration file, and read the shell files beside it (TO-05).
+
+mod assignments;
+pub(crate) mod cleanup;
+mod environment;
+pub(crate) mod initialize;
+mod pid_file;
+pub(crate) mod server;
+mod status;
+
+use std::collections::BTreeMap;
+use std::env;
+use std::path::{Path, PathBuf};
+
+use self::environment::ScriptContext;
+use crate::config::jvm_properties;
+use crate::terminal::{print_error_line, print_text};
+use crate::tools::client_args::FLAGS;
+
+/// The variables and paths that zkEnv.sh sets for all scripts.
+#[derive(Debug)]
+struct ScriptEnv {
+    /// The name by which the script was called, as the caller wrote it.
+    called: String,
+    /// The directory of the script.
+    bin_dir: String,
+    /// Variables that zookeeper-env.sh and java.env have set.
+    assigned: BTreeMap<String, String>,
+    /// Why those files could not be read. Then no server may start: the files may contain settings that protect it.
+    files_error: Option<String>,
+    /// `ZOOCFGDIR`.
+    config_dir: String,
+    /// The path of the configuration file: `ZOOCFG` in that directory.
+    config: String,
+}
+
+impl ScriptEnv {
+    /// Removes `--config DIR` from the start of `args`.
+    fn new(called: &str, args: &mut Vec<String>) -> Self {
+        let bin_dir = bin_dir(called);
+        let (config_dir, config) = (String::new(), String::new());
+        let (assigned, files_error) = (BTreeMap::new(), None);
+        let mut this = Self { called: called.to_owned(), bin_dir, assigned, files_error, config_dir, config };
+        let is_given = args.len() > 1 && args[0] == "--config";
+        this.config_dir = match is_given.then(|| args.drain(..2).next_back()).flatten() {
+            Some(dir) => dir,
+            None => this.variable("ZOOCFGDIR").unwrap_or_default(),
+        };
+        if this.config_dir.is_empty() {
+            let beside = format!("{}/../conf", this.bin_dir);
+            let otherwise = format!("{}/../etc/zookeeper", this.bin_dir);
+            this.config_dir = if Path::new(&beside).exists() { beside } else { otherwise };
+        }
+        let (bin_dir, config_dir) = (&this.bin_dir, &this.config_dir);
+        match environment::variables(&ScriptContext { called, args, bin_dir, config_dir }) {
+            Ok(variables) => this.assigned = variables,
+            Err(error) => this.files_error = Some(error),
+        }
+        if let Some(dir) = this.assigned.get("ZOOCFGDIR").filter(|dir| !dir.is_empty()) {
+            this.config_dir.clone_from(dir);
+        }
+        let name = this.variable("ZOOCFG").unwrap_or_else(|| "zoo.cfg".to_owned());
+        this.config = this.config_named(&name);
+        this
+    }
+
+    /// The path of a configuration file. A name without a slash is in the configuration directory.
+    fn config_named(&self, name: &str) -> String {
+        if name.contains('/') { name.to_owned() } else { format!("{}/{name}", self.config_dir.trim_end_matches('/')) }
+    }
+
+    /// The value of a variable in those files or the environment; `None` if it is empty.
+    fn variable(&self, name: &str) -> Option<String> {
+        let value = self.assigned.get(name).cloned().or_else(|| env::var(name).ok());
+        value.filter(|value| !value.is_empty())
+    }
+
+    /// `ZOO_LOG_DIR`.
+    fn log_dir(&self) -> String {
+        self.variable("ZOO_LOG_DIR").unwrap_or_else(|| format!("{}/../logs", self.bin_dir))
+    }
+
+    /// The value of `dataDir` or `dataLogDir`. If the configuration has no `dataDir`, both come from the container's variables.
+    fn directory(&self, text: &str, key: &str) -> Option<String> {
+        let name = if key == "dataDir" { "ZOO_DATA_DIR" } else { "ZOO_DATA_LOG_DIR" };
+        let is_left = setting(text, "dataDir").is_none();
+        setting(text, key).or_else(|| self.variable(name).filter(|_| is_left))
+    }
+
+    /// The settings for the server in addition to its configuration file. If a key occurs twice, the last one counts.
+    fn settings(&self, text: &str) -> Vec<(String, String)> {
+        let mut settings = Vec::new();
+        if self.variable("ZOO_DATADIR_AUTOCREATE_DISABLE").is_some() {
+            settings.push(("zookeeper.datadir.autocreate".to_owned(), "false".to_owned()));
+        }
+        let directories = ["dataDir", "dataLogDir"].into_iter();
+        settings.extend(directories.filter_map(|key| Some((key.to_owned(), self.directory(text, key)?))));
+        for name in ["SERVER_JVMFLAGS", "JVMFLAGS"] {
+            settings.extend(jvm_properties(&self.variable(name).unwrap_or_default()));
+        }
+        // As in Apache, a system property has no effect if the file sets the same key.
+        let stands_in_file = |key: &str| {
+            let bare = key.strip_prefix("zookeeper.").unwrap_or(key);
+            [bare.to_owned(), format!("zookeeper.{bare}")].iter().any(|key| setting(text, key).is_some())
+        };
+        settings.retain(|(key, _)| !stands_in_file(key));
+        settings
+    }
+
+    /// The text of the configuration file. If it cannot be read, prints the error and returns an empty text.
+    fn config_text(&self) -> String {
+        crate::server::config_files::read(Path::new(&self.config)).unwrap_or_else(|error| {
+            print_error_line(format!("zkd: {error:#}"));
+            String::new()
+        })
+    }
+}
+
+/// The settings that `zkServer.sh start` adds to those in `config`. They come from the JVM flags in zookeeper-env.sh, java.env and
+/// the environment.
+///
+/// # Errors
+/// When those files cannot be read.
+pub(crate) fn settings_beside(config: &Path) -> Result<Vec<(String, String)>, String> {
+    let dir = config.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
+    let mut args = vec!["--config".to_owned(), dir.display().to_string(), "start".to_owned()];
+    let mut env = ScriptEnv::new("zkServer.sh", &mut args);
+    env.config = config.display().to_string();
+    match &env.files_error {
+        Some(why) => Err(why.clone()),
+        None => Ok(env.settings(&env.config_text())),
+    }
+}
+
+/// The properties of ZooKeeper in the JVM flags of zkCli.sh, which come from zookeeper-env.sh, java.env and the environment. Removes
+/// `--config DIR` from the start of `args`.
+pub(crate) fn client_flags(called: &str, args: &mut Vec<String>) -> Vec<(String, String)> {
+    let env = ScriptEnv::new(called, args);
+    if let Some(why) = &env.files_error {
+        print_error_line(format!("zkd: {why}"));
+    }
+    FLAGS.iter().flat_map(|name| jvm_properties(&env.variable(name).unwrap_or_default())).collect()
+}
+
+/// The directory of a script. If it was called without a directory, the shell has found it in `PATH`.
+fn bin_dir(called: &str) -> String {
+    let in_path = || {
+        let path = env::var_os("PATH").unwrap_or_default();
+        env::split_paths(&path).map(|dir| dir.join(called)).find(|file| file.is_file())
+    };
+    let file = if called.contains('/') { Some(PathBuf::from(called)) } else { in_path() };
+    let file = file.map_or_else(env::current_exe, std::path::absolute).unwrap_or_default();
+    file.parent().map_or_else(|| ".".to_owned(), |dir| dir.display().to_string())
+}
+
+/// The value of `key` in the text of a zoo.cfg, which may be invalid otherwise. If there are several lines, the last one counts.
+pub(crate) fn setting(text: &str, key: &str) -> Option<String> {
+    let value = |line: &str| {
+        let rest = line.trim_start().strip_prefix(key)?;
+        let is_end = rest.starts_with(|c: char| c.is_whitespace() || c == '=' || c == ':');
+        let rest = rest.trim_start();
+        // Only one character separates key and value: an IPv6 address may begin with colons. Values in TOML have quotes.
+        let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim();
+        is_end.then(|| value.trim_matches('"').to_owned())
+    };
+    text.lines().filter_map(value).next_back().filter(|value| !value.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_is_found_as_grep_finds_it() {
+        let text = "#dataDir=/no\ndataDirectory=/no\ndataDir = /a \nserver.1=h:1:2;3\n  dataLogDir=/l\nclientPort=";
+        assert_eq!(setting(text, "dataDir").as_deref(), Some("/a"));
+        assert_eq!(setting(text, "dataLogDir").as_deref(), Some("/l"));
+        assert_eq!(setting(text, "server.1").as_deref(), Some("h:1:2;3"));
+        assert_eq!(setting(text, "clientPort"), None);
+        assert_eq!(setting("dataDir=/a\ndataDir=/b", "dataDir").as_deref(), Some("/b"));
+        assert_eq!(setting("dataDir = \"/a\"", "dataDir").as_deref(), Some("/a"));
+        assert_eq!(setting("clientPortAddress=::1", "clientPortAddress").as_deref(), Some("::1"));
+    }
+}

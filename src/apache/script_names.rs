@@ -1,0 +1,65 @@
+//! The names of Apache's scripts and of its image's entry point. If the binary is called by one of them, it does what that script
+//! does.
+
+use std::env::args_os;
+use std::ffi::OsStr;
+use std::process::ExitCode;
+
+use super::offline_tools::{snapshot_comparer, snapshot_formatter, snapshot_summary, txn_log_toolkit};
+use super::script::{cleanup, client_flags, initialize, server};
+use super::{container, shell};
+
+const SERVER: &str = "zkServer.sh";
+const INITIALIZE: &str = "zkServer-initialize.sh";
+const CLEANUP: &str = "zkCleanup.sh";
+const CLIENT: &str = "zkCli.sh";
+const TXN_LOG: &str = "zkTxnLogToolkit.sh";
+const SNAPSHOT: &str = "zkSnapShotToolkit.sh";
+const SNAPSHOT_COMPARER: &str = "zkSnapshotComparer.sh";
+const SNAPSHOT_SUMMARY: &str = "zkSnapshotRecursiveSummaryToolkit.sh";
+const ENTRY_POINT: &str = "docker-entrypoint.sh";
+
+/// The commands that run this binary.
+const OWN: [&str; 9] =
+    ["zkd", SERVER, INITIALIZE, CLEANUP, CLIENT, TXN_LOG, SNAPSHOT, SNAPSHOT_COMPARER, SNAPSHOT_SUMMARY];
+
+/// Whether a command of this name runs this binary.
+pub(crate) fn is_own(name: &OsStr) -> bool {
+    OWN.iter().any(|own| name == *own)
+}
+
+/// Whether a command of this name starts a server. Containers do not run servers as root.
+pub(crate) fn is_server(name: &OsStr) -> bool {
+    ["zkd", SERVER].iter().any(|own| name == *own)
+}
+
+/// If the binary was called by the name of a script, does what that script does.
+pub(crate) fn run_as_called() -> Option<ExitCode> {
+    let called = called()?;
+    let (args, raw): (Vec<_>, Vec<_>) = (words().skip(1).collect(), args_os().skip(1).collect());
+    Some(match called.rsplit('/').next()? {
+        SERVER => server::run(&called, &called, args),
+        INITIALIZE => initialize::run(&called, args),
+        CLEANUP => cleanup::run(&called, args),
+        CLIENT => {
+            let mut args = args;
+            let flags = client_flags(&called, &mut args);
+            shell::run_with_flags(&args, flags)
+        }
+        TXN_LOG => txn_log_toolkit(&args),
+        SNAPSHOT => snapshot_formatter(&args),
+        SNAPSHOT_COMPARER => snapshot_comparer(&args),
+        SNAPSHOT_SUMMARY => snapshot_summary(&args),
+        ENTRY_POINT => container::run(&raw),
+        _ => return None,
+    })
+}
+
+/// The name by which the binary was called, as the caller wrote it.
+pub(crate) fn called() -> Option<String> {
+    words().next()
+}
+
+fn words() -> impl Iterator<Item = String> {
+    args_os().map(|word| word.to_string_lossy().into_owned())
+}

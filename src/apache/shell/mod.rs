@@ -1,0 +1,308 @@
+//! `zkd cli`, also under the name zkCli.sh: does what Apache's command line client does (TO-10 to TO-25).
+//!
+//! A command comes from the command line, or commands come as lines of standard input. Programs read their output, so the text,
+//! the choice between standard output and standard error, and the exit code are Apache's. There is one difference: a malformed
+//! number ends the command, and not the whole shell.
+
+mod command_error;
+mod commands;
+mod completion;
+mod editor;
+mod line;
+mod options;
+pub(crate) mod print;
+mod quota;
+mod read;
+mod session;
+mod settings;
+mod tree;
+mod write;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io::{self, BufRead, IsTerminal};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+
+use command_error::CommandError;
+use editor::{CommandEditor, Input};
+use print::{EventPrinter, print_line};
+use settings::Settings;
+
+use crate::client::{Client, SessionState};
+use crate::terminal::{print_error_line, print_text};
+use crate::tools::client_args::flags_of_environment;
+
+#[derive(Debug, Args)]
+#[command(disable_help_flag = true)]
+pub(crate) struct ShellArgs {
+    /// The options of zkCli.sh, then a command. Without a command, commands are read from standard input. Options: -server
+    /// HOST:PORT[,...][/CHROOT], -timeout MS, -r (also use read-only servers), -waitforconnection, -client-configuration FILE.
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    pub(crate) words: Vec<OsString>,
+}
+
+/// A running shell.
+struct Shell {
+    settings: Settings,
+    /// The connect string as the user typed it.
+    host: String,
+    client: Option<Arc<Client>>,
+    events: EventPrinter,
+    history: BTreeMap<usize, String>,
+    count: usize,
+    /// The exit code of the last command.
+    exit_code: u8,
+}
+
+/// Whether the shell continues after a command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Next {
+    Continue,
+    Quit,
+}
+
+/// How long the first prompt on a terminal waits for a connection.
+const FIRST_PROMPT_WAIT: Duration = Duration::from_millis(500);
+/// How many earlier commands `history` prints.
+const HISTORY: usize = 10;
+
+/// Runs `zkd cli`.
+pub(crate) fn run(words: &[OsString]) -> ExitCode {
+    let words: Vec<_> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+    run_with_flags(&words, flags_of_environment())
+}
+
+/// Runs the command of the command line, or those of standard input. `flags` are the properties for a JVM of zkCli.sh.
+pub(crate) fn run_with_flags(words: &[String], flags: Vec<(String, String)>) -> ExitCode {
+    let (settings, command) = match settings::parse(words, flags) {
+        Ok(parsed) => parsed,
+        Err(error) => return refuse(&error),
+    };
+    if settings.help {
+        print_error_line(commands::usage());
+        return ExitCode::SUCCESS;
+    }
+    print_line(format!("Connecting to {}", settings.server));
+    let events = match EventPrinter::start() {
+        Ok(events) => events,
+        Err(error) => return refuse(&no_thread(&error)),
+    };
+    let mut shell = Shell {
+        host: settings.server.clone(),
+        settings,
+        client: None,
+        events,
+        history: BTreeMap::new(),
+        count: 0,
+        exit_code: 0,
+    };
+    let server = shell.host.clone();
+    if let Err(error) = shell.connect(&server) {
+        return refuse(&error);
+    }
+    if command.is_empty() {
+        shell.read_commands();
+    } else {
+        shell.process(&command);
+    }
+    shell.events.flush();
+    // Programs that read the output do not expect to hear of the end of the session.
+    shell.events.switch(false);
+    ExitCode::from(shell.exit_code)
+}
+
+fn no_thread(error: &io::Error) -> CommandError {
+    CommandError::Text(format!("no thread for the session: {error}"))
+}
+
+fn refuse(error: &CommandError) -> ExitCode {
+    print_error_line(error.to_string());
+    ExitCode::from(error.exit_code())
+}
+
+impl Shell {
+    /// The client of the current session.
+    fn client(&self) -> Result<&Client, CommandError> {
+        self.client.as_deref().ok_or_else(|| CommandError::text("Not connected"))
+    }
+
+    /// Ends the session and begins another one.
+    fn connect(&mut self, host: &str) -> Result<(), CommandError> {
+        self.close();
+        self.client = None;
+        host.clone_into(&mut self.host);
+        let events = self.events.clone();
+        let client = Client::start(self.settings.options(host)?, move |event| events.print(&event));
+        let client = self.client.insert(Arc::new(client.map_err(|error| no_thread(&error))?));
+        if self.settings.wait && !client.wait_until_connected() {
+            self.explain_failure();
+            self.close();
+            self.client = None;
+            return Err(CommandError::text("KeeperErrorCode = ConnectionLoss"));
+        }
+        Ok(())
+    }
+
+    /// If no connection is possible with the settings for TLS and the login, says why.
+    fn explain_failure(&self) {
+        let failure = self.client.as_ref().and_then(|client| client.connection_failure());
+        if let Some(failure) = failure.filter(|failure| failure.is_lasting) {
+            print_error_line(format!("zkd: cannot connect to {}", failure.text));
+        }
+    }
+
+    /// Ends the session, and waits until all of its events are printed.
+    fn close(&self) {
+        if let Some(client) = &self.client {
+            client.close();
+        }
+        self.events.flush();
+    }
+
+    fn read_commands(&mut self) {
+        print_line("Welcome to ZooKeeper!");
+        // These lines are Apache's, and programs wait for them. JLine is its library for line editing.
+        if io::stdin().is_terminal()
+            && io::stdout().is_terminal()
+            && let Ok(editor) = CommandEditor::new()
+        {
+            print_line("JLine support is enabled");
+            return self.edit_commands(editor);
+        }
+        print_line("JLine support is disabled");
+        let prompts = io::stdin().is_terminal();
+        let mut input = io::stdin().lock();
+        let mut line = Vec::new();
+        loop {
+            if prompts {
+                print_text(&self.prompt());
+            }
+            line.clear();
+            match input.read_until(b'\n', &mut line) {
+                Ok(0) | Err(_) => return,
+                Ok(_) => {}
+            }
+            let text = String::from_utf8_lossy(&line);
+            let text = text.trim_end_matches(['\r', '\n']);
+            if !text.is_empty() && self.execute(text) == Next::Quit {
+                return;
+            }
+        }
+    }
+
+    /// Reads commands from a terminal until the user ends the shell.
+    fn edit_commands(&mut self, mut editor: CommandEditor) {
+        if let Some(client) = &self.client {
+            // So the first prompt shows the connection.
+            let _connected = client.wait_until_connected_at_most(FIRST_PROMPT_WAIT);
+            self.events.flush();
+        }
+        if let Some(printer) = editor.printer() {
+            self.events.print_with(printer);
+        }
+        loop {
+            match editor.read(&self.prompt(), self.client.as_ref()) {
+                Input::Line(text) if text.is_empty() => {}
+                Input::Line(text) => {
+                    // Releases of Apache after 3.9 have this second name for quit.
+                    let text = if text.trim() == "exit" { "quit" } else { &text };
+                    if self.execute(text) == Next::Quit {
+                        return;
+                    }
+                }
+                Input::End => return self.close(),
+            }
+        }
+    }
+
+    fn prompt(&self) -> String {
+        let state = match self.client.as_ref().map_or(SessionState::Closed, |client| client.state()) {
+            SessionState::Connecting => "CONNECTING",
+            SessionState::Connected => "CONNECTED",
+            SessionState::ConnectedReadOnly => "CONNECTEDREADONLY",
+            SessionState::Closed => "CLOSED",
+            SessionState::AuthFailed => "AUTH_FAILED",
+        };
+        format!("[zk: {}({state}) {}] ", self.host, self.count)
+    }
+
+    /// Runs one line of standard input.
+    fn execute(&mut self, text: &str) -> Next {
+        self.history.insert(self.count, text.to_owned());
+        let next = self.process(&line::split(text));
+        self.count += 1;
+        next
+    }
+
+    fn process(&mut self, words: &[String]) -> Next {
+        let Some(name) = words.first() else { return Next::Continue };
+        if name == "quit" {
+            self.close();
+            return Next::Quit;
+        }
+        match self.command(name, words) {
+            Ok(next) => {
+                self.exit_code = 0;
+                next
+            }
+            Err(error) => {
+                self.exit_code = error.exit_code();
+                print_error_line(error.to_string());
+                self.explain_failure();
+                Next::Continue
+            }
+        }
+    }
+
+    fn command(&mut self, name: &str, words: &[String]) -> Result<Next, CommandError> {
+        if !commands::is_known(name) {
+            print_error_line(commands::usage());
+            return Err(CommandError::UnknownCommand(name.to_owned()));
+        }
+        let mut next = Next::Continue;
+        match (name, words.get(1)) {
+            ("redo", Some(number)) => next = self.redo(number)?,
+            ("history", _) => self.print_history(),
+            ("printwatches", Some(word)) => self.events.switch(word == "on"),
+            ("printwatches", None) => {
+                print_line(format!("printwatches is {}", if self.events.is_on() { "on" } else { "off" }));
+            }
+            ("connect", host) => {
+                let host = host.unwrap_or(&self.host).clone();
+                self.connect(&host)?;
+            }
+            _ => {}
+        }
+        if !self.client.as_ref().is_some_and(|client| client.state().is_alive()) {
+            print_line("Not connected");
+            self.explain_failure();
+            return Ok(next);
+        }
+        commands::run(self, words)?;
+        Ok(next)
+    }
+
+    fn redo(&mut self, number: &str) -> Result<Next, CommandError> {
+        let index: i64 = number.parse().map_err(|_| CommandError::Text(format!("For input string: \"{number}\"")))?;
+        let earlier = usize::try_from(index).ok().filter(|index| *index < self.count);
+        let Some(text) = earlier.and_then(|index| self.history.get(&index)).cloned() else {
+            return Err(CommandError::text("Command index out of range"));
+        };
+        let words = line::split(&text);
+        if words.first().is_some_and(|name| name == "redo") {
+            return Err(CommandError::text("No redoing redos"));
+        }
+        self.history.insert(self.count, text);
+        Ok(self.process(&words))
+    }
+
+    fn print_history(&self) {
+        for (number, text) in self.history.range(self.count.saturating_sub(HISTORY)..) {
+            print_line(format!("{number} - {text}"));
+        }
+    }
+}

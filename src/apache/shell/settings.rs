@@ -1,0 +1,130 @@
+//! The options of the shell itself, before the command (TO-10).
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::command_error::CommandError;
+use crate::client::{DEFAULT_PORT, InvalidConnectString, Options};
+use crate::config::ClientConfig;
+use crate::terminal::print_error_line;
+use crate::tools::client_args;
+
+/// The options before the command.
+#[derive(Clone, Debug)]
+pub(super) struct Settings {
+    pub(super) server: String,
+    timeout: Duration,
+    read_only: bool,
+    /// Whether the shell waits for a connection before it runs a command.
+    pub(super) wait: bool,
+    pub(super) help: bool,
+    client: ClientConfig,
+}
+
+/// Separates the options of the shell from the command, which begins with the first word without a dash. Unknown options are
+/// ignored, as in Apache's shell. `flags` are the properties for its JVM.
+///
+/// # Errors
+/// When the argument of an option is invalid, or a setting of the client.
+pub(super) fn parse(words: &[String], flags: Vec<(String, String)>) -> Result<(Settings, Vec<String>), CommandError> {
+    let mut settings = Settings {
+        server: format!("localhost:{DEFAULT_PORT}"),
+        timeout: Duration::from_secs(30),
+        read_only: false,
+        wait: false,
+        help: false,
+        client: ClientConfig::default(),
+    };
+    let (mut command, mut file) = (Vec::new(), None);
+    let mut words = words.iter();
+    while let Some(word) = words.next() {
+        match word.as_str() {
+            "-server" | "-timeout" | "-client-configuration" => {
+                let Some(value) = words.next() else {
+                    print_error_line(format!("Error: no argument found for option {word}"));
+                    break;
+                };
+                match word.as_str() {
+                    "-server" => settings.server.clone_from(value),
+                    "-timeout" => settings.timeout = milliseconds(value)?,
+                    _ => file = Some(Path::new(value)),
+                }
+            }
+            "-r" => settings.read_only = true,
+            "-waitforconnection" => settings.wait = true,
+            "-h" | "-help" | "--help" => settings.help = true,
+            option if option.starts_with('-') => {}
+            _ => {
+                command = std::iter::once(word).chain(words).cloned().collect();
+                break;
+            }
+        }
+    }
+    // Apache's shell ignores these options. Here they have an effect if there is nothing else to do.
+    settings.help &= command.is_empty();
+    settings.client =
+        client_args::read(file, flags).map_err(|error| CommandError::Configuration(format!("{error:#}")))?;
+    Ok((settings, command))
+}
+
+fn milliseconds(text: &str) -> Result<Duration, CommandError> {
+    match text.parse::<i32>() {
+        Ok(ms) if ms > 0 => Ok(Duration::from_millis(ms.unsigned_abs().into())),
+        _ => Err(CommandError::Text(format!("expected milliseconds above 0, not \"{text}\""))),
+    }
+}
+
+impl Settings {
+    /// How to connect to the servers of a connect string. Prints warnings about the settings.
+    ///
+    /// # Errors
+    /// When the connect string or a file for TLS or SASL cannot be used.
+    pub(super) fn options(&mut self, text: &str) -> Result<Options, CommandError> {
+        let connect_string =
+            text.parse().map_err(|error: InvalidConnectString| CommandError::Text(error.to_string()))?;
+        let mut options =
+            Options { session_timeout: self.timeout, read_only: self.read_only, ..Options::new(connect_string) };
+        options.configure(&mut self.client).map_err(|error| CommandError::Configuration(error.to_string()))?;
+        client_args::print_warnings(&mut self.client);
+        Ok(options)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(line: &str) -> (Settings, Vec<String>) {
+        let words: Vec<_> = line.split_whitespace().map(str::to_owned).collect();
+        parse(&words, Vec::new()).expect("understood")
+    }
+
+    #[test]
+    fn options_are_before_the_command() {
+        let (settings, command) = parsed("-server a:1 -timeout 5000 -r -h -nothing -waitforconnection ls -s /");
+        assert_eq!((settings.server.as_str(), settings.timeout), ("a:1", Duration::from_secs(5)));
+        assert!(settings.read_only && settings.wait && !settings.help);
+        assert_eq!(command, ["ls", "-s", "/"]);
+        assert!(parsed("-help").0.help && parsed("").1.is_empty());
+        assert!(parse(&["-timeout".to_owned(), "soon".to_owned()], Vec::new()).is_err());
+    }
+
+    #[test]
+    fn a_client_configuration_and_flags_change_how_the_shell_connects() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("client.cfg");
+        // Some editors write UTF-16.
+        let text: Vec<_> =
+            "\u{feff}zookeeper.request.timeout = 700\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        std::fs::write(&file, text).expect("written");
+        let words = ["-client-configuration".to_owned(), file.display().to_string()];
+        let flag = |key: &str, value: &str| (format!("zookeeper.{key}"), value.to_owned());
+        let flags = vec![flag("request.timeout", "800"), flag("disableAutoWatchReset", "true")];
+        let options = parse(&words, flags).and_then(|(mut settings, _)| settings.options("a:1")).expect("valid");
+        assert_eq!((options.request_timeout, options.restores_watches), (Some(Duration::from_millis(700)), false));
+        let refused =
+            |flags| parse(&[], flags).and_then(|(mut settings, _)| settings.options("a:1")).expect_err("refused");
+        let error = refused(vec![flag("client.secure", "true"), flag("ssl.trustStore.location", "/none.pem")]);
+        assert!(error.exit_code() == 2 && error.to_string().contains("/none.pem: cannot be read"), "{error}");
+    }
+}

@@ -1,0 +1,126 @@
+//! Asking one server how it is.
+
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::{Endpoint, MemberInfo};
+use crate::security::Stream;
+
+/// After this time a server counts as not answering.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// Longer answers are cut off: no ZooKeeper server sends them.
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+
+/// Why there is no answer.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum NoAnswer {
+    /// Nothing has come in time.
+    #[error("no answer within {} s", .0.as_secs())]
+    Late(Duration),
+    /// The connection was lost before the answer. Apache's servers close it if they do not know the word.
+    #[error("{0}")]
+    Lost(String),
+    /// Another reason, in words.
+    #[error("{0}")]
+    Other(String),
+}
+
+/// Asks a server for its state. Apache's servers do not know the word `info`, so they are asked `srvr`, which tells less.
+///
+/// # Errors
+/// Why there is no answer.
+pub async fn ask(endpoint: &Endpoint) -> Result<MemberInfo, NoAnswer> {
+    let answer = match four_letter_word(endpoint, b"info", PATIENCE).await {
+        Err(NoAnswer::Lost(_)) => String::new(),
+        answer => answer?,
+    };
+    if answer.starts_with('{') {
+        return serde_json::from_str(&answer)
+            .map_err(|error| NoAnswer::Other(format!("its answer cannot be read: {error}")));
+    }
+    let info = parse_srvr(&four_letter_word(endpoint, b"srvr", PATIENCE).await?);
+    info.ok_or_else(|| NoAnswer::Other("its answer is not that of a ZooKeeper server".to_owned()))
+}
+
+/// Sends a four-letter word and returns the answer. The whole exchange may take as long as `patience`.
+///
+/// # Errors
+/// Why there is no answer.
+pub async fn four_letter_word(endpoint: &Endpoint, word: &[u8; 4], patience: Duration) -> Result<String, NoAnswer> {
+    let exchange = async {
+        let socket = TcpStream::connect((&*endpoint.host, endpoint.port)).await.map_err(other)?;
+        let mut stream = match &endpoint.tls {
+            None => Stream::Plain(socket),
+            Some(tls) => tls.connect(socket).await.map_err(other)?,
+        };
+        stream.write_all(word).await.map_err(lost)?;
+        stream.flush().await.map_err(lost)?;
+        let mut answer = Vec::new();
+        while answer.len() < ANSWER_BYTES_MAX {
+            match stream.read_buf(&mut answer).await {
+                Ok(0) => break,
+                Ok(_) => {}
+                Err(error) if answer.is_empty() => return Err(lost(error)),
+                // Some servers reset the connection after the answer.
+                Err(_) => break,
+            }
+        }
+        Ok(String::from_utf8_lossy(&answer).into_owned())
+    };
+    timeout(patience, exchange).await.unwrap_or(Err(NoAnswer::Late(patience)))
+}
+
+fn other(error: std::io::Error) -> NoAnswer {
+    NoAnswer::Other(reason(&error))
+}
+
+fn lost(error: std::io::Error) -> NoAnswer {
+    NoAnswer::Lost(reason(&error))
+}
+
+/// The operating system's message without the error number.
+fn reason(error: &std::io::Error) -> String {
+    let text = error.to_string();
+    text.split(" (os error").next().unwrap_or(&text).to_lowercase()
+}
+
+fn parse_srvr(answer: &str) -> Option<MemberInfo> {
+    if answer.contains("not currently serving") {
+        return Some(MemberInfo { role: "looking".to_owned(), ..MemberInfo::default() });
+    }
+    let value = |name: &str| answer.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+    let number = |name: &str| value(name).and_then(|text| text.parse().ok()).unwrap_or_default();
+    let version = value("Zookeeper version:")?.split(['-', ',']).next().unwrap_or_default();
+    let latency = value("Latency min/avg/max:").and_then(|text| text.split('/').nth(1)?.parse().ok());
+    Some(MemberInfo {
+        role: value("Mode:")?.to_owned(),
+        serves: true,
+        zxid: value("Zxid:").unwrap_or_default().to_owned(),
+        clients: number("Connections:"),
+        outstanding: i64::try_from(number("Outstanding:")).unwrap_or_default(),
+        latency_ms: latency.unwrap_or_default(),
+        version: format!("Apache {version}"),
+        ..MemberInfo::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_answer_of_an_apache_server_is_understood() {
+        let answer = "Zookeeper version: 3.9.6-0b8ae5a, built on 2026-06-01 00:00 UTC\nLatency min/avg/max: 0/0.4321/12\n\
+                      Received: 12\nSent: 11\nConnections: 3\nOutstanding: 1\nZxid: 0x10000000a\nMode: leader\n\
+                      Node count: 5\nProposal sizes last/min/max: 48/48/48\n";
+        let info = parse_srvr(answer).expect("an answer");
+        let expected = ("leader", 0x1_0000_000a, 3, 0.4321, "Apache 3.9.6", true);
+        assert_eq!((&*info.role, info.zxid(), info.clients, info.latency_ms, &*info.version, info.serves), expected);
+        let looking = parse_srvr("This ZooKeeper instance is not currently serving requests\n").expect("an answer");
+        assert_eq!((&*looking.role, looking.serves), ("looking", false));
+        assert_eq!(parse_srvr("HTTP/1.1 400 Bad Request"), None);
+    }
+}

@@ -1,0 +1,39 @@
+//! Settings that come from a command line: `--set KEY=VALUE`, and flags for a JVM.
+
+/// Parses `KEY=VALUE`.
+///
+/// # Errors
+/// If there is no `=`.
+pub fn key_value(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((key, value)) => Ok((key.trim().to_owned(), value.trim().to_owned())),
+        None => Err("expected KEY=VALUE".to_owned()),
+    }
+}
+
+/// The properties of ZooKeeper in flags for a JVM (`-Dkey=value`). Other flags are for Java, and have no effect here.
+#[must_use]
+pub fn jvm_properties(flags: &str) -> Vec<(String, String)> {
+    const BARE: [&str; 5] =
+        ["jute.", "znode.container.", "readonlymode.", "java.security.auth.login.config", "java.security.krb5."];
+    let property = |flag: &str| {
+        let (key, value) = flag.strip_prefix("-D")?.split_once('=')?;
+        let own =
+            key.strip_prefix("zookeeper.").or_else(|| BARE.iter().any(|bare| key.starts_with(bare)).then_some(key));
+        own.filter(|own| !own.is_empty()).map(|_| (key.to_owned(), value.to_owned()))
+    };
+    flags.split_whitespace().filter_map(property).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn system_properties_of_zookeeper_are_taken_from_flags() {
+        let flags = "-Xmx1000m -Dzookeeper.snapCount=7 -Djute.maxbuffer=9 -Dcom.sun.management.jmxremote \
+                     -Djava.net.preferIPv4Stack=true -Dzookeeper.=1";
+        let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+        assert_eq!(jvm_properties(flags), [pair("zookeeper.snapCount", "7"), pair("jute.maxbuffer", "9")]);
+    }
+}

@@ -1,0 +1,113 @@
+//! Checks and completes the ACLs that clients send, and hides secrets in those that clients read.
+
+use std::borrow::Cow;
+use std::collections::HashSet;
+
+use super::{AUTH, AuthRules, DIGEST, IP, Identity, KEY, SASL, WORLD, X509, digest, sasl, x509};
+use crate::wire::proto::{Acl, AclBytes, ErrorCode, Network, OPEN_ACL};
+
+/// How many bytes of ids the `auth` entries of one ACL may be replaced by.
+const AUTHENTICATED_BYTES_MAX: usize = 256 << 10;
+
+impl AuthRules {
+    /// Returns the ACL to store for one that a client has sent (AC-03). Duplicates are dropped, and `auth` entries are
+    /// replaced by the connection's own identities.
+    ///
+    /// # Errors
+    /// [`ErrorCode::INVALID_ACL`], also if `auth` entries would make the ACL longer than [`AUTHENTICATED_BYTES_MAX`] allows.
+    /// [`ErrorCode::MARSHALLING`] for a null id in a scheme that needs one.
+    pub fn fix_up<'a>(&self, acl: AclBytes<'a>, identities: &[Identity]) -> Result<Cow<'a, [u8]>, ErrorCode> {
+        if acl == OPEN_ACL {
+            return Ok(Cow::Borrowed(acl.as_bytes()));
+        }
+        let sent = acl.entries();
+        if sent.is_empty() {
+            return Err(ErrorCode::INVALID_ACL);
+        }
+        let mut fixed: Vec<Acl<'_>> = Vec::with_capacity(sent.len());
+        let mut authenticated_bytes = 0;
+        for entry in distinct(&sent)? {
+            match (entry.scheme.as_deref(), entry.id.as_deref()) {
+                // Apache fails with this error, because it uses the id before it checks for null.
+                (Some(WORLD | IP | DIGEST), None) => return Err(ErrorCode::MARSHALLING),
+                (Some(X509), None) if self.x509_enabled => return Err(ErrorCode::MARSHALLING),
+                (Some(SASL), None) if self.sasl.provider => return Err(ErrorCode::MARSHALLING),
+                (Some(WORLD), Some("anyone")) => fixed.push(entry.clone()),
+                // Any id is valid, and null as well.
+                (Some(KEY), _) if self.key_provider => fixed.push(entry.clone()),
+                (Some(AUTH), _) => {
+                    let before = fixed.len();
+                    fixed.extend(identities.iter().filter(|i| self.authenticates(i)).map(|identity| Acl {
+                        perms: entry.perms,
+                        scheme: Some(Cow::Owned(identity.scheme.to_string())),
+                        id: Some(Cow::Owned(identity.id.to_string())),
+                    }));
+                    authenticated_bytes +=
+                        fixed[before..].iter().filter_map(|acl| acl.id.as_deref()).map(str::len).sum::<usize>();
+                    if fixed.len() == before || authenticated_bytes > AUTHENTICATED_BYTES_MAX {
+                        return Err(ErrorCode::INVALID_ACL);
+                    }
+                }
+                (Some(scheme), Some(id)) if self.is_valid(scheme, id) => fixed.push(entry.clone()),
+                _ => return Err(ErrorCode::INVALID_ACL),
+            }
+        }
+        Ok(Cow::Owned(AclBytes::encode_list(&fixed)))
+    }
+
+    /// Whether `auth` entries stand for this identity. The client's address and the super user do not count.
+    fn authenticates(&self, identity: &Identity) -> bool {
+        match &*identity.scheme {
+            DIGEST => self.digest_enabled,
+            X509 => self.x509_enabled,
+            SASL => self.sasl.provider,
+            KEY => self.key_provider,
+            _ => false,
+        }
+    }
+
+    fn is_valid(&self, scheme: &str, id: &str) -> bool {
+        match scheme {
+            IP => Network::parse(id).is_some(),
+            DIGEST => self.digest_enabled && digest::is_valid(id),
+            X509 => self.x509_enabled && x509::is_valid(id),
+            SASL => self.sasl.provider && sasl::is_valid(id),
+            _ => false,
+        }
+    }
+}
+
+/// The entries without duplicates. Apache compares each entry with the earlier ones: first the permissions, then the
+/// scheme, then the id. It fails if it reaches a null in that comparison, and so does this function.
+fn distinct<'e, 'a>(sent: &'e [Acl<'a>]) -> Result<Vec<&'e Acl<'a>>, ErrorCode> {
+    let (mut perms, mut schemes, mut all) = (HashSet::new(), HashSet::new(), HashSet::new());
+    let mut kept: Vec<&Acl<'a>> = Vec::with_capacity(sent.len());
+    for entry in sent {
+        let (entry_perms, scheme, id) = (entry.perms.0, entry.scheme.as_deref(), entry.id.as_deref());
+        let fails_at_scheme = scheme.is_none() && perms.contains(&entry_perms);
+        if fails_at_scheme || id.is_none() && schemes.contains(&(entry_perms, scheme)) {
+            return Err(ErrorCode::MARSHALLING);
+        }
+        if all.insert((entry_perms, scheme, id)) {
+            perms.insert(entry_perms);
+            schemes.insert((entry_perms, scheme));
+            kept.push(entry);
+        }
+    }
+    Ok(kept)
+}
+
+/// Hides the password hash in digest ids. Clients without the ADMIN permission get this from getACL (semantics.md 5).
+#[must_use]
+pub fn redact(acl: AclBytes<'_>) -> Vec<u8> {
+    let mut entries = acl.entries();
+    for entry in &mut entries {
+        if entry.scheme.as_deref() == Some(DIGEST)
+            && let Some(id) = &mut entry.id
+            && let Some(colon) = id.find(':')
+        {
+            *id = Cow::Owned(format!("{}x", &id[..=colon]));
+        }
+    }
+    AclBytes::encode_list(&entries)
+}

@@ -1,0 +1,190 @@
+//! Authentication of clients, and access control lists (semantics.md 3; client-protocol.md 9).
+
+mod acl_check;
+mod acl_fix_up;
+mod digest;
+mod ensemble;
+mod identity;
+mod key;
+pub mod sasl;
+mod x509;
+
+pub use acl_fix_up::redact;
+pub use ensemble::{EnsembleNames, IntendedEnsemble};
+pub use identity::{Identities, Identity, java_address};
+
+use self::sasl::{LoginExchange, LoginMoment, SaslError, SaslRules};
+use crate::config::DigestAlgorithm;
+use crate::database::tree::Tree;
+use crate::wire::proto::{Auth, ErrorCode};
+
+const WORLD: &str = "world";
+const AUTH: &str = "auth";
+const IP: &str = "ip";
+const DIGEST: &str = "digest";
+/// The scheme of `KeyAuthenticationProvider`.
+pub const KEY: &str = "key";
+const SASL: &str = "sasl";
+const X509: &str = "x509";
+/// The scheme of the super user, whom no ACL restricts.
+const SUPER: &str = "super";
+
+/// The id in ACLs for `credentials` of the scheme `digest`, which are `user:password`, with the default algorithm of servers.
+#[must_use]
+pub fn digest_id(credentials: &[u8]) -> String {
+    digest::identity(DigestAlgorithm::Sha1, credentials)
+}
+
+/// The configuration of authentication and ACLs.
+#[derive(Clone, Debug)]
+pub struct AuthRules {
+    /// `zookeeper.skipACL=yes`: ACLs are not checked.
+    pub skip_acl: bool,
+    /// `zookeeper.DigestAuthenticationProvider.enabled`.
+    pub digest_enabled: bool,
+    /// `zookeeper.DigestAuthenticationProvider.digestAlg`.
+    pub digest_algorithm: DigestAlgorithm,
+    /// `zookeeper.DigestAuthenticationProvider.superDigest`: the digest id of the super user.
+    pub super_digest: Option<Box<str>>,
+    /// Whether the scheme `x509` is available: clients can connect with TLS.
+    pub x509_enabled: bool,
+    /// `zookeeper.X509AuthenticationProvider.superUser`: a client whose certificate has this subject is the super user.
+    pub x509_super: Option<Box<str>>,
+    /// Users and settings of SASL.
+    pub sasl: SaslRules,
+    /// Whether an `authProvider.N` setting names `KeyAuthenticationProvider`.
+    pub key_provider: bool,
+    /// The names of this ensemble, if an `authProvider.N` setting names `EnsembleAuthenticationProvider`.
+    pub ensemble: Option<EnsembleNames>,
+    /// If not empty, a client must authenticate with one of these schemes. With `zookeeper.enforce.auth.enabled` these are
+    /// `zookeeper.enforce.auth.schemes`, and with `zookeeper.sessionRequireClientSASLAuth` it is `sasl`.
+    pub enforced_schemes: Vec<Box<str>>,
+}
+
+impl Default for AuthRules {
+    fn default() -> Self {
+        Self {
+            skip_acl: false,
+            digest_enabled: true,
+            digest_algorithm: DigestAlgorithm::Sha1,
+            super_digest: None,
+            x509_enabled: false,
+            x509_super: None,
+            sasl: SaslRules::default(),
+            key_provider: false,
+            ensemble: None,
+            enforced_schemes: Vec::new(),
+        }
+    }
+}
+
+impl AuthRules {
+    /// The user name of an identity, without secrets, as whoAmI shows it. Empty if the scheme is not available.
+    #[must_use]
+    pub fn user<'i>(&self, identity: &'i Identity) -> &'i str {
+        match &*identity.scheme {
+            IP => &identity.id,
+            DIGEST if self.digest_enabled => identity.id.split(':').next().unwrap_or_default(),
+            X509 if self.x509_enabled => &identity.id,
+            SASL if self.sasl.provider => &identity.id,
+            _ => "",
+        }
+    }
+
+    /// The user names of all identities, without secrets, for the audit log.
+    #[must_use]
+    pub fn users(&self, identities: &[Identity]) -> String {
+        let users = identities.iter().map(|identity| self.user(identity));
+        users.filter(|user| !user.trim().is_empty()).collect::<Vec<_>>().join(",")
+    }
+
+    /// The identities that an auth packet proves; `None` if it fails (CL-16). `known` are those that the connection has
+    /// already.
+    #[must_use]
+    pub fn authenticate(
+        &self,
+        auth: &Auth<'_>,
+        address: std::net::IpAddr,
+        known: &[Identity],
+    ) -> Option<Vec<Identity>> {
+        match auth.scheme.as_deref()? {
+            IP => Some(vec![Identity::ip(address)]),
+            DIGEST if self.digest_enabled => {
+                let id = digest::identity(self.digest_algorithm, auth.auth?);
+                let is_super = self.super_digest.as_deref() == Some(&*id);
+                let mut identities = vec![Identity { scheme: DIGEST.into(), id: id.into() }];
+                if is_super {
+                    identities.push(Identity::new(SUPER, ""));
+                }
+                Some(identities)
+            }
+            // The TLS handshake has proven this identity. The contents of the packet are ignored.
+            X509 if self.x509_enabled => {
+                known.iter().find(|one| &*one.scheme == X509).map(|one| self.certificate_identities(&one.id))
+            }
+            _ => None,
+        }
+    }
+
+    /// Like [`AuthRules::authenticate`], for a packet of the scheme [`KEY`], which is checked with a znode of `tree`.
+    #[must_use]
+    pub fn authenticate_by_key(&self, auth: &Auth<'_>, tree: &Tree) -> Option<Vec<Identity>> {
+        let is_accepted = self.key_provider && key::accepts(tree, auth.auth?);
+        is_accepted.then(|| vec![Identity::new(KEY, "")])
+    }
+
+    /// The identities of a client that has shown a certificate with this subject (AC-10).
+    #[must_use]
+    pub fn certificate_identities(&self, subject: &str) -> Vec<Identity> {
+        let is_super = self.x509_super.as_deref() == Some(subject);
+        let super_user = is_super.then(|| Identity::new(SUPER, ""));
+        super_user.into_iter().chain([Identity::x509(subject)]).collect()
+    }
+
+    /// To which ensemble the client wants to talk, if the auth packet has the scheme `ensemble`.
+    #[must_use]
+    pub fn intended_ensemble(&self, auth: &Auth<'_>) -> Option<IntendedEnsemble> {
+        self.ensemble.as_ref()?.intended_ensemble(auth)
+    }
+
+    /// Answers a SASL token of a client (CL-17).
+    #[must_use]
+    pub fn answer_sasl(&self, exchange: &mut LoginExchange, token: &[u8], moment: LoginMoment) -> SaslAnswer {
+        match self.sasl.answer(exchange, token, moment) {
+            Ok((token, identities)) => SaslAnswer { token, identities, error: ErrorCode::OK, failure: None },
+            Err(failure) => {
+                let error = if self.enforced_schemes.iter().any(|scheme| &**scheme == SASL) {
+                    ErrorCode::SESSION_CLOSED_REQUIRE_AUTH
+                } else if self.sasl.allow_failed {
+                    ErrorCode::OK
+                } else {
+                    ErrorCode::AUTH_FAILED
+                };
+                SaslAnswer { token: None, identities: Vec::new(), error, failure: Some(failure) }
+            }
+        }
+    }
+
+    /// Whether a connection has authenticated with a scheme that is required (AC-15). If not, it may not send requests.
+    #[must_use]
+    pub fn admits(&self, identities: &[Identity]) -> bool {
+        self.enforced_schemes.is_empty()
+            || identities.iter().any(|identity| self.enforced_schemes.contains(&identity.scheme))
+    }
+}
+
+/// The answer to a SASL token.
+#[derive(Debug)]
+pub struct SaslAnswer {
+    /// The server's next token; `None` is sent as null.
+    pub token: Option<Vec<u8>>,
+    /// The identities that the client has proven with this token.
+    pub identities: Vec<Identity>,
+    /// If this is an error, the connection is closed after the answer.
+    pub error: ErrorCode,
+    /// Why the login has failed.
+    pub failure: Option<SaslError>,
+}
+
+#[cfg(test)]
+mod tests;

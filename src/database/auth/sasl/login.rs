@@ -1,0 +1,101 @@
+//! A login from the server's side, whatever its mechanism is.
+
+use std::sync::Arc;
+
+use super::gssapi::{self, TicketAcceptor};
+use super::{NonceGenerator, SaslError, SaslService, SaslStep, ServerExchange};
+use crate::config::UserPasswords;
+use crate::wire::kerberos::Principal;
+
+/// How others log in at this server.
+#[derive(Clone, Debug)]
+pub struct SaslLogins {
+    /// The mechanism, and what it needs.
+    pub mechanism: SaslMechanism,
+    /// Makes the random parts of the answers.
+    pub nonces: NonceGenerator,
+}
+
+/// The mechanism that a server offers.
+#[derive(Clone, Debug)]
+pub enum SaslMechanism {
+    /// Passwords, by user.
+    DigestMd5(UserPasswords),
+    /// Tickets of Kerberos.
+    Gssapi(Arc<TicketAcceptor>),
+}
+
+/// When a token has arrived.
+#[derive(Clone, Copy, Debug)]
+pub struct LoginMoment {
+    /// Milliseconds since the Unix epoch.
+    pub wall_ms: i64,
+    /// The number of the login. No other login with the same [`SaslLogins`] has it.
+    pub number: u64,
+}
+
+/// How far a login has come. Only the part for the server's mechanism is used.
+#[derive(Debug, Default)]
+pub struct LoginExchange {
+    passwords: ServerExchange,
+    tickets: gssapi::ServerExchange,
+}
+
+/// What the server sends next.
+#[derive(Debug)]
+pub enum LoginStep {
+    /// A token that the other side has to answer.
+    Challenge(Vec<u8>),
+    /// The login has succeeded.
+    Done {
+        /// Who has logged in.
+        user: SaslUser,
+        /// The user that the other side asks to act as.
+        acts_as: String,
+        /// The last token, if the mechanism has one.
+        token: Option<Vec<u8>>,
+    },
+}
+
+/// Who has logged in.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum SaslUser {
+    /// The user with this password.
+    Name(String),
+    /// A user or a service of a realm.
+    Principal(Principal),
+}
+
+impl SaslLogins {
+    /// Takes the next token from the other side.
+    ///
+    /// # Errors
+    /// See [`SaslError`].
+    pub fn step(
+        &self,
+        exchange: &mut LoginExchange,
+        service: SaslService,
+        token: &[u8],
+        LoginMoment { wall_ms, number }: LoginMoment,
+    ) -> Result<LoginStep, SaslError> {
+        let nonces = &self.nonces;
+        Ok(match &self.mechanism {
+            SaslMechanism::DigestMd5(users) => {
+                match exchange.passwords.step(service, users, token, || nonces.nonce(number))? {
+                    SaslStep::Challenge(challenge) => LoginStep::Challenge(challenge),
+                    SaslStep::Done { user, acts_as, token } => {
+                        LoginStep::Done { user: SaslUser::Name(user), acts_as, token: Some(token) }
+                    }
+                }
+            }
+            SaslMechanism::Gssapi(service) => {
+                match exchange.tickets.step(service, token, wall_ms, || nonces.seed(number))? {
+                    gssapi::Step::Challenge(challenge) => LoginStep::Challenge(challenge),
+                    gssapi::Step::Done { client, acts_as } => {
+                        LoginStep::Done { user: SaslUser::Principal(client), acts_as, token: None }
+                    }
+                }
+            }
+        })
+    }
+}

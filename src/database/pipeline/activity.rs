@@ -1,0 +1,286 @@
+//! The busiest paths and the slowest requests, which `zkd top` shows. Only one request of [`SAMPLED`] is counted by
+//! path, so that the others cost nothing.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
+use parking_lot::Mutex;
+
+use crate::metrics::{Count, TopList};
+use crate::wire::ids::SessionId;
+use crate::wire::jute::text;
+use crate::wire::proto::{OpCode, OpKind, RequestHeader};
+
+/// One of so many requests is counted by path.
+const SAMPLED: u64 = 64;
+/// A request that takes at least this long is slow, ms.
+pub(super) const SLOW_MS: u64 = 200;
+
+const PATHS_MAX: usize = 200;
+const SLOW_MAX: usize = 50;
+/// Requests are counted for at least this time, and at most twice as long, ms.
+const WINDOW_MS: u64 = 10_000;
+/// How late the reported end of a flush can be, ms. The log thread has no clock of its own: it uses the last time of
+/// the owner task.
+const FLUSH_TIME_ERROR_MS: u64 = 1000;
+/// Longer paths are truncated. Clients choose them, and nobody could read them.
+const PATH_BYTES_MAX: usize = 200;
+
+/// A slow request.
+#[derive(Clone, Debug)]
+pub struct SlowRequest {
+    /// When it was answered, steady clock, ms.
+    pub at_ms: u64,
+    /// The requested operation.
+    pub op: OpCode,
+    /// Its path, if it has one.
+    pub path: Option<String>,
+    /// The client's address.
+    pub client: SocketAddr,
+    /// The session.
+    pub session: SessionId,
+    /// The time from the request to its answer, ms.
+    pub took_ms: u64,
+    /// Where it spent most of its time.
+    pub stage: Stage,
+}
+
+/// Where a request has spent most of its time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stage {
+    /// It waited for other requests.
+    Queue,
+    /// It waited for a flush of this server's transaction log.
+    Log,
+    /// It waited for other servers: the leader, or a quorum of followers.
+    Quorum,
+}
+
+/// Requests of the last seconds, by path.
+#[derive(Clone, Debug, Default)]
+pub struct BusyPaths {
+    /// The busiest paths first, each with its requests and their bytes per second.
+    pub paths: Vec<(String, f64, f64)>,
+    /// The same for the children of the root, with everything below them.
+    pub prefixes: Vec<(String, f64, f64)>,
+}
+
+/// The activity of all clients of a server.
+#[derive(Debug)]
+pub struct Activity {
+    windows: Mutex<Windows>,
+    slow: Mutex<VecDeque<SlowRequest>>,
+    /// The last slow flush of the log: when it ended, and how long it took, ms.
+    slow_flush: Mutex<(u64, u64)>,
+    in_ensemble: AtomicBool,
+}
+
+/// The address and the session of a client.
+pub(super) type Client = (SocketAddr, SessionId);
+
+#[derive(Debug)]
+struct Windows {
+    began_ms: u64,
+    current: Window,
+    /// The previous window and its length, ms.
+    last: Option<(Window, u64)>,
+}
+
+#[derive(Clone, Debug)]
+struct Window {
+    paths: TopList,
+    prefixes: TopList,
+}
+
+impl Window {
+    fn new() -> Self {
+        Self { paths: TopList::new(PATHS_MAX), prefixes: TopList::new(PATHS_MAX) }
+    }
+}
+
+impl Default for Activity {
+    fn default() -> Self {
+        let windows = Windows { began_ms: 0, current: Window::new(), last: None };
+        Self {
+            windows: Mutex::new(windows),
+            slow: Mutex::default(),
+            slow_flush: Mutex::default(),
+            in_ensemble: AtomicBool::new(false),
+        }
+    }
+}
+
+/// Whether the request with this number is counted by path. The counted numbers are spread, because clients often
+/// repeat a pattern of requests.
+pub(super) const fn is_sampled(number: u64) -> bool {
+    number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58 == 0
+}
+
+impl Activity {
+    /// Counts a request by its path. `body` is what follows the request's header.
+    #[cold]
+    pub fn count(&self, op: OpCode, body: &[u8], now_ms: u64) {
+        let Some(path) = path_of(op, body) else { return };
+        let mut windows = self.windows.lock();
+        windows.turn(now_ms);
+        let bytes = body.len() as u64;
+        windows.current.paths.add(&path, bytes);
+        let prefix = path[1..].find('/').map_or(&*path, |end| &path[..=end]);
+        windows.current.prefixes.add(prefix, bytes);
+    }
+
+    /// Keeps a slow read. The tree is in memory, so the read must have waited for other requests.
+    #[cold]
+    pub(super) fn note_slow_read(
+        &self,
+        (client, session): Client,
+        op: OpCode,
+        body: &[u8],
+        (at_ms, took_ms): (u64, u64),
+    ) {
+        // Pings do not count: after a pause of the whole server all of them are late.
+        if op != OpCode::PING {
+            self.note_slow(SlowRequest {
+                at_ms,
+                op,
+                path: path_of(op, body),
+                client,
+                session,
+                took_ms,
+                stage: Stage::Queue,
+            });
+        }
+    }
+
+    /// Keeps a slow write.
+    #[cold]
+    pub(super) fn note_slow_write(
+        &self,
+        (client, session): Client,
+        op: OpCode,
+        path: Option<&str>,
+        (at_ms, took_ms): (u64, u64),
+    ) {
+        let stage = self.stage_of_write(at_ms.saturating_sub(took_ms), took_ms);
+        let path = path.map(|path| cut(path).to_owned());
+        self.note_slow(SlowRequest { at_ms, op, path, client, session, took_ms, stage });
+    }
+
+    fn note_slow(&self, request: SlowRequest) {
+        let mut slow = self.slow.lock();
+        if slow.len() == SLOW_MAX {
+            slow.pop_front();
+        }
+        slow.push_back(request);
+    }
+
+    /// Notes a slow flush of the transaction log.
+    pub fn note_slow_flush(&self, ended_ms: u64, took_ms: u64) {
+        *self.slow_flush.lock() = (ended_ms, took_ms);
+    }
+
+    /// Notes that the server is a member of an ensemble: its writes also wait for other servers.
+    pub fn set_ensemble(&self) {
+        self.in_ensemble.store(true, Relaxed);
+    }
+
+    /// Tells where a slow write has spent most of its time.
+    fn stage_of_write(&self, received_ms: u64, took_ms: u64) -> Stage {
+        let (ended_ms, flush_ms) = *self.slow_flush.lock();
+        match () {
+            () if ended_ms + FLUSH_TIME_ERROR_MS >= received_ms && flush_ms >= took_ms / 2 => Stage::Log,
+            () if self.in_ensemble.load(Relaxed) => Stage::Quorum,
+            () => Stage::Queue,
+        }
+    }
+
+    /// The slow requests, the newest first.
+    #[must_use]
+    pub fn slow(&self) -> Vec<SlowRequest> {
+        self.slow.lock().iter().rev().cloned().collect()
+    }
+
+    /// The busiest paths, at most `limit`.
+    #[must_use]
+    pub fn busy_paths(&self, limit: usize, now_ms: u64) -> BusyPaths {
+        let mut windows = self.windows.lock();
+        windows.turn(now_ms);
+        let Some((window, length_ms)) = &windows.last else { return BusyPaths::default() };
+        let factor = (SAMPLED * 1000) as f64 / (*length_ms).max(1) as f64;
+        let rates = |list: &TopList| {
+            let rate = |(path, Count { times, bytes }): (&str, Count)| {
+                (path.to_owned(), times as f64 * factor, bytes as f64 * factor)
+            };
+            list.top(limit).into_iter().map(rate).collect()
+        };
+        BusyPaths { paths: rates(&window.paths), prefixes: rates(&window.prefixes) }
+    }
+}
+
+impl Windows {
+    fn turn(&mut self, now_ms: u64) {
+        let length_ms = now_ms.saturating_sub(self.began_ms);
+        if length_ms >= WINDOW_MS {
+            let ended = std::mem::replace(&mut self.current, Window::new());
+            // After a long time without counted requests the window is too long for useful rates.
+            self.last = (length_ms < 2 * WINDOW_MS).then_some((ended, length_ms));
+            self.began_ms = now_ms;
+        }
+    }
+}
+
+/// The path at the beginning of a request frame, if the frame has arrived so far.
+#[must_use]
+pub fn path_of_request(frame: &[u8]) -> Option<String> {
+    let (body, header) = RequestHeader::decode(frame).ok()?;
+    path_of(header.op, body)
+}
+
+/// The path at the beginning of a request, truncated if it is long. A multi has several paths, and counts for none of
+/// them.
+fn path_of(op: OpCode, body: &[u8]) -> Option<String> {
+    let others =
+        [OpCode::MULTI, OpCode::MULTI_READ, OpCode::RECONFIG, OpCode::CLOSE_SESSION, OpCode::PING, OpCode::WHO_AM_I];
+    let has_path = matches!(op.kind(), OpKind::Read | OpKind::Write) && !others.contains(&op);
+    let (_, path) = text(body).ok().filter(|_| has_path)?;
+    path.starts_with('/').then(|| cut(&path).to_owned())
+}
+
+fn cut(path: &str) -> &str {
+    &path[..path.floor_char_boundary(PATH_BYTES_MAX)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::jute::JuteWrite;
+
+    #[test]
+    fn busy_paths_have_rates_per_second() {
+        let activity = Activity::default();
+        let get = |path: &str| {
+            let mut body = Vec::new();
+            body.ustring(path);
+            body.boolean(false);
+            body
+        };
+        activity.count(OpCode::GET_DATA, &get("/old"), 100_000);
+        (0..100).for_each(|_| activity.count(OpCode::GET_DATA, &get("/app/a"), 110_000));
+        (0..50).for_each(|_| activity.count(OpCode::EXISTS, &get("/app/b"), 111_000));
+        let busy = activity.busy_paths(2, 120_000);
+        let rates: Vec<_> = busy.paths.iter().map(|(path, requests, _)| (&**path, requests.round())).collect();
+        assert_eq!(rates, [("/app/a", 640.0), ("/app/b", 320.0)]);
+        assert_eq!((busy.prefixes.len(), &*busy.prefixes[0].0), (1, "/app"));
+        assert!(activity.busy_paths(2, 200_000).paths.is_empty(), "nothing has happened lately");
+    }
+
+    #[test]
+    fn one_request_of_64_is_sampled_whatever_clients_repeat() {
+        for period in [1, 2, 3, 64, 128] {
+            let sampled = (0..64_000).map(|n| n * period).filter(|number| is_sampled(*number)).count();
+            assert!((700..1300).contains(&sampled), "{period}: {sampled}");
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Encodes what follows the header of a reply.
+
+use crate::database::tree::ZnodeRef;
+use crate::wire::jute::JuteWrite;
+use crate::wire::proto::{ErrorCode, MultiHeader, OpCode, Stat};
+use crate::wire::txn::{CreateTxn, Txn};
+
+/// Appends the names of a znode's children, in Apache's order. Returns how many bytes the names have.
+pub(super) fn put_children(znode: ZnodeRef<'_>, out: &mut Vec<u8>) -> usize {
+    let mut bytes = 0;
+    out.length(znode.num_children() as usize);
+    znode.each_child(|name| {
+        out.buffer(Some(name));
+        bytes += name.len();
+    });
+    bytes
+}
+
+pub(super) fn put_path_or_null(path: Option<&str>, out: &mut Vec<u8>) {
+    out.ustring_or_null(path);
+}
+
+/// Appends the result of a write. `op` is the requested operation; `result_ops` are the op codes for the results of a
+/// successful multi.
+pub(super) fn put_result(op: OpCode, txn: &Txn<'_>, stats: &[Option<Stat>], result_ops: &[OpCode], out: &mut Vec<u8>) {
+    match txn {
+        Txn::Multi(parts) if parts.iter().any(|(_, part)| matches!(part, Txn::Error(_))) => put_failed(parts, out),
+        Txn::Multi(parts) if op == OpCode::MULTI => put_results(parts, stats, result_ops, out),
+        // What ClickHouse adds is logged as a multi. Only createIfNotExists has a result: the path in its one part.
+        Txn::Multi(parts) => parts.iter().take(1).for_each(|(_, part)| put_one(op, part, None, out)),
+        txn => put_one(op, txn, stats.first().copied().flatten(), out),
+    }
+}
+
+fn put_one(op: OpCode, txn: &Txn<'_>, stat: Option<Stat>, out: &mut Vec<u8>) {
+    match txn {
+        Txn::Create(CreateTxn { path, .. }) | Txn::Check(path, _) if op == OpCode::CREATE_IF_NOT_EXISTS => {
+            out.ustring(path);
+        }
+        Txn::Create(create) => {
+            out.ustring(&create.path);
+            if op != OpCode::CREATE {
+                stat.unwrap_or_default().encode(out);
+            }
+        }
+        Txn::SetData(set) if op == OpCode::RECONFIG => {
+            out.buffer(set.data);
+            stat.unwrap_or_default().encode(out);
+        }
+        Txn::SetData(_) | Txn::SetAcl(_) => stat.unwrap_or_default().encode(out),
+        Txn::Delete(_)
+        | Txn::Check(..)
+        | Txn::Multi(_)
+        | Txn::CreateSession(_)
+        | Txn::CloseSession(_)
+        | Txn::Error(_) => {}
+    }
+}
+
+fn put_results(parts: &[(OpCode, Txn<'_>)], stats: &[Option<Stat>], result_ops: &[OpCode], out: &mut Vec<u8>) {
+    let mut parts = parts.iter().zip(stats);
+    for layout in result_ops {
+        MultiHeader { op: *layout, done: false, error: 0 }.encode(out);
+        if *layout == OpCode::REMOVE_RECURSIVE {
+            // Its deletes end with a check.
+            parts.by_ref().find(|((_, txn), _)| matches!(txn, Txn::Check(..)));
+        } else if let Some(((_, txn), stat)) = parts.next() {
+            put_one(*layout, txn, *stat, out);
+        }
+    }
+    MultiHeader::END.encode(out);
+}
+
+/// Appends the result of a failed multi. The log has records for the parts before the failed one, and they are answered
+/// with code 0. The logs of some zkd versions have errors in place of these records.
+fn put_failed(parts: &[(OpCode, Txn<'_>)], out: &mut Vec<u8>) {
+    let mut code = ErrorCode::OK;
+    for (_, txn) in parts {
+        if let Txn::Error(error) = txn {
+            code = *error;
+        }
+        MultiHeader { op: OpCode::ERROR, done: false, error: code.0 }.encode(out);
+        out.int(code.0);
+    }
+    MultiHeader::END.encode(out);
+}

@@ -1,0 +1,687 @@
+//! A client's connection to this server, without its socket: who the client is, its session, its unanswered requests
+//! and the answers that are not sent yet. ZooKeeper calls this a ServerCnxn.
+//!
+//! A client sees its requests take effect in order (CL-56). If nothing before a read is unanswered, the thread that
+//! received the read answers it at once. Otherwise the read waits in the queue until the write before it is applied,
+//! and is answered before any later txn is applied.
+
+mod authentication;
+mod info;
+
+use std::collections::VecDeque;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
+
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
+
+pub use info::ConnectionInfo;
+
+use super::activity::is_sampled;
+use super::audit::{AuditRecord, logged_in};
+use super::database::Database;
+use super::early_refusal::{EarlyRefusalRules, Refusal, refuse_early};
+use super::read;
+use super::statistics::{ConnectionStatistics, ServerStatistics};
+use crate::database::auth::sasl::LoginExchange;
+use crate::database::auth::{Identities, Identity};
+use crate::database::session::Heartbeat;
+use crate::database::watch::WatcherId;
+use crate::metrics::{AdvancedSummary, CachedNamespace};
+use crate::wire::id_table::HasId;
+use crate::wire::ids::{ConnectionId, SessionId};
+use crate::wire::proto::{
+    ConnectResponse, ErrorCode, OpCode, OpKind, ReplyHeader, RequestHeader, end_frame, start_frame, start_reply,
+};
+
+/// If a client leaves more bytes of answers and events unread, its connection is closed.
+const UNREAD_BYTES_MAX: usize = 64 << 20;
+
+/// How far a connection has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ConnectionPhase {
+    /// The client has sent nothing yet.
+    New,
+    /// The client has sent a connect request or a four-letter word, and waits for the answer.
+    Connecting,
+    /// The client has a session and sends requests.
+    Open,
+    /// The client still gets what is in the buffer for output; then the socket is closed. Nothing more is read.
+    Closing,
+}
+
+/// The port at which a client has connected.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum ClientPortKind {
+    /// `clientPort`. With port unification it also takes TLS.
+    Plain,
+    /// `secureClientPort`.
+    Secure,
+}
+
+/// One client connection.
+#[derive(Debug)]
+pub struct ClientConnection {
+    /// The number of the connection.
+    pub id: ConnectionId,
+    /// IP address and port apart take less memory than a `SocketAddr`.
+    ip: IpAddr,
+    port: u16,
+    /// The server's port.
+    pub port_kind: ClientPortKind,
+    /// When it was accepted, ms since the Unix epoch.
+    pub established_ms: i64,
+    state: Mutex<ConnectionState>,
+    statistics: Arc<ServerStatistics>,
+}
+
+impl HasId for ClientConnection {
+    type Id = ConnectionId;
+
+    fn id(&self) -> ConnectionId {
+        self.id
+    }
+}
+
+/// The part of a connection that its lock protects.
+#[derive(Debug)]
+pub struct ConnectionState {
+    phase: ConnectionPhase,
+    /// Whether the connection is closed without sending the rest.
+    is_cut: bool,
+    /// Whether it is a TLS connection.
+    secure: bool,
+    /// Whether the client has asked for the features of ClickHouse Keeper.
+    pub(super) is_clickhouse: bool,
+    session: SessionId,
+    timeout_ms: i32,
+    identities: Identities,
+    /// Created when it is needed, and boxed: an idle connection stays small.
+    sasl: Option<Box<LoginExchange>>,
+    /// Created with the first write: most connections only read, and stay small.
+    queue: Option<Box<Queue>>,
+    heartbeat: Option<Arc<Heartbeat>>,
+    out: Vec<u8>,
+    waker: Option<Waker>,
+    pub(super) watcher: Option<WatcherId>,
+    /// The namespace of the last read.
+    pub(super) read: CachedNamespace,
+    pub(super) statistics: ConnectionStatistics,
+}
+
+/// Requests that are not answered yet, in order.
+#[derive(Debug, Default)]
+struct Queue {
+    waiting: VecDeque<Waiting>,
+    /// Bytes of the waiting requests.
+    waiting_bytes: usize,
+    /// Audit records of the writes that the owner is handling. They are logged even if the client disconnects. Empty
+    /// without an audit log.
+    audit_records: VecDeque<AuditRecord>,
+}
+
+impl Queue {
+    /// Takes the next request if it is a read.
+    fn pop_read(&mut self) -> Option<WaitingRead> {
+        let next = self.waiting.pop_front_if(|next| matches!(next, Waiting::Read(_)));
+        let Some(Waiting::Read(read)) = next else { return None };
+        self.waiting_bytes -= read.body.len();
+        Some(*read)
+    }
+
+    /// Takes the next request if it is a write.
+    fn pop_write(&mut self) -> Option<LargeRequest> {
+        let next = self.waiting.pop_front_if(|next| matches!(next, Waiting::Write { .. }));
+        let Some(Waiting::Write { bytes, size }) = next else { return None };
+        self.waiting_bytes -= bytes;
+        Some(size)
+    }
+}
+
+#[derive(Debug)]
+enum Waiting {
+    /// The owner handles this write.
+    Write { bytes: usize, size: LargeRequest },
+    /// A request that this server answers itself, after the ones before it. Boxed, because the queue keeps its room
+    /// after the first write.
+    Read(Box<WaitingRead>),
+}
+
+#[derive(Debug)]
+struct WaitingRead {
+    header: RequestHeader,
+    body: Bytes,
+    identities: Identities,
+    received_ms: u64,
+    refusal: Option<Refusal>,
+    _size: LargeRequest,
+}
+
+/// While this value exists, the request counts towards the bytes of large requests in flight (TH-07). `None` if the
+/// request is not large.
+#[derive(Debug, Default)]
+struct LargeRequest(Option<(Arc<ServerStatistics>, i64)>);
+
+impl Drop for LargeRequest {
+    fn drop(&mut self) {
+        if let Some((statistics, bytes)) = &self.0 {
+            statistics.large_request_bytes.fetch_sub(*bytes, Relaxed);
+        }
+    }
+}
+
+/// A request that the connection's own thread answers: it reads the database, or is refused.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReadRequest<'a> {
+    pub(super) header: RequestHeader,
+    pub(super) body: &'a [u8],
+    pub(super) identities: &'a [Identity],
+    pub(super) received_ms: u64,
+    pub(super) refusal: Option<Refusal>,
+}
+
+/// A write that is given to the owner.
+#[derive(Debug)]
+pub struct WriteRequest {
+    /// The client that waits for the answer.
+    pub connection: Arc<ClientConnection>,
+    /// The client's session.
+    pub session: SessionId,
+    /// The number that the client gave the request.
+    pub xid: i32,
+    /// The requested operation.
+    pub op: OpCode,
+    /// The request's record, encoded.
+    pub body: Bytes,
+    /// The identities of the client when the request came in.
+    pub identities: Identities,
+    /// When the request came in, steady clock, ms.
+    pub received_ms: u64,
+}
+
+/// The limit for large requests in flight (TH-07).
+#[derive(Clone, Copy, Debug)]
+pub struct LargeRequestRules {
+    /// `zookeeper.largeRequestThreshold`: a request with more bytes is large. `None`: no request is.
+    pub threshold: Option<usize>,
+    /// `zookeeper.largeRequestMaxBytes`: if another large request exceeds this sum, its connection is closed.
+    pub bytes_max: usize,
+}
+
+/// The rules for incoming requests.
+#[derive(Clone, Copy, Debug)]
+pub struct ReceiveRules {
+    /// How many bytes of large requests may be in flight.
+    pub large: LargeRequestRules,
+    /// Which requests are refused at once.
+    pub early: EarlyRefusalRules,
+}
+
+/// When a frame came in.
+#[derive(Clone, Copy, Debug)]
+pub struct FrameArrival {
+    /// When the frame is handled, steady clock, ms.
+    pub now_ms: u64,
+    /// The same moment, ms since the Unix epoch. Tickets of Kerberos depend on it.
+    pub wall_ms: i64,
+    /// How long the frame waited because too many requests were in flight, ms.
+    pub waited_ms: u64,
+}
+
+impl FrameArrival {
+    /// A frame that did not wait, while both clocks show the same time.
+    #[must_use]
+    pub const fn at(now_ms: u64) -> Self {
+        Self { now_ms, wall_ms: now_ms.cast_signed(), waited_ms: 0 }
+    }
+}
+
+/// What the caller of [`receive`] has to do.
+#[derive(Debug)]
+pub enum Received {
+    /// Nothing: the request is answered, or waits in the queue.
+    Done,
+    /// Give the owner this write.
+    Write(WriteRequest),
+}
+
+impl ClientConnection {
+    /// A new connection from `address`.
+    #[must_use]
+    pub fn new(
+        id: ConnectionId,
+        address: SocketAddr,
+        established_ms: i64,
+        statistics: Arc<ServerStatistics>,
+    ) -> Arc<Self> {
+        let identities = [Identity::ip(address.ip())].into();
+        Self::of(identities, id, address, ClientPortKind::Plain, established_ms, statistics)
+    }
+
+    /// A new connection with these identities. Connections from one address can share them.
+    #[must_use]
+    pub fn of(
+        identities: Identities,
+        id: ConnectionId,
+        address: SocketAddr,
+        port_kind: ClientPortKind,
+        established_ms: i64,
+        statistics: Arc<ServerStatistics>,
+    ) -> Arc<Self> {
+        let state = ConnectionState {
+            phase: ConnectionPhase::New,
+            is_cut: false,
+            secure: false,
+            is_clickhouse: false,
+            session: SessionId::NONE,
+            timeout_ms: 0,
+            identities,
+            sasl: None,
+            queue: None,
+            heartbeat: None,
+            out: Vec::new(),
+            waker: None,
+            watcher: None,
+            read: None,
+            statistics: ConnectionStatistics::default(),
+        };
+        let (ip, port) = (address.ip(), address.port());
+        Arc::new(Self { id, ip, port, port_kind, established_ms, state: Mutex::new(state), statistics })
+    }
+
+    /// The client's address.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        SocketAddr::new(self.ip, self.port)
+    }
+
+    /// Locks the state.
+    pub fn lock(&self) -> MutexGuard<'_, ConnectionState> {
+        self.state.lock()
+    }
+
+    /// The statistics of the server.
+    #[must_use]
+    pub const fn statistics(&self) -> &Arc<ServerStatistics> {
+        &self.statistics
+    }
+
+    /// Marks a TLS connection and adds the identities of the client's certificate, if it has shown one.
+    pub fn secure(&self, identities: Vec<Identity>) {
+        let mut state = self.lock();
+        state.secure = true;
+        state.identities = state.identities.iter().cloned().chain(identities).collect();
+    }
+
+    /// Answers the connect request with a session. If the session still has writes in flight, the client's reads wait for
+    /// them, until [`Origin::Reconnected`](super::Origin::Reconnected) is answered.
+    pub fn open(
+        &self,
+        session: SessionId,
+        timeout_ms: i32,
+        heartbeat: Arc<Heartbeat>,
+        read_only: Option<bool>,
+        has_writes_in_flight: bool,
+    ) -> Option<Waker> {
+        let mut state = self.lock();
+        if state.phase != ConnectionPhase::Connecting {
+            return None;
+        }
+        state.phase = ConnectionPhase::Open;
+        if has_writes_in_flight {
+            let barrier = Waiting::Write { bytes: 0, size: LargeRequest::default() };
+            state.queue.get_or_insert_default().waiting.push_back(barrier);
+        }
+        (state.session, state.timeout_ms, state.heartbeat) = (session, timeout_ms, Some(heartbeat));
+        let password = crate::database::session::password(session);
+        state.push_connect_response(&ConnectResponse { timeout_ms, session, password, read_only });
+        state.statistics.last_op = Some(OpCode::CREATE_SESSION);
+        state.statistics.last_cxid = -1;
+        self.statistics.sent();
+        state.take_waker()
+    }
+
+    /// Answers the connect request: the session is not valid. Then the connection is closed (CL-11).
+    pub fn refuse(&self, read_only: Option<bool>) -> Option<Waker> {
+        let mut state = self.lock();
+        state.push_connect_response(&ConnectResponse::invalid(read_only));
+        self.statistics.sent();
+        state.close()
+    }
+}
+
+impl ConnectionState {
+    /// How far the connection has come.
+    #[must_use]
+    pub const fn phase(&self) -> ConnectionPhase {
+        self.phase
+    }
+
+    /// Whether the connection is closed without sending the rest.
+    #[must_use]
+    pub const fn is_cut(&self) -> bool {
+        self.is_cut
+    }
+
+    /// The session; [`SessionId::NONE`] before there is one.
+    #[must_use]
+    pub const fn session(&self) -> SessionId {
+        self.session
+    }
+
+    /// The identities that the client has proven.
+    #[must_use]
+    pub fn identities(&self) -> &[Identity] {
+        &self.identities
+    }
+
+    /// The session's timeout, ms; 0 before there is one.
+    #[must_use]
+    pub const fn timeout_ms(&self) -> i32 {
+        self.timeout_ms
+    }
+
+    /// Bytes of the requests that are not answered yet.
+    #[must_use]
+    pub fn waiting_bytes(&self) -> usize {
+        self.queue.as_ref().map_or(0, |queue| queue.waiting_bytes)
+    }
+
+    /// How many requests are not answered yet.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        self.queue.as_ref().map_or(0, |queue| queue.waiting.len())
+    }
+
+    /// Notes that the connect request goes to the owner.
+    pub fn connecting(&mut self) {
+        self.statistics.received += 1;
+        self.phase = ConnectionPhase::Connecting;
+    }
+
+    /// Takes the buffer with everything to be sent. [`ConnectionState::recycle`] gives it back.
+    pub fn take_out(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.out)
+    }
+
+    /// Whether there is something to send.
+    #[must_use]
+    pub fn has_out(&self) -> bool {
+        !self.out.is_empty()
+    }
+
+    /// Bytes of answers and events that [`ConnectionState::take_out`] has not taken yet.
+    #[must_use]
+    pub fn unsent(&self) -> usize {
+        self.out.len()
+    }
+
+    /// Sends text without a frame, then closes the connection: the answer to a four-letter word.
+    pub fn send_text_and_close(&mut self, text: &[u8]) -> Option<Waker> {
+        self.out.extend_from_slice(text);
+        self.close()
+    }
+
+    /// Reads nothing more until the answer to a four-letter word is ready.
+    pub fn wait_for_word_answer(&mut self) {
+        if self.phase == ConnectionPhase::New {
+            self.phase = ConnectionPhase::Connecting;
+        }
+    }
+
+    /// Gives back a buffer whose content was sent.
+    pub fn recycle(&mut self, mut buffer: Vec<u8>) {
+        if self.out.capacity() == 0 {
+            buffer.clear();
+            self.out = buffer;
+        }
+    }
+
+    /// Sets the waker for the task of the socket. It is woken when there is something to send or the connection has to
+    /// close.
+    pub fn set_waker(&mut self, waker: &Waker) {
+        if !self.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
+            self.waker = Some(waker.clone());
+        }
+    }
+
+    /// Takes the waker. The caller has to wake it.
+    pub fn take_waker(&mut self) -> Option<Waker> {
+        self.waker.take()
+    }
+
+    /// Closes the connection after sending what is in the buffer. Waiting requests are dropped.
+    pub fn close(&mut self) -> Option<Waker> {
+        self.phase = ConnectionPhase::Closing;
+        if let Some(queue) = &mut self.queue {
+            queue.waiting.clear();
+            queue.waiting_bytes = 0;
+        }
+        self.take_waker()
+    }
+
+    /// Closes the connection at once, without sending the rest.
+    pub fn cut(&mut self) -> Option<Waker> {
+        (self.out, self.is_cut) = (Vec::new(), true);
+        self.close()
+    }
+
+    /// Closes the connection if the client would leave too much unread with `more` bytes. The waker stays for the
+    /// caller's next `take_waker`.
+    pub(super) fn exceeds_unread_limit(&mut self, more: usize) -> bool {
+        let exceeds_unread_limit = self.out.len() + more > UNREAD_BYTES_MAX;
+        if exceeds_unread_limit {
+            tracing::warn!(
+                session = %self.session, unread = self.out.len(),
+                "client does not read what it gets; closing"
+            );
+            let waker = self.cut();
+            self.waker = waker;
+        }
+        exceeds_unread_limit
+    }
+
+    /// Like [`ConnectionState::close`], but the waker stays for the caller's next `take_waker`.
+    pub(super) fn close_unwoken(&mut self) {
+        let waker = self.close();
+        self.waker = waker;
+    }
+
+    pub(super) fn push_event(&mut self, frame: &[u8]) {
+        if self.phase != ConnectionPhase::Open || self.exceeds_unread_limit(frame.len()) {
+            return;
+        }
+        self.statistics.sent += 1;
+        self.out.extend_from_slice(frame);
+    }
+
+    fn push_connect_response(&mut self, response: &ConnectResponse) {
+        let frame = start_frame(&mut self.out);
+        response.encode(&mut self.out);
+        end_frame(&mut self.out, frame);
+        self.statistics.sent += 1;
+    }
+
+    /// Appends a reply: its header, and what `record` writes. `kind` selects the latency metric, of reads or of
+    /// updates.
+    pub(super) fn push_reply(
+        &mut self,
+        server: &ServerStatistics,
+        kind: Option<AdvancedSummary>,
+        (op, received_ms, now_ms): (OpCode, u64, u64),
+        header: ReplyHeader,
+        record: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let frame = start_reply(&mut self.out, header);
+        record(&mut self.out);
+        end_frame(&mut self.out, frame);
+        let latency_ms = now_ms.saturating_sub(received_ms);
+        server.count_reply(self.out.len() - frame - 4, kind, latency_ms);
+        self.statistics.count_reply(op, header.xid, header.zxid.0, now_ms, latency_ms);
+    }
+
+    /// Takes the audit record of a request.
+    pub(super) fn take_audit_record(&mut self, xid: i32) -> Option<AuditRecord> {
+        self.queue.as_mut()?.audit_records.pop_front_if(|record| record.xid == xid)
+    }
+
+    /// Removes the write that was just committed from the queue. Returns false if the connection was closed meanwhile.
+    pub(super) fn pop_write(&mut self) -> bool {
+        if self.phase != ConnectionPhase::Open {
+            return false;
+        }
+        let front = self.queue.as_mut().and_then(|queue| queue.pop_write());
+        assert!(front.is_some(), "a write was committed that the connection does not wait for: {:?}", self.queue);
+        true
+    }
+}
+
+/// Handles one request frame: answers it, puts it into the queue, or returns a write for the owner.
+pub fn receive(
+    database: &Database,
+    connection: &Arc<ClientConnection>,
+    state: &mut ConnectionState,
+    frame: &[u8],
+    arrival: FrameArrival,
+    rules: ReceiveRules,
+) -> Received {
+    let now_ms = arrival.now_ms;
+    if state.phase != ConnectionPhase::Open {
+        return Received::Done;
+    }
+    state.statistics.received += 1;
+    let Some(size) = admit_size(connection, frame.len(), rules.large) else {
+        state.cut();
+        return Received::Done;
+    };
+    let Ok((body, header)) = RequestHeader::decode(frame) else {
+        state.cut();
+        return Received::Done;
+    };
+    if is_sampled(state.statistics.received) {
+        connection.statistics.activity.count(header.op, body, now_ms);
+    }
+    if header.op.kind() == OpKind::Connection {
+        let known = state.identities.len();
+        authentication::authenticate(database, connection, state, header, body, arrival.wall_ms);
+        logged_in(connection.address(), database.auth(), state.identities.get(known..).unwrap_or_default());
+        return Received::Done;
+    }
+    if !database.auth().admits(&state.identities) {
+        let reply = authentication::connection_reply(header.xid, ErrorCode::SESSION_CLOSED_REQUIRE_AUTH);
+        state.push_reply(&connection.statistics, None, (header.op, now_ms, now_ms), reply, |_| ());
+        state.close();
+        return Received::Done;
+    }
+    if let Some(heartbeat) = &state.heartbeat {
+        heartbeat.touch(now_ms);
+    }
+    let identities = Arc::clone(&state.identities);
+    let received_ms = now_ms.saturating_sub(arrival.waited_ms);
+    let refusal = refuse_early(database, &identities, (header.op, body), arrival.waited_ms, rules.early);
+    if refusal == Some(Refusal::Throttled) {
+        connection.statistics.throttled_ops.fetch_add(1, Relaxed);
+    }
+    let asks_owner = header.op.kind() == OpKind::Write || header.op == OpCode::SYNC;
+    if asks_owner && refusal.is_none() {
+        let queue = state.queue.get_or_insert_default();
+        queue.waiting_bytes += body.len();
+        queue.waiting.push_back(Waiting::Write { bytes: body.len(), size });
+        if database.audits() {
+            let asked = (header.op, header.xid, body);
+            queue.audit_records.extend(AuditRecord::new(
+                asked,
+                state.session,
+                connection.ip,
+                (database.auth(), &identities),
+            ));
+        }
+        connection.statistics.outstanding.fetch_add(1, Relaxed);
+        return Received::Write(WriteRequest {
+            connection: Arc::clone(connection),
+            session: state.session,
+            xid: header.xid,
+            op: header.op,
+            body: Bytes::copy_from_slice(body),
+            identities,
+            received_ms,
+        });
+    }
+    match state.queue.as_mut().filter(|queue| !queue.waiting.is_empty()) {
+        Some(queue) => {
+            let body = Bytes::copy_from_slice(body);
+            queue.waiting_bytes += body.len();
+            let read = WaitingRead { header, body, identities, received_ms, refusal, _size: size };
+            queue.waiting.push_back(Waiting::Read(Box::new(read)));
+        }
+        None => {
+            let request = ReadRequest { header, body, identities: &identities, received_ms, refusal };
+            read::answer(database, connection, state, &request, now_ms);
+        }
+    }
+    Received::Done
+}
+
+/// Counts a request if it is large. Returns `None` if too many bytes of large requests are in flight.
+fn admit_size(connection: &ClientConnection, bytes: usize, rules: LargeRequestRules) -> Option<LargeRequest> {
+    if rules.threshold.is_none_or(|threshold| bytes <= threshold) {
+        return Some(LargeRequest::default());
+    }
+    let statistics = &connection.statistics;
+    let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
+    let in_flight = statistics.large_request_bytes.fetch_add(bytes, Relaxed).saturating_add(bytes);
+    let counted = LargeRequest(Some((Arc::clone(statistics), bytes)));
+    if usize::try_from(in_flight).is_ok_and(|in_flight| in_flight <= rules.bytes_max) {
+        return Some(counted);
+    }
+    statistics.large_requests_rejected.fetch_add(1, Relaxed);
+    tracing::warn!(
+        client = %connection.address(), bytes, in_flight,
+        "large requests in flight exceed largeRequestMaxBytes; closing this connection"
+    );
+    None
+}
+
+/// Handles the end of a socket: nothing more is sent, and the watches of the connection are removed.
+pub fn disconnect(database: &Database, connection: &ClientConnection) {
+    connection.statistics.unread.forget(connection.id);
+    let mut state = connection.lock();
+    let _closed_already = state.cut();
+    if let Some(watcher) = state.watcher.take() {
+        database.forget_watcher(watcher);
+    }
+}
+
+/// Answers the reads at the front of the queue, after the write before them was applied. Returns how many there were.
+pub(super) fn answer_waiting(
+    database: &Database,
+    connection: &Arc<ClientConnection>,
+    state: &mut ConnectionState,
+    now_ms: u64,
+) -> usize {
+    let mut answered = 0;
+    while let Some(read) = state.queue.as_mut().and_then(|queue| queue.pop_read()) {
+        let WaitingRead { header, body, identities, received_ms, refusal, _size } = read;
+        let request = ReadRequest { header, body: &body, identities: &identities, received_ms, refusal };
+        read::answer(database, connection, state, &request, now_ms);
+        answered += 1;
+        // Many small requests can have answers of a mebibyte each.
+        if state.exceeds_unread_limit(0) {
+            break;
+        }
+    }
+    answered
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ClientConnection;
+
+    /// With the two counters of its `Arc` it fits into 256 bytes. For anything larger the allocator uses 320.
+    #[test]
+    fn a_connection_is_small() {
+        assert!(size_of::<ClientConnection>() + 2 * size_of::<usize>() <= 256, "{}", size_of::<ClientConnection>());
+    }
+}

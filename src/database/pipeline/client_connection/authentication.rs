@@ -1,0 +1,104 @@
+//! Authentication of a client connection: the requests `auth` and `sasl`. They are answered at once, whatever else
+//! waits (client-protocol.md 9.1).
+
+use super::{ClientConnection, ConnectionState};
+use crate::database::auth::sasl::LoginMoment;
+use crate::database::auth::{Identities, Identity, IntendedEnsemble, KEY};
+use crate::database::pipeline::{Database, login_failed};
+use crate::wire::ids::Zxid;
+use crate::wire::jute::JuteWrite;
+use crate::wire::proto::{Auth, ErrorCode, OpCode, ReplyHeader, RequestHeader};
+
+/// The most bytes of identities that one connection may have.
+const IDENTITY_BYTES_MAX: usize = 64 << 10;
+
+impl ConnectionState {
+    /// Adds identities that the client has proven. Returns false if it would have too many: each of its writes carries
+    /// them all.
+    fn prove(&mut self, new: Vec<Identity>) -> bool {
+        let new = new.into_iter().filter(|identity| !self.identities.contains(identity));
+        let all: Identities = self.identities.iter().cloned().chain(new).collect();
+        let fits = all.iter().map(|identity| identity.id.len()).sum::<usize>() <= IDENTITY_BYTES_MAX;
+        if fits {
+            self.identities = all;
+        }
+        fits
+    }
+}
+
+/// Handles an `auth` or `sasl` request. `wall_ms` is the time, ms since the Unix epoch.
+pub(super) fn authenticate(
+    database: &Database,
+    connection: &ClientConnection,
+    state: &mut ConnectionState,
+    header: RequestHeader,
+    body: &[u8],
+    wall_ms: i64,
+) {
+    let (xid, op) = (header.xid, header.op);
+    if op == OpCode::SASL {
+        match crate::wire::jute::buffer(body) {
+            Ok((_, Some(token))) => answer_sasl(database, connection, state, xid, token, wall_ms),
+            Ok((_, None)) | Err(_) => drop(state.cut()),
+        }
+        return;
+    }
+    let Ok((_, auth)) = Auth::decode(body) else {
+        state.cut();
+        return;
+    };
+    if let Some(meant) = database.auth().intended_ensemble(&auth) {
+        connection.statistics.count_ensemble_check(meant);
+        if meant == IntendedEnsemble::Another {
+            state.cut();
+        } else {
+            state.push_reply(&connection.statistics, None, (op, 0, 0), connection_reply(xid, ErrorCode::OK), |_| ());
+        }
+        return;
+    }
+    let proven = match auth.scheme.as_deref() {
+        Some(KEY) => database.auth().authenticate_by_key(&auth, database.tree()),
+        _ => database.auth().authenticate(&auth, connection.ip, &state.identities),
+    };
+    if proven.is_some_and(|new| state.prove(new)) {
+        state.push_reply(&connection.statistics, None, (op, 0, 0), connection_reply(xid, ErrorCode::OK), |_| ());
+    } else {
+        state.push_reply(
+            &connection.statistics,
+            None,
+            (op, 0, 0),
+            connection_reply(xid, ErrorCode::AUTH_FAILED),
+            |_| (),
+        );
+        login_failed(connection.address(), auth.scheme.as_deref().unwrap_or_default(), "the credentials are not valid");
+        state.close();
+    }
+}
+
+fn answer_sasl(
+    database: &Database,
+    connection: &ClientConnection,
+    state: &mut ConnectionState,
+    xid: i32,
+    token: &[u8],
+    wall_ms: i64,
+) {
+    // A connection has one login, so its number serves as the number of the login.
+    let moment = LoginMoment { wall_ms, number: connection.id.0 };
+    let answer = database.auth().answer_sasl(state.sasl.get_or_insert_default(), token, moment);
+    if let Some(reason) = answer.failure {
+        login_failed(connection.address(), "sasl", &reason.with_advice());
+    }
+    let fits = state.prove(answer.identities);
+    let error = if fits { answer.error } else { ErrorCode::AUTH_FAILED };
+    let (moment, reply) = ((OpCode::SASL, 0, 0), connection_reply(xid, error));
+    state.push_reply(&connection.statistics, None, moment, reply, |out| out.buffer(answer.token.as_deref()));
+    if error != ErrorCode::OK {
+        state.close();
+    }
+}
+
+/// The reply header of a request that concerns the connection and not the database: its zxid is 0.
+pub(super) const fn connection_reply(xid: i32, error: ErrorCode) -> ReplyHeader {
+    ReplyHeader { xid, zxid: Zxid::ZERO, error }
+}

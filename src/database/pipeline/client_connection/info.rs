@@ -1,0 +1,48 @@
+//! What admin commands show of a client connection, and how they reset it.
+
+use std::net::SocketAddr;
+
+use super::ClientConnection;
+use crate::database::pipeline::ConnectionStatistics;
+use crate::wire::ids::SessionId;
+
+/// What admin commands show of a connection.
+#[derive(Clone, Debug)]
+pub struct ConnectionInfo {
+    /// The client's address.
+    pub address: SocketAddr,
+    /// Whether it is a TLS connection.
+    pub secure: bool,
+    /// When it was accepted, ms since the Unix epoch.
+    pub established_ms: i64,
+    /// The session, if there is one.
+    pub session: Option<SessionId>,
+    /// The session's timeout, ms.
+    pub timeout_ms: i32,
+    /// How many requests are not answered yet.
+    pub queued: usize,
+    /// The statistics of the connection.
+    pub statistics: ConnectionStatistics,
+}
+
+impl ClientConnection {
+    /// What admin commands show of the connection.
+    #[must_use]
+    pub fn info(&self) -> ConnectionInfo {
+        let state = self.lock();
+        ConnectionInfo {
+            address: self.address(),
+            secure: state.secure,
+            established_ms: self.established_ms,
+            session: (state.session != SessionId::NONE).then_some(state.session),
+            timeout_ms: state.timeout_ms,
+            queued: state.waiting(),
+            statistics: state.statistics,
+        }
+    }
+
+    /// `crst`: resets the statistics.
+    pub fn reset_statistics(&self) {
+        self.lock().statistics = ConnectionStatistics { last_cxid: -1, ..ConnectionStatistics::default() };
+    }
+}

@@ -1,0 +1,465 @@
+//! The database of a server: its tree, the watches on it, the sessions, and the last applied zxid.
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::sync::Arc;
+use std::task::Waker;
+
+use parking_lot::{Mutex, RwLock};
+
+use super::audit::ephemeral_deleted;
+use super::client_connection::{ClientConnection, ConnectionState};
+use super::database_builder::DatabaseBuilder;
+use crate::database::auth::AuthRules;
+use crate::database::storage::snapshot::SnapshotDigest;
+use crate::database::tree::{Change, ChangeListener, Tree, WalkProgress};
+use crate::database::watch::{WatchKind, WatchTable, WatcherId};
+use crate::metrics::{CachedNamespace, Counter, Metrics, Namespaces};
+use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::proto::{EventType, Perms, Stat, StoredAcl, put_event};
+use crate::wire::txn::{LogEntry, Txn, TxnDigest};
+
+/// The database, as it is shared: connections read it, and the owner applies txns.
+///
+/// Locks are taken in this order: the database, its watches, connections. Only a thread that holds the lock of the
+/// database may lock watches and connections together. So the owner, who locks the database exclusively, never waits
+/// for such a thread.
+pub type SharedDatabase = Arc<RwLock<Database>>;
+
+/// The database of a server.
+#[derive(Debug)]
+pub struct Database {
+    tree: Tree,
+    last_zxid: Zxid,
+    /// The sessions of the log and the snapshots, with their timeouts, ms.
+    sessions: BTreeMap<SessionId, i32>,
+    watchers: Mutex<Watchers>,
+    auth: Arc<AuthRules>,
+    digests: DigestLog,
+    /// The user who runs this server, if there is an audit log.
+    audit: Option<Box<str>>,
+    metrics: Arc<Metrics>,
+    /// The namespace of the last write.
+    written: CachedNamespace,
+    /// The tree came from a leader that applied txns while it sent the snapshot. Digests are compared only from the
+    /// first one that matches.
+    pub(super) is_fuzzy: bool,
+    /// The number of the last snapshot: see [`Database::begin_snapshot`].
+    walk: u64,
+    /// The most bytes that the results of a multiRead may have.
+    multi_read_bytes_max: usize,
+    /// The longest request that clients may send, bytes; 0 for any length.
+    request_bytes_max: usize,
+    /// See [`Database::leader_knows_clickhouse`].
+    leader_knows_clickhouse: bool,
+    /// See [`Database::stats`].
+    stats: Vec<Option<Stat>>,
+}
+
+/// A digest of the past, which the four-letter word `hash` prints.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DigestSample {
+    /// The last txn before it was computed.
+    pub zxid: Zxid,
+    /// The digest of the tree.
+    pub digest: u64,
+}
+
+/// Digests of the past, one for each 128 txns, and how often a digest differed from the leader's (ST-16).
+#[derive(Debug, Default)]
+pub struct DigestLog {
+    samples: VecDeque<DigestSample>,
+    /// The number of txns after which the tree had another digest than the one in the txn.
+    pub mismatches: u64,
+}
+
+/// A multiRead can always get so many bytes. There is a limit because the database is locked while the answer is
+/// encoded, and memory pages that are used for the first time take long.
+const MULTI_READ_BYTES: usize = 8 << 20;
+
+const DIGEST_SAMPLE_ZXIDS: u32 = 128;
+const DIGEST_SAMPLES_MAX: usize = 1024;
+
+impl DigestLog {
+    /// The digests, oldest first.
+    pub fn samples(&self) -> impl Iterator<Item = DigestSample> + '_ {
+        self.samples.iter().copied()
+    }
+
+    fn note(&mut self, zxid: Zxid, digest: u64) {
+        if !zxid.counter().is_multiple_of(DIGEST_SAMPLE_ZXIDS) {
+            return;
+        }
+        if self.samples.len() == DIGEST_SAMPLES_MAX {
+            self.samples.pop_front();
+        }
+        self.samples.push_back(DigestSample { zxid, digest });
+    }
+}
+
+/// The watches, and the connections behind the numbers of their watchers.
+#[derive(Debug)]
+pub(super) struct Watchers {
+    table: WatchTable,
+    connections: Vec<Option<Arc<ClientConnection>>>,
+    free: Vec<WatcherId>,
+}
+
+impl Database {
+    /// A database with a tree that has applied all txns up to `last_zxid`.
+    #[must_use]
+    pub fn new(tree: Tree, sessions: BTreeMap<SessionId, i32>, last_zxid: Zxid, auth: Arc<AuthRules>) -> Self {
+        let table = WatchTable::new(tree.options().hash_seed);
+        let watchers = Mutex::new(Watchers { table, connections: Vec::new(), free: Vec::new() });
+        Self {
+            tree,
+            last_zxid,
+            sessions,
+            watchers,
+            auth,
+            digests: DigestLog::default(),
+            audit: None,
+            metrics: Arc::default(),
+            written: None,
+            is_fuzzy: false,
+            walk: 0,
+            multi_read_bytes_max: MULTI_READ_BYTES,
+            request_bytes_max: 0,
+            leader_knows_clickhouse: false,
+            stats: Vec::new(),
+        }
+    }
+
+    /// Replaces the tree and the sessions, by those that a leader has sent or that are left after a truncation. The
+    /// caller has closed all connections, so there are no watches. A snapshot that is being written is aborted.
+    pub fn install(&mut self, load: DatabaseBuilder) {
+        self.is_fuzzy = load.is_fuzzy;
+        self.last_zxid = load.last_zxid();
+        (self.tree, self.sessions) = load.into_parts();
+    }
+
+    /// Whether the tree may contain effects of txns after the last one.
+    #[must_use]
+    pub const fn is_fuzzy(&self) -> bool {
+        self.is_fuzzy
+    }
+
+    /// The digest that a snapshot of the current tree contains; `None` if digests are switched off.
+    #[must_use]
+    pub fn snapshot_digest(&self) -> Option<SnapshotDigest> {
+        if !self.tree.options().digest {
+            return None;
+        }
+        // The digest of a tree between two txns has no meaning, but Apache does not read a snapshot without one.
+        Some(if self.is_fuzzy {
+            SnapshotDigest::UNKNOWN
+        } else {
+            SnapshotDigest { zxid: self.last_zxid, version: TxnDigest::VERSION, tree: self.tree.digest() }
+        })
+    }
+
+    /// Writes the configuration of the ensemble to `/zookeeper/config`, where clients read it.
+    pub fn publish_config(&mut self, text: &str, version: i64, wall_ms: i64) {
+        self.tree.publish_config(text, version, wall_ms);
+    }
+
+    /// Begins a leader's epoch. Its zxid is before that of the first txn.
+    pub fn begin_epoch(&mut self, zxid: Zxid) {
+        self.last_zxid = self.last_zxid.max(zxid);
+    }
+
+    /// The tree.
+    #[must_use]
+    pub const fn tree(&self) -> &Tree {
+        &self.tree
+    }
+
+    /// The last txn applied.
+    #[must_use]
+    pub const fn last_zxid(&self) -> Zxid {
+        self.last_zxid
+    }
+
+    /// The sessions of the log, with their timeouts, ms.
+    #[must_use]
+    pub const fn sessions(&self) -> &BTreeMap<SessionId, i32> {
+        &self.sessions
+    }
+
+    /// How clients authenticate, and what ACLs allow.
+    #[must_use]
+    pub const fn auth(&self) -> &Arc<AuthRules> {
+        &self.auth
+    }
+
+    /// Sets the metrics in which reads and writes are counted.
+    pub fn set_metrics(&mut self, metrics: &Arc<Metrics>) {
+        self.metrics = Arc::clone(metrics);
+    }
+
+    /// The metrics that count reads and writes by namespace.
+    #[must_use]
+    pub fn namespaces(&self) -> &Arc<Namespaces> {
+        self.metrics.namespaces()
+    }
+
+    /// The most bytes that the results of a multiRead may have.
+    pub(super) const fn multi_read_bytes_max(&self) -> usize {
+        self.multi_read_bytes_max
+    }
+
+    /// Tells which frames clients accept, bytes. If that is more than the default limit, a multiRead may get as much.
+    pub fn expect_frames(&mut self, bytes: usize) {
+        self.multi_read_bytes_max = MULTI_READ_BYTES.max(bytes);
+        self.request_bytes_max = bytes;
+    }
+
+    /// The longest request that clients may send, bytes; 0 for any length.
+    pub(super) const fn request_bytes_max(&self) -> usize {
+        self.request_bytes_max
+    }
+
+    /// Whether the current leader can prepare the writes that ClickHouse adds. Apache servers and older zkds cannot.
+    #[must_use]
+    pub const fn leader_knows_clickhouse(&self) -> bool {
+        self.leader_knows_clickhouse
+    }
+
+    /// Notes what the new leader can do. That may be this server.
+    pub const fn follow(&mut self, leader_knows_clickhouse: bool) {
+        self.leader_knows_clickhouse = leader_knows_clickhouse;
+    }
+
+    /// Switches the audit log on. What the server does by itself is logged in the name of `user`.
+    pub fn audit_as(&mut self, user: &str) {
+        self.audit = Some(user.into());
+    }
+
+    /// Whether there is an audit log.
+    #[must_use]
+    pub const fn audits(&self) -> bool {
+        self.audit.is_some()
+    }
+
+    /// Logs the ephemerals that are deleted with a session.
+    fn audit_session_end(&self, entry: &LogEntry<'_>) {
+        let (Some(user), Txn::CloseSession(_)) = (&self.audit, &entry.txn) else { return };
+        let session = entry.header.session;
+        self.tree.unsorted_ephemerals_of(session).iter().for_each(|path| ephemeral_deleted(user, session, path));
+    }
+
+    /// Digests of the past.
+    #[must_use]
+    pub const fn digests(&self) -> &DigestLog {
+        &self.digests
+    }
+
+    /// Calls `look` with the watches.
+    pub fn with_watches<T>(&self, look: impl FnOnce(&WatchTable) -> T) -> T {
+        look(&self.watchers.lock().table)
+    }
+
+    /// Calls `change` with the watches.
+    pub(super) fn with_watches_mut<T>(&self, change: impl FnOnce(&mut WatchTable) -> T) -> T {
+        change(&mut self.watchers.lock().table)
+    }
+
+    /// The connection of a watcher, if it is still open.
+    #[must_use]
+    pub fn watcher(&self, id: WatcherId) -> Option<Arc<ClientConnection>> {
+        self.watchers.lock().connections.get(id.0 as usize).cloned().flatten()
+    }
+
+    /// Calls `act` with the watches and the connection's number as a watcher. The first call gives it a number.
+    pub(super) fn watch<T>(
+        &self,
+        connection: &Arc<ClientConnection>,
+        state: &mut ConnectionState,
+        act: impl FnOnce(&mut WatchTable, WatcherId) -> T,
+    ) -> T {
+        let mut watchers = self.watchers.lock();
+        let id = match state.watcher {
+            Some(id) => id,
+            None => *state.watcher.insert(watchers.admit(connection)),
+        };
+        act(&mut watchers.table, id)
+    }
+
+    /// Removes the watches of a closed connection.
+    pub(super) fn forget_watcher(&self, id: WatcherId) {
+        let mut watchers = self.watchers.lock();
+        watchers.table.remove_watcher(id);
+        watchers.connections[id.0 as usize] = None;
+        watchers.free.push(id);
+    }
+
+    /// Applies one txn and triggers the watches on the changed znodes. Connections that have to be woken to send events
+    /// are added to `wake`.
+    pub fn apply(&mut self, entry: &LogEntry<'_>, wake: &mut Vec<Waker>) {
+        self.audit_session_end(entry);
+        let Self { tree, watchers, auth, stats, metrics, written, .. } = self;
+        stats.clear();
+        let (watchers, zxid) = (watchers.get_mut(), entry.header.zxid);
+        let mut trigger = WatchTrigger { watchers, auth, zxid, triggered: Vec::new(), wake, metrics, written };
+        tree.apply(&entry.header, &entry.txn, &mut trigger, stats);
+        self.apply_outside_tree(entry);
+    }
+
+    /// The Stat of each znode that the last txn changed, right after that txn, in the order of its parts.
+    pub(super) fn stats(&self) -> &[Option<Stat>] {
+        &self.stats
+    }
+
+    /// Applies what a txn changes outside of the tree.
+    fn apply_outside_tree(&mut self, entry: &LogEntry<'_>) {
+        let session = entry.header.session;
+        match entry.txn {
+            Txn::CreateSession(timeout_ms) => {
+                self.sessions.insert(session, timeout_ms);
+            }
+            Txn::CloseSession(_) => {
+                self.sessions.remove(&session);
+            }
+            _ => {}
+        }
+        self.last_zxid = self.last_zxid.max(entry.header.zxid);
+        if self.tree.options().digest {
+            self.compare_digest(entry);
+        }
+    }
+
+    fn compare_digest(&mut self, entry: &LogEntry<'_>) {
+        let (zxid, digest) = (entry.header.zxid, self.tree.digest());
+        self.digests.note(zxid, digest);
+        let Some(said) = entry.digest.filter(|said| said.version == TxnDigest::VERSION) else { return };
+        self.is_fuzzy &= said.tree != digest;
+        if said.tree != digest && !self.is_fuzzy {
+            self.digests.mismatches += 1;
+            if self.digests.mismatches == 1 {
+                tracing::error!(%zxid, said = said.tree, found = digest, "tree digest differs from the txn's");
+            }
+        }
+    }
+
+    /// Begins a snapshot of the current database, and returns its number. Returns `None` while another snapshot is
+    /// being written.
+    pub fn begin_snapshot(&mut self, out: &mut Vec<u8>) -> Option<u64> {
+        let number = self.walk + 1;
+        let sessions = self.sessions.iter().map(|(&id, &timeout_ms)| (id, timeout_ms));
+        self.tree.begin_walk(number, sessions, out).then(|| {
+            self.walk = number;
+            number
+        })
+    }
+
+    /// Encodes the next part of a snapshot; see [`Tree::walk`].
+    pub fn continue_snapshot(&self, number: u64, bytes_max: usize, out: &mut Vec<u8>) -> WalkProgress {
+        self.tree.walk(number, bytes_max, out)
+    }
+
+    /// Whether the next snapshot waits until this one is written.
+    #[must_use]
+    pub fn snapshot_is_awaited(&self) -> bool {
+        self.tree.walk_is_awaited()
+    }
+
+    /// Ends a snapshot.
+    pub fn end_snapshot(&mut self, number: u64) {
+        self.tree.end_walk(number);
+    }
+}
+
+impl Watchers {
+    fn admit(&mut self, connection: &Arc<ClientConnection>) -> WatcherId {
+        let id = self.free.pop().unwrap_or_else(|| {
+            self.connections.push(None);
+            WatcherId((self.connections.len() - 1) as u32)
+        });
+        self.connections[id.0 as usize] = Some(Arc::clone(connection));
+        id
+    }
+}
+
+/// Counts the changes of one txn and triggers watches, while the txn is applied.
+struct WatchTrigger<'a> {
+    watchers: &'a mut Watchers,
+    auth: &'a AuthRules,
+    zxid: Zxid,
+    /// Watchers whose watch has been triggered. Not all of them may read the znode.
+    triggered: Vec<WatcherId>,
+    wake: &'a mut Vec<Waker>,
+    metrics: &'a Metrics,
+    written: &'a mut CachedNamespace,
+}
+
+impl WatchTrigger<'_> {
+    /// Sends an event to the triggered watchers, beginning at index `from`, that may read the znode. The one-shot watches of
+    /// the others are used up as well.
+    fn send_event(&mut self, from: usize, event: EventType, path: &str, acl: StoredAcl<'_>) {
+        if self.triggered.len() == from {
+            return;
+        }
+        let mut frame = Vec::new();
+        put_event(&mut frame, self.zxid, event, path);
+        let (mut statistics, mut notified) = (None, 0);
+        for id in &self.triggered[from..] {
+            let Some(Some(connection)) = self.watchers.connections.get(id.0 as usize) else { continue };
+            statistics = Some(connection.statistics());
+            let mut state = connection.lock();
+            if self.auth.allows_stored(acl, Perms::READ, state.identities()) {
+                state.push_event(&frame);
+                notified += 1;
+                self.wake.extend(state.take_waker());
+                let unsent = state.unsent();
+                drop(state);
+                connection.statistics().unread.raise(connection, unsent, self.wake);
+            }
+        }
+        if let Some(statistics) = statistics {
+            statistics.count_event(event, self.triggered.len() - from, (notified, frame.len()));
+        }
+    }
+
+    fn fire(&mut self, kind: WatchKind, event: EventType, path: &str, acl: StoredAcl<'_>) {
+        self.triggered.clear();
+        self.watchers.table.trigger(kind, path, &mut self.triggered);
+        self.send_event(0, event, path, acl);
+    }
+}
+
+impl ChangeListener for WatchTrigger<'_> {
+    fn on_change(&mut self, change: Change<'_>) {
+        let (path, length) = match change {
+            Change::Created { path, length, .. } | Change::DataChanged { path, length, .. } => (path, length),
+            Change::Deleted { path, .. } => (path, 0),
+        };
+        self.metrics.namespaces().count_write(path, length, self.written);
+        match change {
+            Change::Created { has_ttl: true, .. } => self.metrics.count(Counter::ttl_node_created_count, 1),
+            Change::Deleted { had_ttl: true, .. } => self.metrics.count(Counter::ttl_node_deleted_count, 1),
+            Change::Created { .. } | Change::Deleted { .. } | Change::DataChanged { .. } => {}
+        }
+        if self.watchers.table.is_empty() {
+            return;
+        }
+        match change {
+            Change::Created { path, acl, parent, parent_acl, .. } => {
+                self.fire(WatchKind::Data, EventType::Created, path, acl);
+                self.fire(WatchKind::Child, EventType::ChildrenChanged, parent, parent_acl);
+            }
+            Change::Deleted { path, acl, parent, parent_acl, .. } => {
+                self.fire(WatchKind::Data, EventType::Deleted, path, acl);
+                // A connection that watches the znode in both tables gets one event (WA-05).
+                let data_watchers = self.triggered.len();
+                self.watchers.table.trigger(WatchKind::Child, path, &mut self.triggered);
+                if self.triggered.len() > data_watchers {
+                    let after = self.triggered.split_off(data_watchers);
+                    let before: HashSet<_> = self.triggered.iter().copied().collect();
+                    self.triggered.extend(after.into_iter().filter(|id| !before.contains(id)));
+                    self.send_event(data_watchers, EventType::Deleted, path, acl);
+                }
+                self.fire(WatchKind::Child, EventType::ChildrenChanged, parent, parent_acl);
+            }
+            Change::DataChanged { path, acl, .. } => self.fire(WatchKind::Data, EventType::DataChanged, path, acl),
+        }
+    }
+}

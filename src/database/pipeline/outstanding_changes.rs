@@ -1,0 +1,308 @@
+//! The changes of txns that are proposed and not applied yet. Together with the tree they show the znodes as they will
+//! be: new writes are checked against these. ZooKeeper calls them outstandingChanges.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use foldhash::fast::FixedState;
+use hashbrown::hash_map::EntryRef;
+use hashbrown::{HashMap, HashSet};
+
+use crate::database::tree::{AclId, ContentCrc, StoredStat, Tree, ZnodeId, ZnodeOwner, ZnodeRef, digest_covers};
+use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::path::is_inside;
+use crate::wire::proto::{AclBytes, AclSummary, OPEN_ACL, Stat, StoredAcl};
+
+/// The ACL of a znode that may not be in the tree yet.
+#[derive(Clone, Debug)]
+pub(super) enum FutureAcl {
+    /// The ACL that the znode has in the tree.
+    Present(AclId),
+    /// An ACL that the znode will get.
+    New(Arc<NewAcl>),
+}
+
+#[derive(Debug)]
+pub(super) struct NewAcl {
+    list: Box<[u8]>,
+    summary: AclSummary,
+}
+
+impl FutureAcl {
+    pub(super) fn new(bytes: &[u8], tree: &Tree) -> Self {
+        let list = AclBytes::from_valid_bytes(bytes);
+        if list == OPEN_ACL {
+            return Self::Present(AclId::OPEN);
+        }
+        let summary = AclSummary::of(list, tree.options().hash_seed);
+        Self::New(Arc::new(NewAcl { list: bytes.into(), summary }))
+    }
+
+    /// The ACL with its precomputed summary.
+    pub(super) fn resolve<'a>(&'a self, tree: &'a Tree) -> StoredAcl<'a> {
+        match self {
+            Self::Present(id) => tree.acl(*id),
+            Self::New(acl) => StoredAcl { list: AclBytes::from_valid_bytes(&acl.list), summary: &acl.summary },
+        }
+    }
+}
+
+/// The path and data of a znode that may not be in the tree yet, in the form that its digest needs.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum FutureContents {
+    /// Path and data are in the tree.
+    Present(ZnodeId),
+    /// The checksum of future data.
+    New(ContentCrc),
+}
+
+/// A znode as it will be after all proposed txns.
+#[derive(Clone, Debug)]
+pub(super) struct FutureZnode {
+    pub(super) stat: StoredStat,
+    pub(super) num_children: u32,
+    pub(super) data_length: usize,
+    pub(super) acl: FutureAcl,
+    pub(super) contents: FutureContents,
+}
+
+impl FutureZnode {
+    fn present(znode: ZnodeRef<'_>) -> Self {
+        Self {
+            stat: znode.stored_stat(),
+            num_children: znode.num_children(),
+            data_length: znode.data().map_or(0, <[u8]>::len),
+            acl: FutureAcl::Present(znode.acl_id()),
+            contents: FutureContents::Present(znode.id()),
+        }
+    }
+
+    /// The Stat as clients will see it.
+    pub(super) fn visible_stat(&self, tree: &Tree) -> Stat {
+        tree.visible_stat(&self.stat, self.num_children, self.data_length)
+    }
+
+    /// Returns the digest. The checksum of the data is kept for the next change of the znode.
+    fn digest(&mut self, tree: &Tree, path: &str) -> u64 {
+        if !tree.options().digest || !digest_covers(path) {
+            return 0;
+        }
+        let contents = match self.contents {
+            FutureContents::Present(id) => ContentCrc::of(path, tree.znode(id).data()),
+            FutureContents::New(contents) => contents,
+        };
+        self.contents = FutureContents::New(contents);
+        contents.digest(&self.stat).into()
+    }
+}
+
+#[derive(Debug, Clone)]
+struct Record {
+    zxid: Zxid,
+    /// `None`: the znode will be deleted.
+    znode: Option<FutureZnode>,
+    digest: u64,
+}
+
+impl Record {
+    /// The future `ephemeralOwner`; 0 if there is none.
+    fn owner(&self) -> i64 {
+        self.znode.as_ref().map_or(0, |znode| znode.stat.owner)
+    }
+}
+
+/// The last proposed change of each path that is not applied yet.
+#[derive(Debug)]
+pub struct OutstandingChanges {
+    by_path: HashMap<Arc<str>, Record, FixedState>,
+    by_zxid: VecDeque<(Zxid, Arc<str>)>,
+    /// The paths of znodes that will have an owner, by owner. This index makes it cheap to end many sessions at once.
+    owned: HashMap<i64, HashSet<Arc<str>, FixedState>, FixedState>,
+    /// The tree digest after all these changes.
+    digest: u64,
+    /// The old values of what the current multi has changed, in case it fails. Empty outside of a multi.
+    undo: Vec<(Arc<str>, Option<Record>)>,
+    in_multi: bool,
+    /// How many changes were left by the last [`OutstandingChanges::applied`].
+    left: usize,
+}
+
+/// How many changes have come and gone.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ChangeCounts {
+    /// New changes since the changes were counted last.
+    pub added: usize,
+    /// Changes that were removed now.
+    pub removed: usize,
+}
+
+/// The state before a multi.
+#[derive(Debug)]
+pub(super) struct Savepoint {
+    digest: u64,
+    changes: usize,
+}
+
+impl OutstandingChanges {
+    /// No changes yet; the tree has this digest.
+    #[must_use]
+    pub fn new(hash_seed: u64, digest: u64) -> Self {
+        Self {
+            by_path: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
+            by_zxid: VecDeque::new(),
+            owned: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
+            digest,
+            undo: Vec::new(),
+            in_multi: false,
+            left: 0,
+        }
+    }
+
+    /// The tree digest after all proposed changes.
+    #[must_use]
+    pub const fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    /// The znode as it will be; `None` if it will not exist.
+    pub(super) fn find(&self, tree: &Tree, path: &str) -> Option<FutureZnode> {
+        if let Some(record) = self.by_path.get(path) {
+            return record.znode.clone();
+        }
+        tree.find(path).map(FutureZnode::present)
+    }
+
+    /// How many znodes have changes that are not applied yet.
+    pub(super) fn len(&self) -> usize {
+        self.by_path.len()
+    }
+
+    /// The paths of a znode and of everything below it, as they will be, children before their parents. `None` if there
+    /// are more than `paths_max`.
+    pub(super) fn subtree(&self, tree: &Tree, top: &str, paths_max: usize) -> Option<Vec<String>> {
+        let stays = |path: &String| self.by_path.get(path.as_str()).is_none_or(|record| record.znode.is_some());
+        let present = tree.find(top).into_iter().flat_map(ZnodeRef::subtree).map(ZnodeRef::path).filter(stays);
+        let is_new = |(path, record): &(&Arc<str>, &Record)| {
+            record.znode.is_some() && is_inside(path, top) && tree.find(path).is_none()
+        };
+        let new = self.by_path.iter().filter(is_new).map(|(path, _)| path.to_string());
+        let mut paths: Vec<_> = present.chain(new).take(paths_max.saturating_add(1)).collect();
+        paths.sort_unstable_by(|a, b| b.cmp(a));
+        (paths.len() <= paths_max).then_some(paths)
+    }
+
+    /// Reserves room for many changes at once: growing step by step would copy all entries each time.
+    pub(super) fn reserve(&mut self, changes: usize) {
+        self.by_path.reserve(changes);
+        self.by_zxid.reserve(changes);
+    }
+
+    /// Adds the change of a znode by a txn: from `before` to `after`.
+    pub(super) fn change(
+        &mut self,
+        zxid: Zxid,
+        tree: &Tree,
+        path: &str,
+        before: Option<&FutureZnode>,
+        mut after: Option<FutureZnode>,
+    ) {
+        let digest = after.as_mut().map_or(0, |znode| znode.digest(tree, path));
+        let record = Record { zxid, znode: after, digest };
+        let owner = record.owner();
+        let (key, old) = match self.by_path.entry_ref(path) {
+            EntryRef::Occupied(mut entry) => (Arc::clone(entry.key()), Some(entry.insert(record))),
+            EntryRef::Vacant(entry) => (Arc::clone(entry.insert_entry_with_key(path.into(), record).key()), None),
+        };
+        let gone = match (&old, before.map(|znode| znode.contents)) {
+            (Some(old), _) => old.digest,
+            (None, Some(FutureContents::Present(id))) => tree.znode(id).digest(path),
+            (None, Some(FutureContents::New(_)) | None) => 0,
+        };
+        self.digest = self.digest.wrapping_sub(gone).wrapping_add(digest);
+        self.change_owner(&key, old.as_ref().map_or(0, Record::owner), owner);
+        if self.in_multi {
+            self.undo.push((Arc::clone(&key), old));
+        }
+        self.by_zxid.push_back((zxid, key));
+    }
+
+    fn change_owner(&mut self, path: &Arc<str>, before: i64, after: i64) {
+        if before == after {
+            return;
+        }
+        if let EntryRef::Occupied(mut owned) = self.owned.entry_ref(&before) {
+            owned.get_mut().remove(path);
+            if owned.get().is_empty() {
+                owned.remove();
+            }
+        }
+        if after != 0 {
+            let hasher = self.owned.hasher().clone();
+            self.owned.entry(after).or_insert_with(|| HashSet::with_hasher(hasher)).insert(Arc::clone(path));
+        }
+    }
+
+    /// Begins a multi: the changes that follow can be rolled back.
+    pub(super) fn begin(&mut self) -> Savepoint {
+        self.in_multi = true;
+        Savepoint { digest: self.digest, changes: self.by_zxid.len() }
+    }
+
+    /// Ends a successful multi: its changes stay.
+    pub(super) fn keep(&mut self) {
+        self.in_multi = false;
+        self.undo.clear();
+    }
+
+    /// Ends a failed multi: removes its changes.
+    pub(super) fn roll_back(&mut self, to: &Savepoint) {
+        self.in_multi = false;
+        while let Some((path, old)) = self.undo.pop() {
+            let owner = old.as_ref().map_or(0, Record::owner);
+            let undone = match old {
+                Some(old) => self.by_path.insert(Arc::clone(&path), old),
+                None => self.by_path.remove(&path),
+            };
+            self.change_owner(&path, undone.as_ref().map_or(0, Record::owner), owner);
+        }
+        self.by_zxid.truncate(to.changes);
+        self.digest = to.digest;
+    }
+
+    /// Removes the changes up to `zxid`, which the tree now contains.
+    pub fn applied(&mut self, zxid: Zxid) -> ChangeCounts {
+        let before = self.by_zxid.len();
+        while let Some((_, path)) = self.by_zxid.pop_front_if(|(of, _)| *of <= zxid) {
+            if let EntryRef::Occupied(entry) = self.by_path.entry_ref(&*path)
+                && entry.get().zxid <= zxid
+            {
+                let owner = entry.remove().owner();
+                self.change_owner(&path, owner, 0);
+            }
+        }
+        let left = self.by_zxid.len();
+        let added = before.saturating_sub(std::mem::replace(&mut self.left, left));
+        ChangeCounts { added, removed: before - left }
+    }
+
+    /// The paths of the ephemerals that a session will have after all proposed txns.
+    pub(super) fn ephemerals_of(&self, tree: &Tree, session: SessionId) -> Vec<String> {
+        let mut paths = tree.unsorted_ephemerals_of(session);
+        if self.by_path.is_empty() {
+            return paths;
+        }
+        let marks = tree.options().ttl_encoding;
+        let is_mine =
+            |znode: &FutureZnode| ZnodeOwner::from_stored(znode.stat.owner, marks) == ZnodeOwner::Session(session);
+        // After its deletion, a znode may be created again by another session.
+        let stays = |record: &Record| record.znode.as_ref().is_some_and(is_mine);
+        paths.retain(|path| self.by_path.get(path.as_str()).is_none_or(stays));
+        let will_be = self.owned.get(&session.0).into_iter().flatten();
+        let is_new = |path: &&Arc<str>| {
+            let was = tree.find(path).map(ZnodeRef::owner);
+            was != Some(ZnodeOwner::Session(session)) && self.by_path.get(&**path).is_some_and(stays)
+        };
+        paths.extend(will_be.filter(is_new).map(ToString::to_string));
+        paths
+    }
+}

@@ -1,0 +1,699 @@
+//! Checks writes and makes txns of them. The checks are in the order of semantics.md 4; the first one that fails
+//! decides. A refused write becomes an error txn, because it takes a zxid (CL-55).
+
+mod clickhouse;
+mod multi;
+mod raised_counters;
+mod unsafe_for_apache;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+
+use super::early_refusal::are_too_many_checks;
+use super::outstanding_changes::{ChangeCounts, FutureAcl, FutureContents, FutureZnode, OutstandingChanges};
+use crate::database::auth::{AuthRules, Identity};
+use crate::database::tree::{ContentCrc, StoredStat, TTL_MAX_MS, Tree, ZnodeOwner, ZnodeRef, is_quota_of_root};
+use crate::metrics::Namespaces;
+use crate::wire::ids::{Now, SessionId, Zxid};
+use crate::wire::jute::{JuteError, JuteWrite};
+use crate::wire::path;
+use crate::wire::proto::{
+    AclBytes, Check, CheckVersion, Create, CreateFlags, ErrorCode, MultiOp, OpCode, Perms, Reconfig, Request, SetAcl,
+    SetData,
+};
+use crate::wire::txn::{CreateKind, CreateTxn, SetAclTxn, SetDataTxn, Txn, TxnDigest, TxnHeader};
+
+pub use unsafe_for_apache::refuse_unsafe_for_apache;
+
+/// The settings that decide what is allowed.
+#[derive(Clone, Debug)]
+pub struct PrepareRules {
+    /// How clients authenticate, and what ACLs allow.
+    pub auth: Arc<AuthRules>,
+    /// `zookeeper.extendedTypesEnabled`: clients may create TTL znodes.
+    pub extended_types: bool,
+    /// `zookeeper.enforceQuota`: writes that exceed a hard limit are refused.
+    pub enforce_quota: bool,
+    /// Counts writes that exceed a quota, by namespace.
+    pub namespaces: Arc<Namespaces>,
+    /// `reconfigEnabled`.
+    pub reconfig_enabled: bool,
+    /// `zookeeper.digest.enabled`: txns carry the tree digest.
+    pub digest: bool,
+    /// `zookeeper.closeSessionTxn.enabled`: the txn that closes a session names its ephemerals.
+    pub close_session_txn: bool,
+    /// The longest record that other servers accept, bytes: `jute.maxbuffer` and its extra size.
+    pub record_bytes_max: usize,
+    /// Whether the next epoch begins when the zxids of this one are used up. Only a standalone server does that; an
+    /// ensemble needs an election.
+    pub epoch_rolls_over: bool,
+}
+
+/// The result of preparing a request.
+#[derive(Debug)]
+pub enum Prepared {
+    /// A txn with the next zxid.
+    Txn {
+        /// Its zxid.
+        zxid: Zxid,
+        /// The log record: header, content and digest.
+        body: Bytes,
+        /// For a successful multi: the op code under which the result of each part is sent.
+        result_ops: Box<[OpCode]>,
+    },
+    /// The request cannot be decoded: it is answered without a txn (client-protocol.md 5.3).
+    Refused(ErrorCode),
+    /// The zxids of this epoch are used up. The leader must step down, so that a new epoch begins.
+    EpochFull,
+}
+
+/// Prepares the writes of all clients, one after the other, as ZooKeeper's PrepRequestProcessor does.
+#[derive(Debug)]
+pub struct TxnPreparer {
+    rules: PrepareRules,
+    outstanding: OutstandingChanges,
+    last_zxid: Zxid,
+    /// A buffer in which log records are encoded one after the other. Each is then split off.
+    arena: BytesMut,
+}
+
+const ARENA_BYTES: usize = 64 * 1024;
+/// Room that is enough for most records.
+const RECORD_BYTES: usize = 1024;
+
+/// The client that requests a write.
+#[derive(Clone, Copy, Debug)]
+pub struct Requester<'a> {
+    /// The client's session.
+    pub session: SessionId,
+    /// The number that the client gave the request.
+    pub cxid: i32,
+    /// The identities of the client.
+    pub identities: &'a [Identity],
+    /// Whether it is a local session, which only one server knows: it cannot own ephemerals (SE-11).
+    pub is_local: bool,
+}
+
+impl Requester<'_> {
+    const fn of(session: SessionId, cxid: i32) -> Self {
+        Self { session, cxid, identities: &[], is_local: false }
+    }
+}
+
+/// What all steps of preparing one txn need.
+struct TxnContext<'a> {
+    tree: &'a Tree,
+    identities: &'a [Identity],
+    is_local: bool,
+    header: TxnHeader,
+}
+
+impl TxnPreparer {
+    /// Prepares txns after `last_zxid`, which `tree` has applied.
+    #[must_use]
+    pub fn new(rules: PrepareRules, tree: &Tree, last_zxid: Zxid) -> Self {
+        let outstanding = OutstandingChanges::new(tree.options().hash_seed, tree.digest());
+        Self { rules, outstanding, last_zxid, arena: BytesMut::new() }
+    }
+
+    /// The zxid of the last prepared txn.
+    #[must_use]
+    pub const fn last_zxid(&self) -> Zxid {
+        self.last_zxid
+    }
+
+    /// Removes the changes up to `zxid`, which the tree now contains.
+    pub fn applied(&mut self, zxid: Zxid) -> ChangeCounts {
+        self.outstanding.applied(zxid)
+    }
+
+    /// Prepares a client's write.
+    pub fn request(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        requester: Requester<'_>,
+        (op, body): (OpCode, &[u8]),
+    ) -> Prepared {
+        let request = match Request::decode(op, body) {
+            Ok((_, request)) => request,
+            // As in Apache, a malformed multi takes a zxid (CL-22), but not one with a null ACL.
+            Err(error) if op == OpCode::MULTI && error != nom::Err::Error(JuteError::Null) => {
+                return self.refuse(now, tree, requester.session, requester.cxid, ErrorCode::MARSHALLING);
+            }
+            Err(_) => return Prepared::Refused(ErrorCode::MARSHALLING),
+        };
+        // Apache checks the paths of all parts before it prepares the first one. At that time the multi has its zxid.
+        if let Request::Multi(ops) = &request
+            && (ops.iter().any(|op| op.path().is_none())
+                || are_too_many_checks(ops.len(), requester.identities)
+                || self.removes_too_much(ops))
+        {
+            return self.refuse(now, tree, requester.session, requester.cxid, ErrorCode::MARSHALLING);
+        }
+        // What ClickHouse adds is logged as a multi, so that Apache servers can read it.
+        let op = if let Request::ClickHouseWrite(_) = request { OpCode::MULTI } else { op };
+        // The record contains the data of the request. With enough room for it, the arena is not copied while it grows.
+        self.arena.reserve(body.len() + RECORD_BYTES);
+        self.txn(now, tree, requester, op, |this, context, out| this.client_write(context, &request, out))
+    }
+
+    /// Prepares an error txn for a write whose session is closed or closing.
+    pub fn refuse(&mut self, now: Now, tree: &Tree, session: SessionId, cxid: i32, error: ErrorCode) -> Prepared {
+        self.txn(now, tree, Requester::of(session, cxid), OpCode::ERROR, |_, _, _| Err(error))
+    }
+
+    /// Prepares a reconfiguration. `next` returns the text of the new configuration for a zxid. The ACL is checked last
+    /// (EN-29), with one exception: if `next` returns `None`, clients without permission get `NO_AUTH`, and others
+    /// `BAD_ARGUMENTS`.
+    pub fn reconfig(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        requester: Requester<'_>,
+        body: &[u8],
+        next: impl FnOnce(&Reconfig<'_>, Zxid) -> Result<Option<String>, ErrorCode>,
+    ) -> Prepared {
+        let Ok((_, Request::Reconfig(request))) = Request::decode(OpCode::RECONFIG, body) else {
+            return Prepared::Refused(ErrorCode::MARSHALLING);
+        };
+        self.txn(now, tree, requester, OpCode::RECONFIG, |this, context, out| {
+            if !this.rules.reconfig_enabled {
+                return Err(ErrorCode::RECONFIG_DISABLED);
+            }
+            let text = next(&request, context.header.zxid)?;
+            let before = this.outstanding.find(context.tree, path::CONFIG).ok_or(ErrorCode::NO_NODE)?;
+            this.check_acl(context, &before, Perms::WRITE)?;
+            let text = text.ok_or(ErrorCode::BAD_ARGUMENTS)?;
+            this.put_config(context, &before, &text, out);
+            Ok(Box::default())
+        })
+    }
+
+    fn put_config(&mut self, context: &TxnContext<'_>, before: &FutureZnode, text: &str, out: &mut BytesMut) {
+        // As in Apache, the version is always -1.
+        let txn = SetDataTxn { path: path::CONFIG.into(), data: Some(text.as_bytes()), version: -1 };
+        Txn::SetData(txn).encode(OpCode::RECONFIG, out);
+        let mut after = before.clone();
+        (after.stat.version, after.stat.mzxid, after.stat.mtime) = (-1, context.header.zxid.0, context.header.time_ms);
+        after.data_length = text.len();
+        after.contents = self.contents(path::CONFIG, Some(text.as_bytes()));
+        self.outstanding.change(context.header.zxid, context.tree, path::CONFIG, Some(before), Some(after));
+    }
+
+    /// Prepares a new session.
+    pub fn create_session(&mut self, now: Now, tree: &Tree, session: SessionId, timeout_ms: i32) -> Prepared {
+        self.txn(now, tree, Requester::of(session, 0), OpCode::CREATE_SESSION, |_, _, out| {
+            out.int(timeout_ms);
+            Ok(Box::default())
+        })
+    }
+
+    /// Prepares the end of a session. `cxid` is the number of the client's request, or 0 if the session has expired.
+    pub fn close_session(&mut self, now: Now, tree: &Tree, session: SessionId, cxid: i32) -> Prepared {
+        self.txn(now, tree, Requester::of(session, cxid), OpCode::CLOSE_SESSION, |this, context, out| {
+            this.close(context, out);
+            Ok(Box::default())
+        })
+    }
+
+    /// Prepares the removal of a container or TTL znode by the reaper (semantics.md 4.9).
+    pub fn delete_container(&mut self, now: Now, tree: &Tree, path: &str) -> Prepared {
+        self.txn(now, tree, Requester::of(SessionId::NONE, 0), OpCode::DELETE_CONTAINER, |this, context, out| {
+            this.reap(context, path, out)?;
+            Ok(Box::default())
+        })
+    }
+
+    fn txn(
+        &mut self,
+        now: Now,
+        tree: &Tree,
+        requester: Requester<'_>,
+        op: OpCode,
+        make: impl FnOnce(&mut Self, &TxnContext<'_>, &mut BytesMut) -> Result<Box<[OpCode]>, ErrorCode>,
+    ) -> Prepared {
+        let zxid = match self.last_zxid.next() {
+            // Apache's leaders step down before they use the last zxid (EN-17).
+            Some(zxid) if zxid.counter() == u32::MAX && !self.rules.epoch_rolls_over => return Prepared::EpochFull,
+            Some(zxid) => zxid,
+            None => match self.last_zxid.epoch().checked_add(1) {
+                Some(epoch) if self.rules.epoch_rolls_over => Zxid::new(epoch, 0),
+                Some(_) | None => return Prepared::EpochFull,
+            },
+        };
+        self.last_zxid = zxid;
+        let Requester { session, cxid, identities, is_local } = requester;
+        let header = TxnHeader { session, cxid, zxid, time_ms: now.wall_ms, op };
+        let context = TxnContext { tree, identities, is_local, header };
+        let mut out = std::mem::take(&mut self.arena);
+        out.reserve(RECORD_BYTES);
+        header.encode(&mut out);
+        let result_ops = match make(self, &context, &mut out) {
+            Ok(result_ops) => {
+                if self.rules.digest {
+                    TxnDigest::new(self.outstanding.digest()).encode(&mut out);
+                }
+                result_ops
+            }
+            Err(error) => {
+                out.clear();
+                TxnHeader { op: OpCode::ERROR, ..header }.encode(&mut out);
+                out.int(error.0);
+                Box::default()
+            }
+        };
+        // A record keeps the buffer alive in which it was encoded. After a large request has failed, its error record
+        // of a few bytes must not keep the large buffer.
+        let body = if out.len() < RECORD_BYTES && out.capacity() > ARENA_BYTES {
+            let body = Bytes::copy_from_slice(&out);
+            out.clear();
+            body
+        } else {
+            out.split().freeze()
+        };
+        if out.capacity() < RECORD_BYTES {
+            out = BytesMut::with_capacity(ARENA_BYTES);
+        }
+        self.arena = out;
+        Prepared::Txn { zxid, body, result_ops }
+    }
+
+    fn client_write(
+        &mut self,
+        context: &TxnContext<'_>,
+        request: &Request<'_>,
+        out: &mut BytesMut,
+    ) -> Result<Box<[OpCode]>, ErrorCode> {
+        match request {
+            Request::Create(create) => {
+                let kind = self.kind_outside_multi(create)?;
+                self.create(context, create, kind, out)?;
+            }
+            Request::Delete(delete) => self.delete(context, delete, out)?,
+            Request::SetData(set_data) => self.set_data(context, set_data, out)?,
+            Request::SetAcl(set_acl) => self.set_acl(context, set_acl, out)?,
+            Request::Multi(ops) => return self.multi(context, ops, out),
+            Request::ClickHouseWrite(write) => self.clickhouse_write(context, write, out)?,
+            Request::CloseSession => self.close(context, out),
+            Request::Reconfig(_)
+            | Request::Exists(_)
+            | Request::GetData(_)
+            | Request::GetAcl(_)
+            | Request::GetChildren(_)
+            | Request::GetChildren2(_)
+            | Request::Sync(_)
+            | Request::Ping
+            | Request::MultiRead(_)
+            | Request::MultiReadOfWrites
+            | Request::CheckWatches(..)
+            | Request::RemoveWatches(..)
+            | Request::SetWatches(_)
+            | Request::GetEphemerals(_)
+            | Request::GetAllChildrenNumber(_)
+            | Request::AddWatch(..)
+            | Request::List(_)
+            | Request::ListRecursive(_)
+            | Request::Check(_)
+            | Request::WhoAmI => unreachable!("{:?} is no write and was not sent here", context.header.op),
+        }
+        Ok(Box::default())
+    }
+
+    /// The kind of znode that a create outside of a multi makes: the op code decides, and flag 4 is ignored (CL-25).
+    fn kind_outside_multi(&self, create: &Create<'_>) -> Result<(CreateFlags, CreateKind), ErrorCode> {
+        let mode = create.mode().ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        self.check_ttl(create, mode)?;
+        let kind = match create.op {
+            OpCode::CREATE_CONTAINER => CreateKind::Container,
+            OpCode::CREATE_TTL if mode.ttl => CreateKind::Ttl(create.ttl_ms),
+            // Apache logs a txn for this request and then crashes (client-protocol.md 5.4).
+            OpCode::CREATE_TTL => return Err(ErrorCode::BAD_ARGUMENTS),
+            _ if mode.ephemeral => CreateKind::Ephemeral,
+            _ => CreateKind::Persistent,
+        };
+        Ok((mode, kind))
+    }
+
+    /// The kind of znode that a create inside a multi makes: the flags decide, except for createContainer. A createTTL
+    /// without a TTL is a normal create, as in Apache since 3.9.0.
+    fn kind_in_multi(&self, create: &Create<'_>) -> Result<(CreateFlags, CreateKind), ErrorCode> {
+        let mode = create.mode().ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        if mode.ttl || create.op != OpCode::CREATE_TTL {
+            self.check_ttl(create, mode)?;
+        }
+        let kind = match create.op {
+            OpCode::CREATE_CONTAINER => CreateKind::Container,
+            OpCode::CREATE_TTL if mode.ttl => CreateKind::Ttl(create.ttl_ms),
+            _ if mode.container => CreateKind::Container,
+            _ if mode.ephemeral => CreateKind::Ephemeral,
+            _ => CreateKind::Persistent,
+        };
+        Ok((mode, kind))
+    }
+
+    fn check_ttl(&self, create: &Create<'_>, mode: CreateFlags) -> Result<(), ErrorCode> {
+        if mode.ttl && !self.rules.extended_types {
+            return Err(ErrorCode::UNIMPLEMENTED);
+        }
+        let fits = if mode.ttl { (1..=TTL_MAX_MS).contains(&create.ttl_ms) } else { create.ttl_ms < 0 };
+        if fits { Ok(()) } else { Err(ErrorCode::BAD_ARGUMENTS) }
+    }
+
+    /// Prepares a create (semantics.md 4.1 from line 5 on).
+    fn create(
+        &mut self,
+        context: &TxnContext<'_>,
+        create: &Create<'_>,
+        (mode, kind): (CreateFlags, CreateKind),
+        out: &mut BytesMut,
+    ) -> Result<(), ErrorCode> {
+        if context.is_local && kind == CreateKind::Ephemeral {
+            return Err(ErrorCode::EPHEMERAL_ON_LOCAL_SESSION);
+        }
+        let asked_path = create.path.as_deref().ok_or(ErrorCode::MARSHALLING)?;
+        if asked_path.contains('\0') {
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        }
+        let (parent_path, _) = path::split(asked_path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        let acl = self.rules.auth.fix_up(create.acl, context.identities)?;
+        let parent = self.outstanding.find(context.tree, parent_path).ok_or(ErrorCode::NO_NODE)?;
+        self.check_acl(context, &parent, Perms::CREATE)?;
+        let path: Cow<'_, str> = if mode.sequential {
+            format!("{asked_path}{:010}", parent.stat.cversion).into()
+        } else {
+            asked_path.into()
+        };
+        path::validate(&path).map_err(|_| ErrorCode::BAD_ARGUMENTS)?;
+        if self.outstanding.find(context.tree, &path).is_some() {
+            return Err(ErrorCode::NODE_EXISTS);
+        }
+        if let ZnodeOwner::Session(_) = ZnodeOwner::from_stored(parent.stat.owner, context.tree.options().ttl_encoding)
+        {
+            return Err(ErrorCode::NO_CHILDREN_FOR_EPHEMERALS);
+        }
+        if is_quota_of_root(&path) {
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        }
+        let length = create.data.map_or(0, <[u8]>::len);
+        self.check_quota(context, &path, 1, length as i64)?;
+
+        let parent_cversion = parent.stat.cversion.wrapping_add(1);
+        let acl_bytes = AclBytes::from_valid_bytes(&acl);
+        CreateTxn { path: path.as_ref().into(), data: create.data, acl: acl_bytes, kind, parent_cversion }.encode(out);
+        self.check_length(out)?;
+        self.change_parent(context, parent_path, &parent, 1);
+        let owner = match kind {
+            CreateKind::Persistent => ZnodeOwner::Nobody,
+            CreateKind::Ephemeral => ZnodeOwner::Session(context.header.session),
+            CreateKind::Container => ZnodeOwner::Container,
+            CreateKind::Ttl(ttl_ms) => ZnodeOwner::Ttl(ttl_ms),
+        };
+        let (zxid, time_ms) = (context.header.zxid.0, context.header.time_ms);
+        let stat = StoredStat {
+            czxid: zxid,
+            mzxid: zxid,
+            pzxid: zxid,
+            ctime: time_ms,
+            mtime: time_ms,
+            owner: owner.to_stored(),
+            ..StoredStat::default()
+        };
+        let contents = self.contents(&path, create.data);
+        let znode = FutureZnode {
+            stat,
+            num_children: 0,
+            data_length: length,
+            acl: FutureAcl::new(&acl, context.tree),
+            contents,
+        };
+        self.outstanding.change(context.header.zxid, context.tree, &path, None, Some(znode));
+        Ok(())
+    }
+
+    /// Prepares a delete (semantics.md 4.2).
+    fn delete(
+        &mut self,
+        context: &TxnContext<'_>,
+        delete: &CheckVersion<'_>,
+        out: &mut BytesMut,
+    ) -> Result<(), ErrorCode> {
+        let path = delete.path.as_deref().ok_or(ErrorCode::MARSHALLING)?;
+        if path.contains('\0') || path::RESERVED.contains(&path) {
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        }
+        let (parent_path, _) = path::split(path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        let parent = self.outstanding.find(context.tree, parent_path).ok_or(ErrorCode::NO_NODE)?;
+        self.check_acl(context, &parent, Perms::DELETE)?;
+        let znode = self.outstanding.find(context.tree, path).ok_or(ErrorCode::NO_NODE)?;
+        check_version(delete.version, znode.stat.version)?;
+        if znode.num_children > 0 {
+            return Err(ErrorCode::NOT_EMPTY);
+        }
+        Txn::Delete(path.into()).encode(OpCode::DELETE, out);
+        self.check_length(out)?;
+        self.remove(context, path, &znode);
+        Ok(())
+    }
+
+    /// Prepares a setData (semantics.md 4.3).
+    fn set_data(
+        &mut self,
+        context: &TxnContext<'_>,
+        set_data: &SetData<'_>,
+        out: &mut BytesMut,
+    ) -> Result<(), ErrorCode> {
+        let path = valid_path(set_data.path.as_deref())?;
+        let before = self.outstanding.find(context.tree, path).ok_or(ErrorCode::NO_NODE)?;
+        self.check_acl(context, &before, Perms::WRITE)?;
+        let length = set_data.data.map_or(0, <[u8]>::len);
+        self.check_quota(context, path, 0, length as i64 - before.data_length as i64)?;
+        let version = next_version(set_data.version, before.stat.version)?;
+        let txn = SetDataTxn { path: path.into(), data: set_data.data, version };
+        Txn::SetData(txn).encode(OpCode::SET_DATA, out);
+        self.check_length(out)?;
+        let mut after = before.clone();
+        after.stat.version = version;
+        after.stat.mzxid = context.header.zxid.0;
+        after.stat.mtime = context.header.time_ms;
+        after.data_length = length;
+        after.contents = self.contents(path, set_data.data);
+        self.outstanding.change(context.header.zxid, context.tree, path, Some(&before), Some(after));
+        Ok(())
+    }
+
+    /// Prepares a setACL (semantics.md 4.4).
+    fn set_acl(&mut self, context: &TxnContext<'_>, set_acl: &SetAcl<'_>, out: &mut BytesMut) -> Result<(), ErrorCode> {
+        let path = valid_path(set_acl.path.as_deref())?;
+        let acl = self.rules.auth.fix_up(set_acl.acl, context.identities)?;
+        let before = self.outstanding.find(context.tree, path).ok_or(ErrorCode::NO_NODE)?;
+        self.check_acl(context, &before, Perms::ADMIN)?;
+        let version = next_version(set_acl.version, before.stat.aversion)?;
+        let txn = SetAclTxn { path: path.into(), acl: AclBytes::from_valid_bytes(&acl), version };
+        Txn::SetAcl(txn).encode(OpCode::SET_ACL, out);
+        self.check_length(out)?;
+        let mut after = before.clone();
+        after.stat.aversion = version;
+        after.acl = FutureAcl::new(&acl, context.tree);
+        self.outstanding.change(context.header.zxid, context.tree, path, Some(&before), Some(after));
+        Ok(())
+    }
+
+    /// Prepares the check of a multi (semantics.md 4.5).
+    fn check(&self, context: &TxnContext<'_>, check: &Check<'_>, out: &mut BytesMut) -> Result<(), ErrorCode> {
+        let path = valid_path(check.path.as_deref())?;
+        let znode = self.outstanding.find(context.tree, path).ok_or(ErrorCode::NO_NODE)?;
+        self.check_acl(context, &znode, Perms::READ)?;
+        // Apache logs the version that the znode would have after a change.
+        let version = next_version(check.version, znode.stat.version)?;
+        let txn = Txn::Check(path.into(), version);
+        txn.encode(OpCode::CHECK, out);
+        self.check_length(out)
+    }
+
+    /// Prepares the end of a session (semantics.md 4.8). Its ephemerals are deleted, also those that are proposed and
+    /// not applied yet.
+    fn close(&mut self, context: &TxnContext<'_>, out: &mut BytesMut) {
+        let paths = self.outstanding.ephemerals_of(context.tree, context.header.session);
+        if self.rules.close_session_txn {
+            // The record names as many ephemerals as fit. Servers that apply it look for the others themselves.
+            let mut room = self.rules.record_bytes_max.saturating_sub(out.len() + RECORD_BYTES);
+            let fits = |path: &&String| {
+                let left = room.checked_sub(path.len() + 4);
+                room = left.unwrap_or(0);
+                left.is_some()
+            };
+            let named: Vec<_> = paths.iter().take_while(fits).collect();
+            out.length(named.len());
+            named.iter().for_each(|path| out.ustring(path));
+        }
+        self.outstanding.reserve(paths.len());
+        // A session can have a hundred thousand ephemerals: each parent is changed only once.
+        let mut parents: BTreeMap<&str, i32> = BTreeMap::new();
+        for path in &paths {
+            if let Some(znode) = self.outstanding.find(context.tree, path) {
+                self.outstanding.change(context.header.zxid, context.tree, path, Some(&znode), None);
+                if let Some((parent, _)) = path::split(path) {
+                    *parents.entry(parent).or_default() -= 1;
+                }
+            }
+        }
+        for (path, children) in parents {
+            if let Some(parent) = self.outstanding.find(context.tree, path) {
+                self.change_parent(context, path, &parent, children);
+            }
+        }
+    }
+
+    /// Prepares the removal of an empty container or an expired TTL znode (semantics.md 4.9).
+    fn reap(&mut self, context: &TxnContext<'_>, path: &str, out: &mut BytesMut) -> Result<(), ErrorCode> {
+        if path::RESERVED.contains(&path) {
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        }
+        let znode = self.outstanding.find(context.tree, path).ok_or(ErrorCode::NO_NODE)?;
+        if znode.num_children > 0 {
+            return Err(ErrorCode::NOT_EMPTY);
+        }
+        // The reaper chose the znode by the tree alone. A proposed txn may have replaced or changed it since.
+        let was_due = |was: ZnodeRef<'_>| {
+            let (was, will_be) = (was.stored_stat(), &znode.stat);
+            (was.czxid, was.mtime, was.owner) == (will_be.czxid, will_be.mtime, will_be.owner)
+        };
+        if !context.tree.find(path).is_some_and(was_due) {
+            return Err(ErrorCode::BAD_VERSION);
+        }
+        if let ZnodeOwner::Session(_) = ZnodeOwner::from_stored(znode.stat.owner, context.tree.options().ttl_encoding) {
+            return Err(ErrorCode::BAD_VERSION);
+        }
+        Txn::Delete(path.into()).encode(OpCode::DELETE_CONTAINER, out);
+        self.remove(context, path, &znode);
+        Ok(())
+    }
+
+    fn remove(&mut self, context: &TxnContext<'_>, path: &str, znode: &FutureZnode) {
+        if let Some((parent_path, _)) = path::split(path)
+            && let Some(parent) = self.outstanding.find(context.tree, parent_path)
+        {
+            self.change_parent(context, parent_path, &parent, -1);
+        }
+        self.outstanding.change(context.header.zxid, context.tree, path, Some(znode), None);
+    }
+
+    fn change_parent(&mut self, context: &TxnContext<'_>, path: &str, parent: &FutureZnode, children: i32) {
+        let mut after = parent.clone();
+        after.stat.pzxid = context.header.zxid.0;
+        after.num_children = after.num_children.saturating_add_signed(children);
+        if children > 0 {
+            after.stat.cversion = after.stat.cversion.wrapping_add(1);
+        }
+        self.outstanding.change(context.header.zxid, context.tree, path, Some(parent), Some(after));
+    }
+
+    /// Refuses records that are too long for other servers. An ACL in a record can be longer than the one in the
+    /// request.
+    fn check_length(&self, record: &BytesMut) -> Result<(), ErrorCode> {
+        let length = record.len() + TxnDigest::LENGTH;
+        if length <= self.rules.record_bytes_max { Ok(()) } else { Err(ErrorCode::MARSHALLING) }
+    }
+
+    fn contents(&self, path: &str, data: Option<&[u8]>) -> FutureContents {
+        FutureContents::New(if self.rules.digest { ContentCrc::of(path, data) } else { ContentCrc::NONE })
+    }
+
+    fn check_acl(&self, context: &TxnContext<'_>, znode: &FutureZnode, perms: Perms) -> Result<(), ErrorCode> {
+        let acl = znode.acl.resolve(context.tree);
+        if self.rules.auth.allows_stored(acl, perms, context.identities) { Ok(()) } else { Err(ErrorCode::NO_AUTH) }
+    }
+
+    /// Checks the quota (semantics.md 8) against the tree, without the changes that are not applied yet.
+    fn check_quota(&self, context: &TxnContext<'_>, path: &str, count: i64, bytes: i64) -> Result<(), ErrorCode> {
+        if !self.rules.enforce_quota {
+            return Ok(());
+        }
+        let Some((subject, limits, usage)) = context.tree.quota_of(path) else { return Ok(()) };
+        let over = |limit: i64, used: i64, more: i64| limit > -1 && more != 0 && used + more > limit;
+        if over(limits.count_hard, usage.count, count) || over(limits.bytes_hard, usage.bytes, bytes) {
+            tracing::warn!(quota = subject, ?limits, ?usage, "a write would exceed a hard quota, and is refused");
+            self.rules.namespaces.count_quota_exceeded(path);
+            return Err(ErrorCode::QUOTA_EXCEEDED);
+        }
+        let over_soft = |hard: i64, soft: i64, used: i64, more: i64| hard < 0 && over(soft, used, more);
+        if over_soft(limits.count_hard, limits.count, usage.count, count)
+            || over_soft(limits.bytes_hard, limits.bytes, usage.bytes, bytes)
+        {
+            tracing::warn!(quota = subject, ?limits, ?usage, "a write exceeds a soft quota");
+        }
+        Ok(())
+    }
+}
+
+/// The op codes under which the results of a successful multi are sent; empty for other requests. A server that
+/// forwards a request to the leader needs them for the answer.
+#[must_use]
+pub fn multi_result_ops(op: OpCode, body: &[u8]) -> Box<[OpCode]> {
+    if op != OpCode::MULTI {
+        return Box::default();
+    }
+    match Request::decode(op, body) {
+        Ok((_, Request::Multi(ops))) => ops.iter().map(layout).collect(),
+        Ok(_) | Err(_) => Box::default(),
+    }
+}
+
+/// Whether a request would create an ephemeral. If the client has a local session, which only one server knows, all
+/// servers have to know the session first (SE-11).
+#[must_use]
+pub fn makes_ephemeral(op: OpCode, body: &[u8]) -> bool {
+    let is_ephemeral = |create: &Create<'_>| create.mode().is_some_and(|mode| mode.ephemeral);
+    match op {
+        OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_IF_NOT_EXISTS | OpCode::MULTI => {}
+        _ => return false,
+    }
+    match Request::decode(op, body) {
+        Ok((_, Request::Create(create) | Request::ClickHouseWrite(MultiOp::Create(create)))) => is_ephemeral(&create),
+        Ok((_, Request::Multi(ops))) => {
+            ops.iter().any(|op| matches!(op, MultiOp::Create(create) if is_ephemeral(create)))
+        }
+        Ok(_) | Err(_) => false,
+    }
+}
+
+/// The op code under which the result of one part is sent. For a create it depends on the flags.
+fn layout(op: &MultiOp<'_>) -> OpCode {
+    match op {
+        MultiOp::Create(create) => match (create.op, create.mode()) {
+            (OpCode::CREATE2 | OpCode::CREATE_CONTAINER, _) => OpCode::CREATE2,
+            (OpCode::CREATE_IF_NOT_EXISTS, _) => OpCode::CREATE_IF_NOT_EXISTS,
+            (_, Some(mode)) if mode.ttl || mode.container => OpCode::CREATE2,
+            (_, _) => OpCode::CREATE,
+        },
+        MultiOp::Delete(_) => OpCode::DELETE,
+        MultiOp::SetData(_) => OpCode::SET_DATA,
+        MultiOp::Check(check) => check.op(),
+        MultiOp::TryRemove(_) => OpCode::TRY_REMOVE,
+        MultiOp::RemoveRecursive(_) => OpCode::REMOVE_RECURSIVE,
+    }
+}
+
+fn valid_path(path: Option<&str>) -> Result<&str, ErrorCode> {
+    let path = path.ok_or(ErrorCode::BAD_ARGUMENTS)?;
+    path::validate(path).map_err(|_| ErrorCode::BAD_ARGUMENTS)?;
+    Ok(path)
+}
+
+fn check_version(expected: i32, current: i32) -> Result<(), ErrorCode> {
+    if expected == -1 || expected == current { Ok(()) } else { Err(ErrorCode::BAD_VERSION) }
+}
+
+/// The version after a change. -1 is skipped, because a later request with version -1 would match any version
+/// (semantics.md 1.4).
+fn next_version(expected: i32, current: i32) -> Result<i32, ErrorCode> {
+    check_version(expected, current)?;
+    match current.wrapping_add(1) {
+        -1 => Ok(0),
+        next => Ok(next),
+    }
+}

@@ -1,0 +1,142 @@
+//! The writes that ClickHouse adds to the protocol. They are logged as creates, deletes and checks in a multi, so that all
+//! servers can read them. Where ClickHouse Keeper changes nothing and still answers OK, a check is logged: applying it has
+//! no effect, and its path is needed for the answer.
+
+use bytes::BytesMut;
+
+use super::multi::{put_number, put_part};
+use super::{TxnContext, TxnPreparer, valid_path};
+use crate::wire::jute::JuteWrite;
+use crate::wire::path;
+use crate::wire::proto::{
+    Check, CheckVersion, Create, CreateFlags, ErrorCode, MultiOp, OpCode, Perms, RemoveRecursive,
+};
+use crate::wire::txn::{CreateKind, Txn};
+
+/// The bytes of a delete in a multi, without its path.
+const PART_BYTES: usize = 12;
+/// How many outstanding changes the removeRecursives of one multi may look through. More would delay all other clients.
+const SCANNED_MAX: usize = 1 << 24;
+
+impl TxnPreparer {
+    /// Prepares createIfNotExists, tryRemove or removeRecursive outside of a multi.
+    pub(super) fn clickhouse_write(
+        &mut self,
+        context: &TxnContext<'_>,
+        write: &MultiOp<'_>,
+        out: &mut BytesMut,
+    ) -> Result<(), ErrorCode> {
+        let savepoint = self.outstanding.begin();
+        let list = out.len();
+        out.length(1);
+        match self.part(context, write, out) {
+            Ok(records) => {
+                self.outstanding.keep();
+                put_number(records, list, out);
+                Ok(())
+            }
+            Err(error) => {
+                self.outstanding.roll_back(&savepoint);
+                Err(error)
+            }
+        }
+    }
+
+    /// Whether the removeRecursives of a multi would take too long.
+    pub(super) fn removes_too_much(&self, ops: &[MultiOp<'_>]) -> bool {
+        let removes = ops.iter().filter(|op| matches!(op, MultiOp::RemoveRecursive(_))).count();
+        removes.saturating_mul(self.outstanding.len() + ops.len()) > SCANNED_MAX
+    }
+
+    /// Returns the type of the logged part.
+    pub(super) fn create_if_not_exists(
+        &mut self,
+        context: &TxnContext<'_>,
+        create: &Create<'_>,
+        (mode, kind): (CreateFlags, CreateKind),
+        out: &mut BytesMut,
+    ) -> Result<OpCode, ErrorCode> {
+        if mode.sequential {
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        }
+        match self.create(context, create, (mode, kind), out) {
+            Ok(()) => Ok(OpCode::CREATE),
+            Err(ErrorCode::NODE_EXISTS) => Ok(put_no_change(create.path.as_deref(), out)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the type of the logged part.
+    pub(super) fn try_remove(
+        &mut self,
+        context: &TxnContext<'_>,
+        delete: &CheckVersion<'_>,
+        out: &mut BytesMut,
+    ) -> Result<OpCode, ErrorCode> {
+        match self.delete(context, delete, out) {
+            Ok(()) => Ok(OpCode::DELETE),
+            Err(ErrorCode::NO_NODE | ErrorCode::BAD_VERSION | ErrorCode::NOT_EMPTY) => {
+                Ok(put_no_change(delete.path.as_deref(), out))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Appends a delete for each znode, children before their parents, and a check that tells where they end. Returns how
+    /// many parts that are. A znode that does not exist is no error.
+    pub(super) fn remove_recursive(
+        &mut self,
+        context: &TxnContext<'_>,
+        remove: &RemoveRecursive<'_>,
+        out: &mut BytesMut,
+    ) -> Result<usize, ErrorCode> {
+        let top = remove.path.as_deref().ok_or(ErrorCode::MARSHALLING)?;
+        if top.contains('\0') || path::RESERVED.contains(&top) {
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        }
+        let (parent_path, _) = path::split(top).ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        let mut parts = 1;
+        if let Some(parent) = self.outstanding.find(context.tree, parent_path) {
+            self.check_acl(context, &parent, Perms::DELETE)?;
+            // If there are more znodes than the client wants or fit into a record, ClickHouse deletes them in steps.
+            let fitting = self.rules.record_bytes_max / (PART_BYTES + top.len());
+            let znodes_max = fitting.min(remove.znodes_max as usize).max(1);
+            let paths = self.outstanding.subtree(context.tree, top, znodes_max).ok_or(ErrorCode::NOT_EMPTY)?;
+            parts += paths.len();
+            for path in &paths {
+                let Some(znode) = self.outstanding.find(context.tree, path) else { continue };
+                self.check_acl(context, &znode, Perms::DELETE)?;
+                put_part(out, |out| {
+                    Txn::Delete(path.into()).encode(OpCode::DELETE, out);
+                    Ok(OpCode::DELETE)
+                })?;
+                self.check_length(out).map_err(|_| ErrorCode::NOT_EMPTY)?;
+                self.remove(context, path, &znode);
+            }
+        }
+        put_part(out, |out| Ok(put_no_change(Some(top), out)))?;
+        Ok(parts)
+    }
+
+    /// Prepares checkNotExists or checkStat. Returns the type of the logged part.
+    pub(super) fn clickhouse_check(
+        &self,
+        context: &TxnContext<'_>,
+        check: &Check<'_>,
+        out: &mut BytesMut,
+    ) -> Result<OpCode, ErrorCode> {
+        let path = valid_path(check.path.as_deref())?;
+        let znode = self.outstanding.find(context.tree, path);
+        if let Some(znode) = &znode {
+            self.check_acl(context, znode, Perms::READ)?;
+        }
+        check.verify(znode.map(|znode| znode.visible_stat(context.tree)).as_ref())?;
+        Ok(put_no_change(Some(path), out))
+    }
+}
+
+/// Appends the record of a check, which changes nothing. Returns its type.
+fn put_no_change(path: Option<&str>, out: &mut BytesMut) -> OpCode {
+    Txn::Check(path.unwrap_or_default().into(), -1).encode(OpCode::CHECK, out);
+    OpCode::CHECK
+}

@@ -1,0 +1,131 @@
+//! Prepares a multi: all of its parts succeed, or none (semantics.md 4.6).
+
+use bytes::BytesMut;
+
+use super::{TxnContext, TxnPreparer, layout};
+use crate::wire::jute::JuteWrite;
+use crate::wire::proto::{Condition, ErrorCode, MultiOp, OpCode};
+use crate::wire::txn::CreateKind;
+
+impl TxnPreparer {
+    /// Prepares all parts as one txn. The record of a failed multi has the records of the parts before the failed one,
+    /// and errors for the others; no part is applied (zab.md 14).
+    pub(super) fn multi(
+        &mut self,
+        context: &TxnContext<'_>,
+        ops: &[MultiOp<'_>],
+        out: &mut BytesMut,
+    ) -> Result<Box<[OpCode]>, ErrorCode> {
+        let savepoint = self.outstanding.begin();
+        let list = out.len();
+        out.length(ops.len());
+        let mut records = 0;
+        for (at, op) in ops.iter().enumerate() {
+            let start = out.len();
+            match self.part(context, op, out) {
+                Ok(added) => records += added,
+                Err(error) => {
+                    self.outstanding.roll_back(&savepoint);
+                    if error == ErrorCode::MARSHALLING {
+                        // A part that cannot be encoded makes the whole multi an error txn.
+                        return Err(error);
+                    }
+                    if records == at {
+                        out.truncate(start);
+                    } else {
+                        // The answer has one result for each operation, so the record needs one part for each.
+                        out.truncate(list + 4);
+                        (0..at).for_each(|_| put_error(ErrorCode::OK, out));
+                    }
+                    put_errors(ops.len() - at, error, out);
+                    self.check_length(out)?;
+                    return Ok(Box::default());
+                }
+            }
+        }
+        put_number(records, list, out);
+        self.outstanding.keep();
+        Ok(ops.iter().map(layout).collect())
+    }
+
+    /// Prepares one operation. Appends its parts of the record, and returns how many these are: one, except for
+    /// removeRecursive.
+    pub(super) fn part(
+        &mut self,
+        context: &TxnContext<'_>,
+        op: &MultiOp<'_>,
+        out: &mut BytesMut,
+    ) -> Result<usize, ErrorCode> {
+        if let MultiOp::RemoveRecursive(remove) = op {
+            return self.remove_recursive(context, remove, out);
+        }
+        put_part(out, |out| match op {
+            MultiOp::Create(create) => {
+                let (mode, kind) = self.kind_in_multi(create)?;
+                if create.op == OpCode::CREATE_IF_NOT_EXISTS {
+                    return self.create_if_not_exists(context, create, (mode, kind), out);
+                }
+                match self.create(context, create, (mode, kind), out) {
+                    Err(ErrorCode::NO_NODE) => self.create_with_sequence_number(context, create, (mode, kind), out)?,
+                    created => created?,
+                }
+                // Apache 3.8.0 cannot read create2 inside a multi, so it is logged as create (storage.md 2.3).
+                Ok(match kind {
+                    CreateKind::Persistent | CreateKind::Ephemeral => OpCode::CREATE,
+                    CreateKind::Container => OpCode::CREATE_CONTAINER,
+                    CreateKind::Ttl(_) => OpCode::CREATE_TTL,
+                })
+            }
+            MultiOp::Delete(delete) => {
+                self.delete(context, delete, out)?;
+                Ok(OpCode::DELETE)
+            }
+            MultiOp::SetData(set_data) => {
+                match self.set_data(context, set_data, out) {
+                    Err(ErrorCode::NO_NODE) => self.set_data_with_version(context, set_data, out)?,
+                    set => set?,
+                }
+                Ok(OpCode::SET_DATA)
+            }
+            MultiOp::Check(check) if check.condition == Condition::Exists => {
+                self.check(context, check, out)?;
+                Ok(OpCode::CHECK)
+            }
+            MultiOp::Check(check) => self.clickhouse_check(context, check, out),
+            MultiOp::TryRemove(delete) => self.try_remove(context, delete, out),
+            MultiOp::RemoveRecursive(_) => unreachable!("it is prepared above"),
+        })?;
+        Ok(1)
+    }
+}
+
+/// Appends one part of the record: its type, its length, and what `put` appends. `put` returns the type.
+pub(super) fn put_part(
+    out: &mut BytesMut,
+    put: impl FnOnce(&mut BytesMut) -> Result<OpCode, ErrorCode>,
+) -> Result<(), ErrorCode> {
+    let start = out.len();
+    out.int(0);
+    out.int(0);
+    let logged = put(out)?;
+    let length = out.len() - start - 8;
+    out[start..start + 4].copy_from_slice(&logged.0.to_be_bytes());
+    put_number(length, start + 4, out);
+    Ok(())
+}
+
+/// Replaces the number at `at`.
+pub(super) fn put_number(number: usize, at: usize, out: &mut BytesMut) {
+    out[at..at + 4].copy_from_slice(&(number as i32).to_be_bytes());
+}
+
+/// Appends `parts` errors: the one of the failed part, and "not reached" for the parts after it.
+fn put_errors(parts: usize, error: ErrorCode, out: &mut BytesMut) {
+    let others = std::iter::repeat(ErrorCode::RUNTIME_INCONSISTENCY);
+    std::iter::once(error).chain(others).take(parts).for_each(|code| put_error(code, out));
+}
+
+fn put_error(code: ErrorCode, out: &mut BytesMut) {
+    out.int(OpCode::ERROR.0);
+    out.buffer(Some(&code.0.to_be_bytes()));
+}

@@ -1,0 +1,71 @@
+//! Parts of a multi whose paths begin with [`RAISE_COUNTER`]. They raise a znode's version, or the sequence number of its next child,
+//! in one step: `zkd import` needs that. They are logged as an ordinary setData or create, whose record has the new number anyway,
+//! so all servers can apply them. They need the same permissions as these.
+
+use bytes::BytesMut;
+
+use super::{TxnContext, TxnPreparer, valid_path};
+use crate::wire::path::{self, NEXT_SEQUENCE_MAX, RAISE_COUNTER};
+use crate::wire::proto::{Create, CreateFlags, ErrorCode, Perms, SetData};
+use crate::wire::txn::CreateKind;
+
+/// The length of the number at the end of a sequential znode's name.
+const SEQUENCE_DIGITS: usize = 10;
+
+impl TxnPreparer {
+    /// Sets the data. The request has the version that the znode gets, instead of the one that it has.
+    pub(super) fn set_data_with_version(
+        &mut self,
+        context: &TxnContext<'_>,
+        set_data: &SetData<'_>,
+        out: &mut BytesMut,
+    ) -> Result<(), ErrorCode> {
+        let path = without_prefix(set_data.path.as_deref())?;
+        let before = self.outstanding.find(context.tree, path).ok_or(ErrorCode::NO_NODE)?;
+        self.check_acl(context, &before, Perms::WRITE)?;
+        if set_data.version <= before.stat.version {
+            return Err(ErrorCode::BAD_VERSION);
+        }
+        let mut raised = before.clone();
+        raised.stat.version = set_data.version - 1;
+        self.outstanding.change(context.header.zxid, context.tree, path, Some(&before), Some(raised));
+        self.set_data(context, &SetData { path: Some(path.into()), data: set_data.data, version: -1 }, out)
+    }
+
+    /// Creates a znode whose name ends in a sequence number. The next child of its parent gets the number after that.
+    pub(super) fn create_with_sequence_number(
+        &mut self,
+        context: &TxnContext<'_>,
+        create: &Create<'_>,
+        kind: (CreateFlags, CreateKind),
+        out: &mut BytesMut,
+    ) -> Result<(), ErrorCode> {
+        let path = without_prefix(create.path.as_deref())?;
+        let (parent_path, name) = path::split(path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        let number = sequence_number(name).ok_or(ErrorCode::BAD_ARGUMENTS)?;
+        let before = self.outstanding.find(context.tree, parent_path).ok_or(ErrorCode::NO_NODE)?;
+        self.check_acl(context, &before, Perms::CREATE)?;
+        if number < before.stat.cversion {
+            return Err(ErrorCode::BAD_VERSION);
+        }
+        let mut raised = before.clone();
+        raised.stat.cversion = number;
+        self.outstanding.change(context.header.zxid, context.tree, parent_path, Some(&before), Some(raised));
+        self.create(context, &Create { path: Some(path.into()), ..create.clone() }, kind, out)
+    }
+}
+
+/// The path after [`RAISE_COUNTER`]. With any other path, the request is an ordinary one for a znode that does not exist.
+fn without_prefix(path: Option<&str>) -> Result<&str, ErrorCode> {
+    match path.and_then(|path| path.strip_prefix(RAISE_COUNTER)) {
+        Some("") => Ok("/"),
+        Some(rest) if rest.starts_with('/') => valid_path(Some(rest)),
+        Some(_) | None => Err(ErrorCode::NO_NODE),
+    }
+}
+
+fn sequence_number(name: &str) -> Option<i32> {
+    let digits = name.get(name.len().checked_sub(SEQUENCE_DIGITS)?..)?;
+    let number = digits.parse().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
+    (number < NEXT_SEQUENCE_MAX).then_some(number)
+}

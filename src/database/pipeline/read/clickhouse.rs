@@ -1,0 +1,204 @@
+//! The reads that ClickHouse adds to the protocol, and the znodes that tell ClickHouse what this server can do.
+//!
+//! These znodes are not in the tree: no snapshot, digest or list of children has them. If a client has created a znode with
+//! one of their paths, that one counts.
+
+use std::borrow::Cow;
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+
+use super::{Answer, Reader};
+use crate::database::pipeline::client_connection::ConnectionState;
+use crate::database::tree::{TtlEncoding, ZnodeOwner, ZnodeRef};
+use crate::database::watch::WatchKind;
+use crate::wire::jute::JuteWrite;
+use crate::wire::proto::{
+    API_VERSION, API_VERSION_PATH, Check, ChildFilter, ErrorCode, FEATURE_FLAGS_PATH, Feature, List, ListRecursive,
+    ListSelection, MAX_REQUEST_SIZE_PATH, OpCode, Perms, Stat, feature_flags,
+};
+
+/// The most bytes in a list with data or Stats, or with znodes at all depths. The database is locked while the answer is
+/// encoded.
+pub(super) const LIST_BYTES_MAX: usize = 32 << 20;
+/// Bytes of an encoded Stat.
+const STAT_BYTES: usize = 68;
+
+/// Children, or everything below a znode, with what the client wants to know of them.
+pub(super) struct Children<'a> {
+    op: OpCode,
+    parent: ZnodeRef<'a>,
+    /// With their paths relative to the parent.
+    children: Vec<(Cow<'a, str>, ZnodeRef<'a>)>,
+    /// Whether the client has limited their number, and there are more.
+    has_more: bool,
+    with_stat: bool,
+    with_data: bool,
+}
+
+impl Children<'_> {
+    /// Bytes of names and data, and how many names there are.
+    pub(super) fn size(&self) -> (usize, usize) {
+        let bytes = |(name, znode): &(Cow<'_, str>, ZnodeRef<'_>)| name.len() + self.extra_bytes(*znode);
+        (self.children.iter().map(bytes).sum(), self.children.len())
+    }
+
+    fn extra_bytes(&self, znode: ZnodeRef<'_>) -> usize {
+        let data = if self.with_data { znode.data().map_or(0, <[u8]>::len) + 4 } else { 0 };
+        data + if self.with_stat { STAT_BYTES } else { 0 }
+    }
+
+    /// Returns how many bytes the names have.
+    pub(super) fn encode(&self, out: &mut Vec<u8>) -> usize {
+        out.length(self.children.len());
+        self.children.iter().for_each(|(name, _)| out.ustring(name));
+        self.parent.stat().encode(out);
+        if self.op != OpCode::FILTERED_LIST {
+            let with_stat = if self.with_stat { &*self.children } else { &[] };
+            out.length(with_stat.len());
+            with_stat.iter().for_each(|(_, znode)| znode.stat().encode(out));
+            let with_data = if self.with_data { &*self.children } else { &[] };
+            out.length(with_data.len());
+            with_data.iter().for_each(|(_, znode)| out.buffer(znode.data()));
+        }
+        if self.op == OpCode::LIST_WITH_OPTIONS {
+            out.boolean(self.has_more);
+        }
+        self.children.iter().map(|(name, _)| name.len()).sum()
+    }
+}
+
+impl<'a> Reader<'a> {
+    /// The data of a znode that tells ClickHouse what this server can do. The client that reads it gets answers in
+    /// ClickHouse's form from now on, where that differs from Apache's.
+    #[inline]
+    pub(super) fn system_znode(&self, state: &mut ConnectionState, path: &str) -> Option<Vec<u8>> {
+        if !path.starts_with("/keeper/") {
+            return None;
+        }
+        let data = match path {
+            FEATURE_FLAGS_PATH => feature_flags(self.features()).to_vec(),
+            API_VERSION_PATH => API_VERSION.into(),
+            MAX_REQUEST_SIZE_PATH => self.database.request_bytes_max().to_string().into(),
+            _ => return None,
+        };
+        state.is_clickhouse |= path != MAX_REQUEST_SIZE_PATH;
+        self.database.tree().find(path).is_none().then_some(data)
+    }
+
+    fn features(&self) -> impl Iterator<Item = Feature> {
+        let writes: &[_] = if self.database.leader_knows_clickhouse() { &Feature::WRITES } else { &[] };
+        let has_ttl = self.database.tree().options().ttl_encoding != TtlEncoding::None;
+        Feature::READS.iter().chain(writes).copied().chain(has_ttl.then_some(Feature::CreateTtl))
+    }
+
+    /// Answers filteredList, listWithStatsAndData or listWithOptions.
+    pub(super) fn list(&self, state: &mut ConnectionState, list: &List<'_>) -> Result<Answer<'a>, ErrorCode> {
+        let ListSelection { recursive, znodes_max, shuffle } = list.selection;
+        if recursive && list.watch {
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        }
+        let parent = self.readable(&list.path)?;
+        let znodes_max = if znodes_max == 0 { usize::MAX } else { znodes_max as usize };
+        let (mut children, mut has_more) = (Vec::new(), false);
+        let mut find = |name: Cow<'a, str>, znode: ZnodeRef<'a>| {
+            if !passes(list.filter, znode) {
+                return ControlFlow::Continue(());
+            }
+            has_more = children.len() >= znodes_max;
+            if has_more && !shuffle {
+                return ControlFlow::Break(());
+            }
+            children.push((name, znode));
+            ControlFlow::Continue(())
+        };
+        if recursive {
+            let above = if list.path == "/" { 1 } else { list.path.len() + 1 };
+            self.visit_below(&list.path, parent, |path, znode| find(path[above..].to_owned().into(), znode))?;
+        } else {
+            let _stopped = parent.child_znodes().try_for_each(|(name, znode)| find(name.into(), znode));
+        }
+        // The names of children are no secret, but their kind, Stat and data are.
+        let tells_more = list.filter != ChildFilter::All || list.with_stat || list.with_data;
+        if tells_more && !children.iter().all(|(_, znode)| self.is_allowed(*znode, Perms::READ)) {
+            return Err(ErrorCode::NO_AUTH);
+        }
+        if shuffle {
+            // Each request of a client gets another order.
+            let seed = state.session().0.cast_unsigned().rotate_left(32) ^ state.statistics.received;
+            fastrand::Rng::with_seed(seed).shuffle(&mut children);
+            children.truncate(znodes_max);
+        }
+        let (with_stat, with_data) = (list.with_stat, list.with_data);
+        let children = Children { op: list.op, parent, children, has_more, with_stat, with_data };
+        if (with_stat || with_data) && children.size().0 > LIST_BYTES_MAX {
+            return Err(ErrorCode::BAD_ARGUMENTS);
+        }
+        self.watch_if(state, list.watch, WatchKind::Child, &list.path);
+        Ok(Answer::List(children))
+    }
+
+    /// Answers listRecursive: the paths below a znode.
+    pub(super) fn list_recursive(&self, list: &ListRecursive<'_>) -> Result<Answer<'a>, ErrorCode> {
+        let mut paths = Vec::new();
+        self.visit_below(&list.path, self.readable(&list.path)?, |path, _| {
+            if paths.len() >= list.paths_max as usize {
+                return ControlFlow::Break(());
+            }
+            paths.push(path.to_owned());
+            ControlFlow::Continue(())
+        })?;
+        Ok(Answer::Paths(paths))
+    }
+
+    /// Visits the znodes below the one at `path`, those near it first, without the subtrees that the client may not read.
+    fn visit_below(
+        &self,
+        path: &str,
+        znode: ZnodeRef<'a>,
+        mut visit: impl FnMut(&str, ZnodeRef<'a>) -> ControlFlow<()>,
+    ) -> Result<(), ErrorCode> {
+        let top = if path == "/" { "" } else { path };
+        let mut waiting = VecDeque::from([(top.to_owned(), znode)]);
+        let mut bytes = 0;
+        while let Some((parent, znode)) = waiting.pop_front() {
+            for (name, child) in znode.child_znodes().filter(|(_, child)| self.is_allowed(*child, Perms::READ)) {
+                let path = format!("{parent}/{name}");
+                if visit(&path, child).is_break() {
+                    return Ok(());
+                }
+                bytes += path.len() + 4;
+                if bytes > LIST_BYTES_MAX {
+                    return Err(ErrorCode::BAD_ARGUMENTS);
+                }
+                if child.num_children() > 0 {
+                    waiting.push_back((path, child));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Answers a check outside of a multi.
+    pub(super) fn check(&self, check: &Check<'_>) -> Result<Answer<'a>, ErrorCode> {
+        let znode = check.path.as_deref().and_then(|path| self.database.tree().find(path));
+        znode.map_or(Ok(()), |znode| self.check_read(znode))?;
+        check.verify(znode.map(ZnodeRef::stat).as_ref()).map(|()| Answer::Nothing)
+    }
+}
+
+fn passes(filter: ChildFilter, znode: ZnodeRef<'_>) -> bool {
+    let is_ephemeral = matches!(znode.owner(), ZnodeOwner::Session(_));
+    match filter {
+        ChildFilter::All => true,
+        ChildFilter::Persistent => !is_ephemeral,
+        ChildFilter::Ephemeral => is_ephemeral,
+    }
+}
+
+/// Appends the data and the Stat of a znode that is not in the tree.
+pub(super) fn put_system_znode(data: &[u8], with_data: bool, out: &mut Vec<u8>) {
+    if with_data {
+        out.buffer(Some(data));
+    }
+    Stat { data_length: data.len() as i32, ..Stat::default() }.encode(out);
+}

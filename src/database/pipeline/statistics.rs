@@ -1,0 +1,348 @@
+//! Statistics of requests and connections, as `srvr`, `stat` and `cons` show them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+
+use super::activity::Activity;
+use super::unread_answers::UnreadAnswers;
+use crate::database::auth::IntendedEnsemble;
+use crate::metrics::{AdvancedSummary, BasicSummary, Counter, Metrics};
+use crate::wire::proto::{EventType, OpCode};
+
+/// The statistics of a server, over all connections (ops-surface.md 1.3).
+#[derive(Debug)]
+pub struct ServerStatistics {
+    packets_received: AtomicU64,
+    packets_sent: AtomicU64,
+    /// Holds `readlatency` and `updatelatency`.
+    metrics: Arc<Metrics>,
+    /// The shortest and the longest latency since the last reset, ms.
+    latency_min_ms: AtomicU64,
+    latency_max_ms: AtomicU64,
+    /// Number and sum of the latencies before the last reset.
+    latency_before: (AtomicU64, AtomicU64),
+    /// Size of the last, smallest and largest reply, bytes; -1 before the first.
+    response_last: AtomicI64,
+    response_min: AtomicI64,
+    response_max: AtomicI64,
+    /// Failed logins.
+    pub auth_failed: AtomicU64,
+    /// Requests that clients have sent and that are not answered yet.
+    pub outstanding: AtomicI64,
+    /// Bytes of large requests in flight.
+    pub large_request_bytes: AtomicI64,
+    /// Large requests that were refused.
+    pub large_requests_rejected: AtomicU64,
+    /// Requests that were refused because they waited too long.
+    pub throttled_ops: AtomicU64,
+    /// Flushes of the log that took longer than `fsync.warningthresholdms`.
+    pub slow_flushes: AtomicU64,
+    /// The bytes that clients leave unread.
+    pub unread: UnreadAnswers,
+    /// What clients ask for most.
+    pub activity: Activity,
+}
+
+/// Times from a request to its reply.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct Latency {
+    /// The shortest, ms; 0 without requests.
+    pub min_ms: u64,
+    /// The mean, ms; 0 without requests.
+    pub mean_ms: f64,
+    /// The longest, ms.
+    pub max_ms: u64,
+}
+
+impl Default for ServerStatistics {
+    fn default() -> Self {
+        Self::new(Arc::default())
+    }
+}
+
+impl ServerStatistics {
+    /// New statistics. Latencies are stored in `metrics`.
+    #[must_use]
+    pub fn new(metrics: Arc<Metrics>) -> Self {
+        Self {
+            packets_received: AtomicU64::new(0),
+            packets_sent: AtomicU64::new(0),
+            metrics,
+            latency_min_ms: AtomicU64::new(u64::MAX),
+            latency_max_ms: AtomicU64::new(0),
+            latency_before: (AtomicU64::new(0), AtomicU64::new(0)),
+            response_last: AtomicI64::new(-1),
+            response_min: AtomicI64::new(-1),
+            response_max: AtomicI64::new(-1),
+            auth_failed: AtomicU64::new(0),
+            outstanding: AtomicI64::new(0),
+            large_request_bytes: AtomicI64::new(0),
+            large_requests_rejected: AtomicU64::new(0),
+            throttled_ops: AtomicU64::new(0),
+            slow_flushes: AtomicU64::new(0),
+            unread: UnreadAnswers::default(),
+            activity: Activity::default(),
+        }
+    }
+
+    /// Counts received frames. Returns how many there were before.
+    pub fn received(&self, packets: u64) -> u64 {
+        self.packets_received.fetch_add(packets, Relaxed)
+    }
+
+    /// Counts a reply of `bytes` bytes. `kind` selects the latency metric, of reads or of updates; `None` for replies
+    /// outside the order of requests, whose latency does not count.
+    pub fn count_reply(&self, bytes: usize, kind: Option<AdvancedSummary>, latency_ms: u64) {
+        if let Some(kind) = kind {
+            self.count_latency(kind, latency_ms);
+        }
+        self.sent();
+        self.metrics.count(Counter::response_bytes, bytes as u64);
+        let bytes = bytes as i64;
+        self.response_last.store(bytes, Relaxed);
+        if bytes > self.response_max.load(Relaxed) {
+            self.response_max.fetch_max(bytes, Relaxed);
+        }
+        if bytes < self.response_min.load(Relaxed) || self.response_min.load(Relaxed) == -1 {
+            self.response_min.store(bytes, Relaxed);
+        }
+    }
+
+    /// Counts the time from a request to its reply. `kind` is the metric of reads or that of updates.
+    pub fn count_latency(&self, kind: AdvancedSummary, latency_ms: u64) {
+        self.metrics.observe(kind, latency_ms);
+        if latency_ms < self.latency_min_ms.load(Relaxed) {
+            self.latency_min_ms.fetch_min(latency_ms, Relaxed);
+        }
+        if latency_ms > self.latency_max_ms.load(Relaxed) {
+            self.latency_max_ms.fetch_max(latency_ms, Relaxed);
+        }
+    }
+
+    /// Counts a client's operation in `op_count_*`: a write after its success, a read when it begins. The total is only
+    /// computed for reports, so that each read costs one atomic addition and not two.
+    #[inline]
+    pub fn count_operation(&self, op: OpCode) {
+        if let Some(counter) = operation_counter(op) {
+            self.metrics.count(counter, 1);
+        }
+    }
+
+    /// Counts a client's write that was applied: how many of its requests were not answered before, and how many reads had
+    /// waited for this write. Most clients send one write at a time: for these nothing is counted, so that they stay cheap.
+    pub fn count_session_queue(&self, queued: usize, reads: usize) {
+        if queued < 2 {
+            return;
+        }
+        self.metrics.sample(BasicSummary::requests_in_session_queue, queued as u64);
+        self.metrics.sample(BasicSummary::reads_after_write_in_session_queue, reads as u64);
+    }
+
+    /// Counts an answer that has no reader any more: the client has disconnected.
+    pub fn count_stale_reply(&self) {
+        self.metrics.count(Counter::stale_replies, 1);
+    }
+
+    /// Counts the result of checking which ensemble a client wants.
+    pub fn count_ensemble_check(&self, meant: IntendedEnsemble) {
+        let counter = match meant {
+            IntendedEnsemble::Any => Counter::ensemble_auth_skip,
+            IntendedEnsemble::This => Counter::ensemble_auth_success,
+            IntendedEnsemble::Another => Counter::ensemble_auth_fail,
+        };
+        self.metrics.count(counter, 1);
+    }
+
+    /// Counts an event: the number of watches, and the number of clients that got it in a frame of `frame_bytes` bytes.
+    pub fn count_event(&self, event: EventType, watches: usize, (told, frame_bytes): (usize, usize)) {
+        let kind = match event {
+            EventType::Created => BasicSummary::node_created_watch_count,
+            EventType::Deleted => BasicSummary::node_deleted_watch_count,
+            EventType::DataChanged => BasicSummary::node_changed_watch_count,
+            EventType::ChildrenChanged => BasicSummary::node_children_watch_count,
+        };
+        self.metrics.sample(kind, watches as u64);
+        self.count_event_frames(told, frame_bytes);
+    }
+
+    /// Counts a frame that is sent to `told` clients. The length field before the frame does not count as bytes of
+    /// events.
+    pub fn count_event_frames(&self, told: usize, frame_bytes: usize) {
+        self.packets_sent.fetch_add(told as u64, Relaxed);
+        self.metrics.count(Counter::watch_bytes, (told * frame_bytes.saturating_sub(4)) as u64);
+    }
+
+    /// Counts a sent frame that is no reply to a request.
+    pub fn sent(&self) {
+        self.packets_sent.fetch_add(1, Relaxed);
+    }
+
+    /// Received frames.
+    #[must_use]
+    pub fn packets_received(&self) -> u64 {
+        self.packets_received.load(Relaxed)
+    }
+
+    /// Sent frames.
+    #[must_use]
+    pub fn packets_sent(&self) -> u64 {
+        self.packets_sent.load(Relaxed)
+    }
+
+    /// Times from a request to its reply, for reads and updates together.
+    #[must_use]
+    pub fn latency(&self) -> Latency {
+        let (count, sum) = self.latencies();
+        let before = (self.latency_before.0.load(Relaxed), self.latency_before.1.load(Relaxed));
+        // The metrics may have been reset meanwhile.
+        match (count.saturating_sub(before.0), sum.saturating_sub(before.1)) {
+            (0, _) => Latency { min_ms: 0, mean_ms: 0.0, max_ms: 0 },
+            (count, sum) => Latency {
+                min_ms: self.latency_min_ms.load(Relaxed),
+                mean_ms: sum as f64 / count as f64,
+                max_ms: self.latency_max_ms.load(Relaxed),
+            },
+        }
+    }
+
+    /// Number and sum (ms) of the latencies since the last reset of the metrics.
+    #[must_use]
+    pub fn latencies(&self) -> (u64, u64) {
+        let [reads, updates] =
+            [AdvancedSummary::readlatency, AdvancedSummary::updatelatency].map(|kind| self.metrics.advanced(kind));
+        (reads.count() + updates.count(), reads.sum() + updates.sum())
+    }
+
+    /// Last, smallest and largest reply, bytes; -1 before the first.
+    #[must_use]
+    pub fn response_bytes(&self) -> (i64, i64, i64) {
+        (self.response_last.load(Relaxed), self.response_min.load(Relaxed), self.response_max.load(Relaxed))
+    }
+
+    /// `srst`: resets the statistics. If the metrics are reset as well, that has to be done first.
+    pub fn reset(&self) {
+        self.packets_received.store(0, Relaxed);
+        self.packets_sent.store(0, Relaxed);
+        self.latency_min_ms.store(u64::MAX, Relaxed);
+        self.latency_max_ms.store(0, Relaxed);
+        let (count, sum) = self.latencies();
+        self.latency_before.0.store(count, Relaxed);
+        self.latency_before.1.store(sum, Relaxed);
+        for size in [&self.response_last, &self.response_min, &self.response_max] {
+            size.store(-1, Relaxed);
+        }
+    }
+}
+
+/// The counter of an operation. As in Apache, operations that differ only in their arguments share one.
+const fn operation_counter(op: OpCode) -> Option<Counter> {
+    Some(match op {
+        OpCode::ADD_WATCH => Counter::op_count_add_watch,
+        OpCode::CHECK | OpCode::CHECK_NOT_EXISTS | OpCode::CHECK_STAT => Counter::op_count_check,
+        OpCode::CHECK_WATCHES => Counter::op_count_check_watches,
+        OpCode::CLOSE_SESSION => Counter::op_count_close_session,
+        OpCode::CREATE
+        | OpCode::CREATE2
+        | OpCode::CREATE_CONTAINER
+        | OpCode::CREATE_TTL
+        | OpCode::CREATE_IF_NOT_EXISTS => Counter::op_count_create,
+        OpCode::CREATE_SESSION => Counter::op_count_create_session,
+        OpCode::DELETE | OpCode::DELETE_CONTAINER | OpCode::TRY_REMOVE | OpCode::REMOVE_RECURSIVE => {
+            Counter::op_count_delete
+        }
+        OpCode::EXISTS => Counter::op_count_exists,
+        OpCode::GET_ACL => Counter::op_count_get_acl,
+        OpCode::GET_ALL_CHILDREN_NUMBER => Counter::op_count_get_all_children_number,
+        OpCode::GET_CHILDREN
+        | OpCode::GET_CHILDREN2
+        | OpCode::FILTERED_LIST
+        | OpCode::LIST_WITH_STATS_AND_DATA
+        | OpCode::LIST_RECURSIVE
+        | OpCode::LIST_WITH_OPTIONS => Counter::op_count_get_children,
+        OpCode::GET_DATA => Counter::op_count_get_data,
+        OpCode::GET_EPHEMERALS => Counter::op_count_get_ephemerals,
+        OpCode::MULTI => Counter::op_count_multi,
+        OpCode::MULTI_READ => Counter::op_count_multi_read,
+        OpCode::PING => Counter::op_count_ping,
+        OpCode::RECONFIG => Counter::op_count_reconfig,
+        OpCode::REMOVE_WATCHES => Counter::op_count_remove_watches,
+        OpCode::SET_ACL => Counter::op_count_set_acl,
+        OpCode::SET_DATA => Counter::op_count_set_data,
+        OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => Counter::op_count_set_watches,
+        OpCode::SYNC => Counter::op_count_sync,
+        OpCode::WHO_AM_I => Counter::op_count_who_am_i,
+        _ => return None,
+    })
+}
+
+/// The statistics of one connection (ops-surface.md 1.5).
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ConnectionStatistics {
+    /// Received frames.
+    pub received: u64,
+    /// Sent frames.
+    pub sent: u64,
+    /// The operation of the last request; `None` before the first.
+    pub last_op: Option<OpCode>,
+    /// The xid of the last request. Negative ones are not shown.
+    pub last_cxid: i32,
+    /// The zxid in the last reply.
+    pub last_zxid: i64,
+    /// When the last reply was sent, steady clock, ms.
+    pub last_response_ms: u64,
+    /// How long the last request took, ms.
+    pub last_latency_ms: u32,
+    /// The shortest, ms.
+    pub min_latency_ms: u32,
+    /// The longest, ms.
+    pub max_latency_ms: u32,
+    /// The sum over all requests, ms.
+    pub sum_latency_ms: u64,
+    /// Answered requests.
+    pub count: u64,
+}
+
+impl ConnectionStatistics {
+    /// Counts an answered request.
+    pub(super) fn count_reply(&mut self, op: OpCode, xid: i32, zxid: i64, now_ms: u64, latency_ms: u64) {
+        self.sent += 1;
+        self.last_op = Some(op);
+        self.last_cxid = xid;
+        self.last_zxid = zxid;
+        self.last_response_ms = now_ms;
+        let told_ms = u32::try_from(latency_ms).unwrap_or(u32::MAX);
+        self.last_latency_ms = told_ms;
+        self.min_latency_ms = if self.count == 0 { told_ms } else { self.min_latency_ms.min(told_ms) };
+        self.max_latency_ms = self.max_latency_ms.max(told_ms);
+        self.sum_latency_ms += latency_ms;
+        self.count += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn latencies_count_reads_and_updates_since_the_last_reset() {
+        let metrics = Arc::new(Metrics::default());
+        let statistics = ServerStatistics::new(Arc::clone(&metrics));
+        let told = || {
+            let Latency { min_ms, mean_ms, max_ms } = statistics.latency();
+            (min_ms, mean_ms, max_ms)
+        };
+        assert_eq!(told(), (0, 0.0, 0));
+        statistics.count_reply(9, Some(AdvancedSummary::readlatency), 1);
+        statistics.count_reply(9, Some(AdvancedSummary::updatelatency), 6);
+        statistics.count_reply(9, None, 100);
+        assert_eq!((told(), statistics.packets_sent()), ((1, 3.5, 6), 3));
+        statistics.reset();
+        assert_eq!((told(), metrics.advanced(AdvancedSummary::readlatency).count()), ((0, 0.0, 0), 1));
+        statistics.count_reply(9, Some(AdvancedSummary::readlatency), 2);
+        assert_eq!(told(), (2, 2.0, 2));
+        metrics.reset();
+        statistics.reset();
+        statistics.count_reply(9, Some(AdvancedSummary::readlatency), 4);
+        assert_eq!((told(), metrics.advanced(AdvancedSummary::readlatency).sum()), ((4, 4.0, 4), 4));
+    }
+}

@@ -1,0 +1,160 @@
+//! Limits the bytes of answers and events that all clients together leave unread. One client may leave much for a
+//! while, for example after many events or a long list. If all clients did so at once, the memory of the machine would
+//! not be enough.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::task::Waker;
+
+use parking_lot::Mutex;
+
+use super::client_connection::ClientConnection;
+use crate::wire::ids::ConnectionId;
+
+/// Connections with fewer unread bytes are not counted. There can be very many of them, and usually the next write to
+/// the socket sends everything.
+pub const UNREAD_COUNTED_BYTES_MIN: usize = 16 << 10;
+
+/// Counts the unread bytes of the connections that have many of them.
+pub struct UnreadAnswers {
+    /// `unreadAnswersMaxBytes`.
+    max: AtomicUsize,
+    total: AtomicUsize,
+    holders: Mutex<HashMap<ConnectionId, Holder>>,
+}
+
+struct Holder {
+    connection: Arc<ClientConnection>,
+    bytes: usize,
+}
+
+/// Leaves out the connections: their own output contains this value.
+impl fmt::Debug for UnreadAnswers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("UnreadAnswers").field("max", &self.max).field("total", &self.total).finish_non_exhaustive()
+    }
+}
+
+impl Default for UnreadAnswers {
+    fn default() -> Self {
+        Self { max: AtomicUsize::new(usize::MAX), total: AtomicUsize::new(0), holders: Mutex::default() }
+    }
+}
+
+impl UnreadAnswers {
+    /// Sets the limit.
+    pub fn limit(&self, bytes: usize) {
+        self.max.store(bytes, Relaxed);
+    }
+
+    /// The unread bytes of the counted connections.
+    #[must_use]
+    pub fn total(&self) -> usize {
+        self.total.load(Relaxed)
+    }
+
+    /// Sets the unread bytes of a connection. The caller must not hold the lock of any connection, because some may
+    /// have to be closed.
+    pub fn set(&self, connection: &Arc<ClientConnection>, bytes: usize, wake: &mut Vec<Waker>) {
+        self.count(connection, |_| bytes);
+        self.close_largest(wake);
+    }
+
+    /// Sets the unread bytes of a connection if they are more than the known ones. `bytes` does not include what is
+    /// already being written to the socket.
+    pub(super) fn raise(&self, connection: &Arc<ClientConnection>, bytes: usize, wake: &mut Vec<Waker>) {
+        if bytes >= UNREAD_COUNTED_BYTES_MIN {
+            self.count(connection, |known| known.max(bytes));
+            self.close_largest(wake);
+        }
+    }
+
+    /// Removes a connection from the count.
+    pub fn forget(&self, connection: ConnectionId) {
+        if self.total() > 0
+            && let Some(holder) = self.holders.lock().remove(&connection)
+        {
+            self.total.fetch_sub(holder.bytes, Relaxed);
+        }
+    }
+
+    fn count(&self, connection: &Arc<ClientConnection>, bytes: impl FnOnce(usize) -> usize) {
+        let mut holders = self.holders.lock();
+        let holder =
+            holders.entry(connection.id).or_insert_with(|| Holder { connection: Arc::clone(connection), bytes: 0 });
+        let before = holder.bytes;
+        holder.bytes = bytes(before);
+        // Changed under the lock, so that the total never becomes smaller than the amounts that are subtracted later.
+        self.total.fetch_add(holder.bytes, Relaxed);
+        self.total.fetch_sub(before, Relaxed);
+    }
+
+    /// If the limit is exceeded, closes the connections with the most unread bytes, until an eighth of the limit is
+    /// free.
+    fn close_largest(&self, wake: &mut Vec<Waker>) {
+        let max = self.max.load(Relaxed);
+        if self.total() <= max {
+            return;
+        }
+        let closed = self.take_largest(max - max / 8);
+        for Holder { connection, bytes } in &closed {
+            tracing::debug!(client = %connection.address(), bytes, "closing a connection with many unread bytes");
+            wake.extend(connection.lock().cut());
+        }
+        if let Some(most) = closed.first() {
+            tracing::warn!(
+                limit = max,
+                connections = closed.len(),
+                bytes = closed.iter().map(|holder| holder.bytes).sum::<usize>(),
+                largest = %most.connection.address(),
+                "clients leave more unread than unreadAnswersMaxBytes allows: the connections that hold most are closed; look \
+                 why these clients do not read, or raise the limit if there is memory for it"
+            );
+        }
+    }
+
+    fn take_largest(&self, enough: usize) -> Vec<Holder> {
+        let mut holders = self.holders.lock();
+        let mut by_size: Vec<_> = holders.iter().map(|(id, holder)| (holder.bytes, *id)).collect();
+        by_size.sort_unstable_by(|one, other| other.cmp(one));
+        let mut taken = Vec::new();
+        for (bytes, id) in by_size {
+            if self.total() <= enough {
+                break;
+            }
+            self.total.fetch_sub(bytes, Relaxed);
+            taken.extend(holders.remove(&id));
+        }
+        taken
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::pipeline::{ConnectionPhase, ServerStatistics};
+
+    fn connection(id: u64) -> Arc<ClientConnection> {
+        ClientConnection::new(ConnectionId(id), ([127, 0, 0, 1], 1).into(), 0, Arc::new(ServerStatistics::default()))
+    }
+
+    #[test]
+    fn connections_with_the_most_unread_bytes_are_closed_above_the_limit() {
+        let (unread, connections, mut wake) = (UnreadAnswers::default(), [1, 2, 3, 4].map(connection), Vec::new());
+        unread.limit(100 * UNREAD_COUNTED_BYTES_MIN);
+        let closed = || connections.each_ref().map(|connection| connection.lock().phase() == ConnectionPhase::Closing);
+        for (connection, share) in connections.iter().zip([20, 40, 30, 10]) {
+            unread.raise(connection, share * UNREAD_COUNTED_BYTES_MIN, &mut wake);
+        }
+        assert_eq!((unread.total(), closed()), (100 * UNREAD_COUNTED_BYTES_MIN, [false; 4]));
+        unread.raise(&connections[3], 5 * UNREAD_COUNTED_BYTES_MIN, &mut wake);
+        assert_eq!(unread.total(), 100 * UNREAD_COUNTED_BYTES_MIN, "a smaller number changes nothing");
+        unread.set(&connections[3], 11 * UNREAD_COUNTED_BYTES_MIN, &mut wake);
+        assert_eq!((unread.total(), closed()), (61 * UNREAD_COUNTED_BYTES_MIN, [false, true, false, false]));
+        unread.forget(connections[1].id);
+        unread.forget(connections[0].id);
+        assert_eq!(unread.total(), 41 * UNREAD_COUNTED_BYTES_MIN);
+    }
+}

@@ -1,0 +1,532 @@
+//! Recovery: the newest good snapshot is loaded, and then every txn that the log has after it (storage.md 7).
+//!
+//! The disk changes only after everything was read and found good. Then traces of a crash are removed: an incomplete
+//! last record is cut off, a log file without content is deleted. Damage that a crash does not explain is an error: the
+//! server does not start, the files stay as they are, and the message tells the operator what to do.
+
+use std::fmt;
+use std::io;
+
+use super::compression::Compression;
+use super::disk::{Dir, Disk};
+use super::durable::Durable;
+use super::last_logged::{LAST_LOGGED_FILE, LastLogged, read_last_logged, remove_last_logged, write_incomplete};
+use super::log_files::{LogFile, LogWalk, Tail, TailKind, files_to_replay, list_logs};
+use super::snapshot::{SnapshotError, Trailer, read_snapshot};
+use super::snapshot_body::SnapshotSink;
+use super::snapshot_files::{SnapshotFile, list_snapshots, looks_complete};
+use super::txn_log::{BODY_BYTES_MAX_DEFAULT, HEADER_LENGTH, LogError, LogFault};
+use crate::wire::ids::Zxid;
+use crate::wire::txn::LogEntry;
+
+/// Receives the database that recovery reads.
+pub trait RecoveryTarget: SnapshotSink {
+    /// Returns to an empty database with the built-in znodes and no session. Called first, and again after a snapshot
+    /// turned out to be damaged.
+    fn reset(&mut self);
+
+    /// The whole snapshot of `zxid` was read and is good.
+    fn snapshot_loaded(&mut self, zxid: Zxid, trailer: &Trailer);
+
+    /// Applies one txn by the rules for replay (storage.md 5). `body` is the same entry as it is in the log.
+    ///
+    /// # Errors
+    /// Why the txn cannot be applied. The server must not start then.
+    fn apply(&mut self, entry: &LogEntry<'_>, body: &[u8]) -> Result<(), String>;
+}
+
+/// The settings of recovery.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RecoveryOptions {
+    /// `zookeeper.db.autocreate`: an empty directory counts as a new database, not as a lost one.
+    pub autocreate: bool,
+    /// `zookeeper.snapshot.trust.empty`: if there are logs and no snapshot, the logs are replayed from an empty tree.
+    pub trust_empty_snapshot: bool,
+    /// The longest txn in bytes: jute.maxbuffer and its extra size.
+    pub body_bytes_max: usize,
+    /// Whether the server is a member of an ensemble. A member gets txns that it has lost from a leader. A standalone
+    /// server must not start without them.
+    pub is_ensemble_member: bool,
+}
+
+impl Default for RecoveryOptions {
+    fn default() -> Self {
+        Self {
+            autocreate: true,
+            trust_empty_snapshot: false,
+            body_bytes_max: BODY_BYTES_MAX_DEFAULT,
+            is_ensemble_member: false,
+        }
+    }
+}
+
+/// The result of recovery.
+#[derive(Debug)]
+pub struct Recovered {
+    /// The last txn of the snapshot or the log, committed or not. It goes into votes and FOLLOWERINFO. -1 for
+    /// [`DatabaseOrigin::Lost`].
+    pub last_zxid: Zxid,
+    /// The proof that all of it is on stable storage: recovery has flushed the files that it has read.
+    pub durable: Durable,
+    /// What the txns were applied to.
+    pub origin: DatabaseOrigin,
+    /// How many txns were replayed.
+    pub replayed: u64,
+    /// What operators should know.
+    pub notes: Vec<RecoveryNote>,
+}
+
+/// What the txns of the log were applied to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum DatabaseOrigin {
+    /// A snapshot.
+    Snapshot(SnapshotFile, Trailer),
+    /// A new database. The caller writes `snapshot.0` now and then calls [`remove_initialize_marker`].
+    New,
+    /// The directory is empty and had a database once, perhaps; or txns are missing that were logged. The server must
+    /// not vote. It can only join an existing leader.
+    Lost,
+    /// An empty tree, because a setting says so and there are only logs. The caller writes a snapshot after the
+    /// election, even after a DIFF.
+    TrustedLogs,
+}
+
+/// Something that operators should know.
+#[derive(Debug)]
+pub enum RecoveryNote {
+    /// The last bytes of a snapshot are not those of a complete one.
+    SnapshotIncomplete(String),
+    /// A snapshot is damaged, and an older one was loaded.
+    SnapshotDamaged(SnapshotError),
+    /// A log file without content was removed.
+    BlankLogRemoved(String),
+    /// The last record of the log was incomplete or damaged, and was cut off.
+    TailCut(Tail),
+    /// There are other bytes after the padding of a log file. They were left there and are not read.
+    HoleLeft(Tail),
+    /// There is an `initialize` marker.
+    MarkerFound,
+    /// See [`DatabaseOrigin::Lost`]: there are no files.
+    NotVoting,
+    /// See [`DatabaseOrigin::Lost`]: txns are missing that were logged.
+    TxnsMissing(MissingTxns),
+    /// Txns are missing that were logged, and there is an `initialize` marker.
+    LossAccepted(MissingTxns),
+    /// [`LAST_LOGGED_FILE`] cannot be parsed.
+    LastLoggedDamaged,
+    /// See [`DatabaseOrigin::TrustedLogs`].
+    EmptySnapshotTrusted,
+}
+
+impl RecoveryNote {
+    /// Whether it is logged as a warning.
+    #[must_use]
+    pub const fn is_warning(&self) -> bool {
+        !matches!(self, RecoveryNote::MarkerFound)
+    }
+}
+
+impl fmt::Display for RecoveryNote {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RecoveryNote::SnapshotIncomplete(name) => write!(f, "skipped {name}: it is not complete"),
+            RecoveryNote::SnapshotDamaged(error) => write!(f, "skipped a damaged snapshot: {error}"),
+            RecoveryNote::BlankLogRemoved(name) => write!(f, "removed {name}: it has no txn"),
+            RecoveryNote::TailCut(Tail { file, offset, kind: TailKind::BadRecord }) => {
+                write!(
+                    f,
+                    "cut {file} at {offset}: its last txn has a wrong checksum or length, so it was never acknowledged"
+                )
+            }
+            RecoveryNote::TailCut(Tail { file, offset, .. }) => {
+                write!(f, "cut {file} at {offset}: its last txn is incomplete, so it was never acknowledged")
+            }
+            RecoveryNote::HoleLeft(Tail { file, offset, .. }) => {
+                write!(f, "{file} has bytes after its end at {offset}: they are from a write that was never finished, and are ignored")
+            }
+            RecoveryNote::MarkerFound => f.write_str("found the file initialize: this server may vote with an empty database"),
+            RecoveryNote::NotVoting => f.write_str(
+                "no snapshot and no log, zookeeper.db.autocreate is false, and neither dataDir nor dataLogDir holds a file \
+                 named initialize: not voting before a leader has sent the database",
+            ),
+            RecoveryNote::TxnsMissing(missing) => write!(
+                f,
+                "{missing}: not voting before a leader has sent the database; if no other member has it either, restore the \
+                 missing files, or create an empty file named initialize in dataDir and restart, to go on without these txns"
+            ),
+            RecoveryNote::LossAccepted(missing) => {
+                write!(f, "{missing}: the server goes on without them, because there is a file named initialize")
+            }
+            RecoveryNote::LastLoggedDamaged => write!(
+                f,
+                "{LAST_LOGGED_FILE} cannot be parsed, so the server cannot tell whether txns are missing; it writes the file again"
+            ),
+            RecoveryNote::EmptySnapshotTrusted => f.write_str(
+                "there is no snapshot: the logs are replayed from an empty tree, because zookeeper.snapshot.trust.empty is \
+                 set; remove this setting after the first start",
+            ),
+        }
+    }
+}
+
+/// Txns that this server has logged and that are not in its files.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MissingTxns {
+    /// The last txn that the server had logged at least.
+    pub last: LastLogged,
+    /// The last txn that is in the files.
+    pub found: Zxid,
+}
+
+impl fmt::Display for MissingTxns {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { last: LastLogged { zxid, data_log_dir, .. }, found } = self;
+        write!(f, "this server had logged at least up to {zxid}, and its snapshots and logs lead to {found} only")?;
+        if data_log_dir.is_empty() { Ok(()) } else { write!(f, " (its dataLogDir was {data_log_dir})") }
+    }
+}
+
+/// Why a server must not start. What an operator can do depends on the server: see `node::ServerError`.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoveryError {
+    /// The disk reports an error.
+    #[error("cannot read the data directories: {0}")]
+    Io(#[from] io::Error),
+    /// The log is damaged, or a part of it is missing.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// Files are missing, and there is no other server that can send them.
+    #[error("{0}")]
+    Missing(MissingTxns),
+    /// A txn cannot be applied to the tree.
+    #[error("cannot apply txn {zxid} at {file}:{offset}: {reason}")]
+    Apply {
+        /// The log file.
+        file: String,
+        /// The start of its record in the file, in bytes.
+        offset: u64,
+        /// The zxid of the txn.
+        zxid: Zxid,
+        /// Why it cannot be applied.
+        reason: String,
+    },
+    /// There is a log and no snapshot to which it can be applied.
+    #[error("there is {log} and no snapshot: the database before this log is missing")]
+    LogWithoutSnapshot {
+        /// The oldest log.
+        log: String,
+    },
+    /// A complete snapshot is damaged, and the log does not have all its txns.
+    #[error("snapshot.{:x} is damaged, and the log does not lead there from {last_found}", snapshot.0)]
+    LostWithSnapshot {
+        /// The zxid of the damaged snapshot.
+        snapshot: Zxid,
+        /// The last txn before it that was found.
+        last_found: Zxid,
+    },
+    /// There are snapshots, and none of them is good.
+    #[error("none of the {} newest snapshots can be loaded: {}", tried.len(), Joined(tried))]
+    NoGoodSnapshot {
+        /// Each snapshot with its damage.
+        tried: Vec<RecoveryNote>,
+    },
+}
+
+struct Joined<'a>(&'a [RecoveryNote]);
+
+impl fmt::Display for Joined<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (i, note) in self.0.iter().enumerate() {
+            if i > 0 {
+                f.write_str(", ")?;
+            }
+            note.fmt(f)?;
+        }
+        Ok(())
+    }
+}
+
+/// Reads the database from disk into `target`.
+///
+/// # Errors
+/// Why the server must not start. The disk is then unchanged.
+pub fn recover(
+    disk: &dyn Disk,
+    options: &RecoveryOptions,
+    target: &mut impl RecoveryTarget,
+) -> Result<Recovered, RecoveryError> {
+    let marker = has_marker(disk)?;
+    let mut notes = Vec::new();
+    if marker {
+        notes.push(RecoveryNote::MarkerFound);
+    }
+    target.reset();
+    let mut damaged = Vec::new();
+    let mut origin = match load_snapshot(disk, LAST, target, &mut notes, &mut damaged)? {
+        Some((file, trailer)) => DatabaseOrigin::Snapshot(file, trailer),
+        None => without_snapshot(disk, options, marker)?,
+    };
+    let mut log = match &origin {
+        DatabaseOrigin::Snapshot(file, _) => replay(disk, options.body_bytes_max, (file.zxid, LAST, &damaged), target)?,
+        DatabaseOrigin::TrustedLogs => replay(disk, options.body_bytes_max, (Zxid::ZERO, LAST, &damaged), target)?,
+        DatabaseOrigin::New => Replayed::nothing(Zxid::ZERO),
+        DatabaseOrigin::Lost => Replayed::nothing(Zxid(-1)),
+    };
+    if has_lost_txns(disk, options, marker, log.last, &mut notes)? {
+        target.reset();
+        (origin, log.last, log.count) = (DatabaseOrigin::Lost, Zxid(-1), 0);
+    } else if origin == DatabaseOrigin::Lost {
+        notes.push(RecoveryNote::NotVoting);
+    }
+    let (last_zxid, replayed) = (log.last, log.count);
+    match &origin {
+        DatabaseOrigin::Snapshot(file, _) => disk.sync_file(Dir::Snapshots, &file.name)?,
+        DatabaseOrigin::TrustedLogs => notes.push(RecoveryNote::EmptySnapshotTrusted),
+        DatabaseOrigin::Lost | DatabaseOrigin::New => {}
+    }
+    for file in log.mend(disk, &mut notes)? {
+        disk.sync_file(Dir::Logs, &file.name)?;
+    }
+    // If a process is killed between a rename and the flush of the directory, a power failure can still undo the
+    // rename. This concerns logs, snapshots and epoch files.
+    disk.sync_dir(Dir::Snapshots)?;
+    disk.sync_dir(Dir::Logs)?;
+    // The marker of a new database stays until the first snapshot is written.
+    if marker && origin != DatabaseOrigin::New {
+        remove_initialize_marker(disk)?;
+    }
+    Ok(Recovered { last_zxid, durable: Durable::after_flush(last_zxid), origin, replayed, notes })
+}
+
+/// Compares the end of the database with [`LAST_LOGGED_FILE`]. Returns whether txns are missing, so that this server
+/// must wait for the database of a leader.
+fn has_lost_txns(
+    disk: &dyn Disk,
+    options: &RecoveryOptions,
+    marker: bool,
+    found: Zxid,
+    notes: &mut Vec<RecoveryNote>,
+) -> Result<bool, RecoveryError> {
+    let recorded = read_last_logged(disk)?;
+    if recorded.damaged {
+        notes.push(RecoveryNote::LastLoggedDamaged);
+    }
+    let Some(last) = recorded.last.filter(|last| last.zxid > found) else { return Ok(false) };
+    // If an Apache server has truncated the log, it has also written a snapshot.
+    if found > Zxid::ZERO && last.is_outdated(disk)? {
+        remove_last_logged(disk)?;
+        return Ok(false);
+    }
+    let missing = MissingTxns { last, found: found.max(Zxid::ZERO) };
+    if marker {
+        remove_last_logged(disk)?;
+        notes.push(RecoveryNote::LossAccepted(missing));
+        return Ok(false);
+    }
+    if !options.is_ensemble_member {
+        return Err(RecoveryError::Missing(missing));
+    }
+    write_incomplete(disk, &missing.last)?;
+    notes.push(RecoveryNote::TxnsMissing(missing));
+    Ok(true)
+}
+
+fn has_marker(disk: &dyn Disk) -> io::Result<bool> {
+    for dir in MARKER_DIRS {
+        if disk.names(dir)?.iter().any(|name| name == MARKER) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Removes the `initialize` marker, if there is one.
+///
+/// # Errors
+/// Errors of the disk.
+pub fn remove_initialize_marker(disk: &dyn Disk) -> io::Result<()> {
+    for dir in MARKER_DIRS {
+        match disk.remove(dir, MARKER) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+            Ok(()) => disk.sync_dir(dir)?,
+        }
+    }
+    Ok(())
+}
+
+/// Loads the newest good snapshot that has no txn after `until`. Returns `None` if there is none, or only the very first
+/// one, `snapshot.0`, and that is unfinished or damaged. Adds complete snapshots that are damaged to `damaged`. An
+/// incomplete snapshot is the trace of a crash: no server has relied on its content.
+pub(super) fn load_snapshot(
+    disk: &dyn Disk,
+    until: Zxid,
+    target: &mut impl RecoveryTarget,
+    notes: &mut Vec<RecoveryNote>,
+    damaged: &mut Vec<Zxid>,
+) -> Result<Option<(SnapshotFile, Trailer)>, RecoveryError> {
+    let (mut skipped, mut tried) = (Vec::new(), 0);
+    let mut unfinished = Zxid::ZERO;
+    for file in list_snapshots(disk)?.into_iter().filter(|file| file.zxid <= until) {
+        if tried == SNAPSHOTS_TRIED_MAX {
+            break;
+        }
+        if !looks_complete(disk, &file)? {
+            unfinished = unfinished.max(file.zxid);
+            skipped.push(RecoveryNote::SnapshotIncomplete(file.name));
+            continue;
+        }
+        tried += 1;
+        let source = disk.open(Dir::Snapshots, &file.name, 0)?;
+        if file.compression == Compression::Plain {
+            target.expect_bytes(disk.size(Dir::Snapshots, &file.name)?);
+        }
+        match read_snapshot(source, file.compression, &file.name, target) {
+            // An Apache server went on writing while it wrote this snapshot.
+            Ok(trailer) if trailer.end_zxid().is_some_and(|end| end > until) => target.reset(),
+            Ok(trailer) => {
+                target.snapshot_loaded(file.zxid, &trailer);
+                notes.append(&mut skipped);
+                return Ok(Some((file, trailer)));
+            }
+            Err(error) => {
+                skipped.push(RecoveryNote::SnapshotDamaged(error));
+                damaged.push(file.zxid);
+                target.reset();
+            }
+        }
+    }
+    // The content of `snapshot.0` is known: it is the empty database.
+    if damaged.iter().all(|zxid| *zxid == Zxid::ZERO) && unfinished == Zxid::ZERO {
+        notes.append(&mut skipped);
+        return Ok(None);
+    }
+    Err(RecoveryError::NoGoodSnapshot { tried: skipped })
+}
+
+/// The cases of storage.md 7 without a snapshot.
+fn without_snapshot(disk: &dyn Disk, options: &RecoveryOptions, marker: bool) -> Result<DatabaseOrigin, RecoveryError> {
+    match list_logs(disk)?.into_iter().next() {
+        Some(_) if options.trust_empty_snapshot => Ok(DatabaseOrigin::TrustedLogs),
+        Some(log) => Err(RecoveryError::LogWithoutSnapshot { log: log.name }),
+        None if marker || options.autocreate => Ok(DatabaseOrigin::New),
+        None => Ok(DatabaseOrigin::Lost),
+    }
+}
+
+/// The result of the replay of the log.
+pub(super) struct Replayed {
+    /// The files that were read.
+    files: Vec<LogFile>,
+    /// The files without content after them.
+    blank: Vec<LogFile>,
+    /// How the last file ends.
+    tail: Option<Tail>,
+    /// The last txn that was replayed, or that of the snapshot if there was none.
+    pub(super) last: Zxid,
+    /// How many txns were replayed.
+    pub(super) count: u64,
+}
+
+impl Replayed {
+    const fn nothing(last: Zxid) -> Self {
+        Self { files: Vec::new(), blank: Vec::new(), tail: None, last, count: 0 }
+    }
+
+    /// Removes the traces of a crash. Returns the files that are still there.
+    fn mend(mut self, disk: &dyn Disk, notes: &mut Vec<RecoveryNote>) -> io::Result<Vec<LogFile>> {
+        for log in self.blank {
+            disk.remove(Dir::Logs, &log.name)?;
+            disk.sync_dir(Dir::Logs)?;
+            notes.push(RecoveryNote::BlankLogRemoved(log.name));
+        }
+        let Some(tail) = self.tail else { return Ok(self.files) };
+        mend(disk, &tail)?;
+        if tail.offset <= HEADER_LENGTH as u64 && tail.needs_cut() {
+            self.files.pop();
+        }
+        match tail.kind {
+            TailKind::Clean => {}
+            TailKind::Hole => notes.push(RecoveryNote::HoleLeft(tail)),
+            TailKind::Torn | TailKind::BadRecord => notes.push(RecoveryNote::TailCut(tail)),
+        }
+        Ok(self.files)
+    }
+}
+
+/// Applies the txns after `done`, up to `until`.
+///
+/// A damaged snapshot can be one that a leader has sent. Then txns are missing in the log at that place, and between
+/// two epochs the zxids do not show the gap.
+pub(super) fn replay(
+    disk: &dyn Disk,
+    body_bytes_max: usize,
+    (done, until, damaged): (Zxid, Zxid, &[Zxid]),
+    target: &mut impl RecoveryTarget,
+) -> Result<Replayed, RecoveryError> {
+    let (files, blank) = files_to_replay(disk, done)?;
+    let mut walk = LogWalk::new(disk, &files, done, body_bytes_max);
+    let (mut last, mut count) = (done, 0);
+    // Fails if a damaged snapshot is between two txns that do not follow each other for certain.
+    let refuse_gap = |previous: Zxid, next: Option<Zxid>| match damaged.iter().find(|snapshot| {
+        let has_no_gap = next.is_some_and(|next| next <= **snapshot || previous.epoch() == next.epoch());
+        previous < **snapshot && !has_no_gap
+    }) {
+        Some(snapshot) => Err(RecoveryError::LostWithSnapshot { snapshot: *snapshot, last_found: previous }),
+        None => Ok(()),
+    };
+    while let Some(zxid) = walk.advance()? {
+        refuse_gap(last, Some(zxid))?;
+        if zxid > until {
+            return Ok(Replayed { files, blank, tail: None, last, count });
+        }
+        apply(&walk, zxid, target)?;
+        last = zxid;
+        count += 1;
+    }
+    refuse_gap(last, None)?;
+    let tail = walk.into_tail();
+    Ok(Replayed { files, blank, tail, last, count })
+}
+
+fn apply(walk: &LogWalk<'_>, zxid: Zxid, target: &mut impl RecoveryTarget) -> Result<(), RecoveryError> {
+    let entry =
+        LogEntry::decode(walk.body()).map_err(|error| LogFault::Record(error).at(walk.file(), walk.offset()))?;
+    target.apply(&entry, walk.body()).map_err(|reason| RecoveryError::Apply {
+        file: walk.file().to_owned(),
+        offset: walk.offset(),
+        zxid,
+        reason,
+    })
+}
+
+/// Cuts off an incomplete or damaged last record, which was never acknowledged. A file without any other record is
+/// removed.
+fn mend(disk: &dyn Disk, tail: &Tail) -> io::Result<()> {
+    if !tail.needs_cut() {
+        return Ok(());
+    }
+    if tail.offset > HEADER_LENGTH as u64 {
+        return disk.truncate(Dir::Logs, &tail.file, tail.offset);
+    }
+    disk.remove(Dir::Logs, &tail.file)?;
+    disk.sync_dir(Dir::Logs)
+}
+
+impl Tail {
+    const fn needs_cut(&self) -> bool {
+        matches!(self.kind, TailKind::Torn | TailKind::BadRecord)
+    }
+}
+
+/// Later than every txn.
+pub(super) const LAST: Zxid = Zxid(i64::MAX);
+const MARKER: &str = "initialize";
+/// zkServer-initialize.sh puts the marker into dataDir, and the server of Apache looks for it in dataLogDir.
+const MARKER_DIRS: [Dir; 2] = [Dir::DataRoot, Dir::LogRoot];
+/// The same number as in Apache (storage.md 3.3).
+const SNAPSHOTS_TRIED_MAX: usize = 100;
+
+#[cfg(test)]
+#[path = "recovery_tests.rs"]
+mod tests;

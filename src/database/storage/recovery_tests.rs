@@ -1,0 +1,455 @@
+//! The cases of the table in storage.md 7, on a disk in memory.
+
+use super::*;
+use crate::database::storage::MemoryDisk;
+use crate::database::storage::compression::Compression;
+use crate::database::storage::last_logged::{LAST_LOGGED_FILE, write_last_logged};
+use crate::database::storage::snapshot_body::{put_count, put_terminator, put_znode};
+use crate::database::storage::snapshot_files::write_snapshot;
+use crate::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot};
+use crate::database::storage::txn_log::{RECORD_OVERHEAD, put_header, put_record};
+use crate::database::tree::StoredStat;
+use crate::wire::ids::SessionId;
+use crate::wire::proto::{AclBytes, ErrorCode, OpCode};
+use crate::wire::txn::{Txn, TxnHeader};
+
+/// Records the calls.
+#[derive(Default)]
+struct Told {
+    resets: usize,
+    nodes: usize,
+    loaded: Option<Zxid>,
+    applied: Vec<i64>,
+    refuses: Option<i64>,
+}
+
+impl SnapshotSink for Told {
+    fn session(&mut self, _: SessionId, _: i32) {}
+
+    fn acl(&mut self, _: i64, _: AclBytes<'_>) {}
+
+    fn znode(&mut self, _: &str, _: Option<&[u8]>, _: i64, _: &StoredStat) -> Result<(), String> {
+        self.nodes += 1;
+        Ok(())
+    }
+}
+
+impl RecoveryTarget for Told {
+    fn reset(&mut self) {
+        *self = Self { resets: self.resets + 1, refuses: self.refuses, ..Self::default() };
+    }
+
+    fn snapshot_loaded(&mut self, zxid: Zxid, _: &Trailer) {
+        self.loaded = Some(zxid);
+    }
+
+    fn apply(&mut self, entry: &LogEntry<'_>, body: &[u8]) -> Result<(), String> {
+        assert_eq!(LogEntry::decode(body).as_ref(), Ok(entry));
+        if self.refuses == Some(entry.header.zxid.0) {
+            return Err("no room".to_owned());
+        }
+        self.applied.push(entry.header.zxid.0);
+        Ok(())
+    }
+}
+
+fn snapshot(disk: &MemoryDisk, zxid: i64) -> String {
+    let file = SnapshotFile::new(Zxid(zxid), Compression::Plain);
+    let written = write_snapshot(disk, &file, &mut |writer| {
+        let mut body = Vec::new();
+        put_count(&mut body, 0);
+        put_count(&mut body, 0);
+        put_znode(&mut body, "", None, -1, &StoredStat::default());
+        put_terminator(&mut body);
+        writer.write_body(&body)?;
+        Ok(Trailer::default())
+    });
+    written.expect("memory");
+    file.name
+}
+
+fn record(zxid: i64) -> Vec<u8> {
+    record_of(zxid, OpCode::CREATE_SESSION, Txn::CreateSession(4000))
+}
+
+fn record_of(zxid: i64, op: OpCode, txn: Txn<'_>) -> Vec<u8> {
+    let header = TxnHeader { session: SessionId(1), cxid: 1, zxid: Zxid(zxid), time_ms: 1, op };
+    let mut body = Vec::new();
+    LogEntry { header, txn, digest: None }.encode(&mut body);
+    let mut out = Vec::new();
+    put_record(&mut out, &body);
+    out
+}
+
+fn log(disk: &MemoryDisk, zxids: &[i64]) -> String {
+    let mut bytes = Vec::new();
+    put_header(&mut bytes);
+    zxids.iter().for_each(|zxid| bytes.extend(record(*zxid)));
+    let file = LogFile::new(Zxid(zxids[0]));
+    disk.put(Dir::Logs, &file.name, bytes);
+    file.name
+}
+
+fn run(disk: &MemoryDisk, options: RecoveryOptions) -> (Told, Result<Recovered, RecoveryError>) {
+    let mut told = Told::default();
+    let recovered = recover(disk, &options, &mut told);
+    (told, recovered)
+}
+
+fn default_run(disk: &MemoryDisk) -> (Told, Result<Recovered, RecoveryError>) {
+    run(disk, RecoveryOptions::default())
+}
+
+#[test]
+fn an_empty_directory_is_new_or_lost() {
+    let (told, recovered) = default_run(&MemoryDisk::new());
+    let recovered = recovered.expect("new");
+    assert_eq!((recovered.origin, recovered.last_zxid, told.resets), (DatabaseOrigin::New, Zxid::ZERO, 1));
+
+    let careful = RecoveryOptions { autocreate: false, ..RecoveryOptions::default() };
+    let recovered = run(&MemoryDisk::new(), careful).1.expect("lost");
+    assert_eq!((recovered.origin, recovered.last_zxid), (DatabaseOrigin::Lost, Zxid(-1)));
+    assert!(matches!(recovered.notes[..], [RecoveryNote::NotVoting]));
+}
+
+#[test]
+fn the_initialize_marker_makes_an_empty_directory_new_and_is_removed() {
+    let disk = MemoryDisk::new();
+    disk.put(Dir::LogRoot, "initialize", "");
+    let careful = RecoveryOptions { autocreate: false, ..RecoveryOptions::default() };
+    let (_, recovered) = run(&disk, careful);
+    assert_eq!(recovered.expect("new").origin, DatabaseOrigin::New);
+    // Until snapshot.0 is written, a crash would lose the information of the marker.
+    assert!(disk.get(Dir::LogRoot, "initialize").is_some());
+    snapshot(&disk, 0);
+    remove_initialize_marker(&disk).expect("memory");
+    assert!(disk.get(Dir::LogRoot, "initialize").is_none());
+    assert!(matches!(run(&disk, careful).1.expect("a database").origin, DatabaseOrigin::Snapshot(..)));
+}
+
+/// zkServer-initialize.sh puts the marker into dataDir only.
+#[test]
+fn the_marker_is_found_in_either_directory() {
+    let careful = RecoveryOptions { autocreate: false, ..RecoveryOptions::default() };
+    for dir in [Dir::DataRoot, Dir::LogRoot] {
+        let disk = MemoryDisk::new();
+        disk.put(dir, "initialize", "");
+        assert_eq!(run(&disk, careful).1.expect("new").origin, DatabaseOrigin::New, "{dir:?}");
+        remove_initialize_marker(&disk).expect("memory");
+        assert!(disk.get(dir, "initialize").is_none(), "{dir:?}");
+    }
+}
+
+/// A server that has logged up to 5. It has a snapshot at 3, and the log from 4 on is in another directory.
+fn without_its_log() -> MemoryDisk {
+    let disk = MemoryDisk::new();
+    snapshot(&disk, 3);
+    write_last_logged(&disk, Zxid(5), "/logs").expect("memory");
+    disk.remove(Dir::Logs, LAST_LOGGED_FILE).expect("just written");
+    disk
+}
+
+#[test]
+fn a_standalone_server_refuses_to_start_if_logged_txns_are_missing() {
+    let disk = without_its_log();
+    let before = format!("{disk:?}");
+    let error = default_run(&disk).1.expect_err("4 and 5 are missing");
+    assert!(matches!(&error, RecoveryError::Missing(missing) if missing.found == Zxid(3)));
+    let text = error.to_string();
+    assert!(text.contains("0x5") && text.contains("0x3") && text.contains("/logs"), "{text}");
+    assert_eq!(format!("{disk:?}"), before);
+    // The log is restored.
+    log(&disk, &[4, 5, 6]);
+    assert_eq!(default_run(&disk).1.expect("whole").last_zxid, Zxid(6));
+}
+
+#[test]
+fn a_missing_newest_log_file_and_its_missing_end_are_noticed() {
+    let disk = MemoryDisk::new();
+    snapshot(&disk, 0);
+    log(&disk, &[1, 2]);
+    let newest = log(&disk, &[3]);
+    write_last_logged(&disk, Zxid(3), "/logs").expect("memory");
+    assert_eq!(default_run(&disk).1.expect("whole").last_zxid, Zxid(3));
+    disk.edit(Dir::Logs, &newest, |bytes| bytes[HEADER_LENGTH + 40] ^= 1).expect("there");
+    assert!(matches!(default_run(&disk).1, Err(RecoveryError::Missing(_))), "a crash does not damage what was flushed");
+    assert!(disk.get(Dir::Logs, &newest).is_some(), "nothing is cut then");
+    disk.edit(Dir::Logs, &newest, |bytes| bytes.truncate(7)).expect("there");
+    assert!(matches!(default_run(&disk).1, Err(RecoveryError::Missing(_))));
+    disk.remove(Dir::Logs, &newest).expect("there");
+    assert!(matches!(default_run(&disk).1, Err(RecoveryError::Missing(_))));
+}
+
+#[test]
+fn the_initialize_marker_accepts_missing_txns_once() {
+    let disk = without_its_log();
+    disk.put(Dir::DataRoot, "initialize", "");
+    let recovered = default_run(&disk).1.expect("as the operator wants");
+    assert_eq!(recovered.last_zxid, Zxid(3));
+    assert!(matches!(recovered.notes[..], [RecoveryNote::MarkerFound, RecoveryNote::LossAccepted(_)]));
+    assert_eq!(disk.get(Dir::DataRoot, "initialize"), None);
+    assert!(default_run(&disk).1.expect("nothing is missed any more").notes.is_empty());
+}
+
+#[test]
+fn a_member_of_an_ensemble_that_misses_txns_waits_for_a_leader() {
+    let member = RecoveryOptions { is_ensemble_member: true, ..RecoveryOptions::default() };
+    let disk = without_its_log();
+    let is_lost = |disk: &MemoryDisk| {
+        let (told, recovered) = run(disk, member);
+        let recovered = recovered.expect("starts");
+        assert_eq!((told.nodes, told.applied), (0, vec![]), "nobody may read what is old");
+        (recovered.origin, recovered.last_zxid, recovered.replayed) == (DatabaseOrigin::Lost, Zxid(-1), 0)
+    };
+    assert!(is_lost(&disk));
+    // The server accepts the epoch of the leader and is killed then.
+    disk.put(Dir::Snapshots, "acceptedEpoch", "7");
+    assert!(is_lost(&disk));
+    write_last_logged(&disk, Zxid(9), "/logs").expect("memory");
+    assert!(is_lost(&disk));
+    // The server gets the database of the leader.
+    snapshot(&disk, 4);
+    let plan = plan_cleanup_after_snapshot(&disk, Zxid(4), member.body_bytes_max).expect("memory");
+    carry_out(&disk, &plan).expect("memory");
+    assert_eq!(run(&disk, member).1.expect("whole").last_zxid, Zxid(4));
+}
+
+#[test]
+fn txns_that_an_apache_server_has_truncated_are_not_reported_as_missing() {
+    let disk = without_its_log();
+    disk.put(Dir::Snapshots, "acceptedEpoch", "1");
+    assert_eq!(default_run(&disk).1.expect("a later leader did not have the rest").last_zxid, Zxid(3));
+    // Apache never removes all files.
+    let disk = MemoryDisk::new();
+    write_last_logged(&disk, Zxid(5), "/logs").expect("memory");
+    disk.put(Dir::Snapshots, "acceptedEpoch", "1");
+    assert!(matches!(default_run(&disk).1, Err(RecoveryError::Missing(_))));
+}
+
+/// Apache writes a snapshot at every start, and its purge removes the logs before the oldest one.
+#[test]
+fn a_directory_that_an_apache_server_has_used_and_purged_is_complete() {
+    let disk = without_its_log();
+    disk.remove(Dir::Snapshots, "snapshot.3").expect("there");
+    snapshot(&disk, 8);
+    log(&disk, &[7, 8, 9]);
+    let (told, recovered) = default_run(&disk);
+    assert_eq!((told.applied, recovered.expect("whole").notes.len()), (vec![9], 0));
+}
+
+#[test]
+fn a_last_log_file_with_an_incomplete_header_is_removed() {
+    for length in 0..HEADER_LENGTH {
+        let disk = MemoryDisk::new();
+        snapshot(&disk, 0);
+        log(&disk, &[1, 2]);
+        let newest = log(&disk, &[3]);
+        disk.edit(Dir::Logs, &newest, |bytes| bytes.truncate(length)).expect("just written");
+        let recovered = default_run(&disk).1.expect("a crash leaves this");
+        assert_eq!(recovered.last_zxid, Zxid(2), "{length} bytes");
+        assert!(
+            matches!(&recovered.notes[..], [RecoveryNote::BlankLogRemoved(name)] if *name == newest),
+            "{length} bytes"
+        );
+        assert_eq!(disk.get(Dir::Logs, &newest), None, "{length} bytes");
+    }
+}
+
+#[test]
+fn the_txns_after_a_snapshot_are_replayed() {
+    let disk = MemoryDisk::new();
+    snapshot(&disk, 3);
+    log(&disk, &[1, 2]);
+    log(&disk, &[3, 4, 5]);
+    log(&disk, &[6]);
+    let (told, recovered) = default_run(&disk);
+    let recovered = recovered.expect("good");
+    assert_eq!((told.loaded, told.applied), (Some(Zxid(3)), vec![4, 5, 6]));
+    assert_eq!((recovered.last_zxid, recovered.replayed, recovered.durable.zxid()), (Zxid(6), 3, Zxid(6)));
+    assert!(recovered.notes.is_empty());
+}
+
+#[test]
+fn a_log_that_ends_before_the_snapshot_adds_nothing() {
+    let disk = MemoryDisk::new();
+    snapshot(&disk, 9);
+    log(&disk, &[1, 2, 3]);
+    assert_eq!(default_run(&disk).1.expect("good").last_zxid, Zxid(9));
+}
+
+#[test]
+fn if_the_newest_snapshot_is_damaged_the_older_one_and_more_of_the_log_are_used() {
+    let disk = MemoryDisk::new();
+    snapshot(&disk, 1);
+    let newest = snapshot(&disk, 3);
+    disk.edit(Dir::Snapshots, &newest, |bytes| bytes[50] ^= 1).expect("just written");
+    log(&disk, &[1, 2, 3, 4]);
+    let (told, recovered) = default_run(&disk);
+    assert_eq!((told.resets, told.nodes, told.loaded, told.applied), (2, 1, Some(Zxid(1)), vec![2, 3, 4]));
+    assert!(matches!(recovered.expect("good").notes[..], [RecoveryNote::SnapshotDamaged(_)]));
+}
+
+#[test]
+fn a_damaged_snapshot_with_txns_that_the_log_lacks_is_refused() {
+    let epoch = |epoch: i64| epoch << 32;
+    let refused = |txns: &[i64], bad: i64| {
+        let disk = MemoryDisk::new();
+        snapshot(&disk, epoch(1) + 1);
+        let newest = snapshot(&disk, bad);
+        disk.edit(Dir::Snapshots, &newest, |bytes| bytes[50] ^= 1).expect("just written");
+        log(&disk, txns);
+        matches!(default_run(&disk).1, Err(RecoveryError::LostWithSnapshot { .. }))
+    };
+    let txns = [epoch(1) + 1, epoch(1) + 2, epoch(3) + 1, epoch(3) + 2];
+    assert!(refused(&txns, epoch(2) + 7), "a leader's database, which came between two epochs");
+    assert!(refused(&txns, epoch(3) + 9), "and one that came last");
+    assert!(!refused(&txns, epoch(1) + 2) && !refused(&txns, epoch(3) + 1), "one of what is in the log");
+}
+
+/// Apache writes `snapshot.0` directly under its name. A server that is killed during that has no data yet.
+#[test]
+fn snapshot_0_may_be_incomplete() {
+    let disk = MemoryDisk::new();
+    disk.put(Dir::Snapshots, "snapshot.0", "ZKSN");
+    let (_, recovered) = default_run(&disk);
+    let recovered = recovered.expect("a new database");
+    assert_eq!((recovered.origin, recovered.last_zxid), (DatabaseOrigin::New, Zxid::ZERO));
+    assert!(matches!(recovered.notes.as_slice(), [RecoveryNote::SnapshotIncomplete(name)] if name == "snapshot.0"));
+    log(&disk, &[1]);
+    assert!(matches!(default_run(&disk).1, Err(RecoveryError::LogWithoutSnapshot { .. })));
+}
+
+#[test]
+fn no_good_snapshot_is_refused_even_without_logs() {
+    let disk = MemoryDisk::new();
+    disk.put(Dir::Snapshots, "snapshot.5", "");
+    disk.put(Dir::Snapshots, "snapshot.3.gz", b"\x1f\x8brotten".to_vec());
+    let error = default_run(&disk).1.expect_err("nothing to load");
+    assert!(matches!(&error, RecoveryError::NoGoodSnapshot { tried } if tried.len() == 2));
+    let text = error.to_string();
+    assert!(text.contains("snapshot.5: it is not complete") && text.contains("snapshot.3.gz"), "{text}");
+}
+
+#[test]
+fn wrong_order_and_gaps_are_refused() {
+    for (zxids, order) in [(&[1, 2, 2][..], true), (&[1, 3], false), (&[2], false)] {
+        let disk = MemoryDisk::new();
+        snapshot(&disk, 0);
+        log(&disk, zxids);
+        match default_run(&disk).1 {
+            Err(RecoveryError::Log(LogError { fault: LogFault::Order { .. }, .. })) => assert!(order, "{zxids:?}"),
+            Err(RecoveryError::Log(LogError { fault: LogFault::Gap { .. }, .. })) => assert!(!order, "{zxids:?}"),
+            other => panic!("{zxids:?}: {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_write_that_apache_could_not_read_has_the_zxid_of_the_txn_before() {
+    let disk = MemoryDisk::new();
+    snapshot(&disk, 0);
+    let mut bytes = Vec::new();
+    put_header(&mut bytes);
+    bytes.extend(record(1));
+    bytes.extend(record_of(1, OpCode::ERROR, Txn::Error(ErrorCode::MARSHALLING)));
+    bytes.extend(record(2));
+    disk.put(Dir::Logs, &LogFile::new(Zxid(1)).name, bytes);
+    let (told, recovered) = default_run(&disk);
+    assert_eq!((told.applied, recovered.expect("good").last_zxid), (vec![1, 2], Zxid(2)));
+}
+
+#[test]
+fn a_gap_in_the_log_before_the_snapshot_is_allowed() {
+    let disk = MemoryDisk::new();
+    snapshot(&disk, 7);
+    log(&disk, &[1, 2, 8, 9]);
+    assert_eq!(default_run(&disk).0.applied, [8, 9]);
+}
+
+#[test]
+fn a_log_file_with_only_an_incomplete_txn_is_removed() {
+    let disk = MemoryDisk::new();
+    snapshot(&disk, 0);
+    log(&disk, &[1, 2]);
+    let torn = log(&disk, &[3]);
+    disk.edit(Dir::Logs, &torn, |bytes| bytes.truncate(bytes.len() - 1)).expect("just written");
+    let (told, recovered) = default_run(&disk);
+    assert_eq!((told.applied, recovered.expect("torn").last_zxid), (vec![1, 2], Zxid(2)));
+    assert_eq!(disk.names(Dir::Logs).expect("memory"), ["log.1"]);
+}
+
+#[test]
+fn other_bytes_after_the_padding_are_reported_and_txns_there_are_refused() {
+    let disk = MemoryDisk::new();
+    snapshot(&disk, 0);
+    let name = log(&disk, &[1, 2, 3]);
+    let length = record(2).len();
+    let second = HEADER_LENGTH + length;
+    disk.edit(Dir::Logs, &name, |bytes| bytes[second..second + length].fill(0)).expect("just written");
+    let refused = default_run(&disk).1.expect_err("txn 3 may have been acknowledged, and so may 2");
+    assert!(
+        matches!(refused, RecoveryError::Log(LogError { offset, fault: LogFault::Hole, .. }) if offset == second as u64)
+    );
+
+    disk.edit(Dir::Logs, &name, |bytes| bytes.truncate(bytes.len() - 1)).expect("still there");
+    let before = disk.get(Dir::Logs, &name);
+    let (told, recovered) = default_run(&disk);
+    assert_eq!(told.applied, [1]);
+    assert!(
+        matches!(&recovered.expect("a hole").notes[..], [RecoveryNote::HoleLeft(tail)] if tail.offset == second as u64)
+    );
+    assert_eq!(disk.get(Dir::Logs, &name), before);
+}
+
+#[test]
+fn a_refusal_leaves_the_disk_as_it_is() {
+    let disk = MemoryDisk::new();
+    snapshot(&disk, 0);
+    let torn = log(&disk, &[1, 2, 3]);
+    disk.edit(Dir::Logs, &torn, |bytes| bytes.truncate(bytes.len() - 1)).expect("just written");
+    disk.put(Dir::Logs, "log.9", "");
+    disk.put(Dir::LogRoot, "initialize", "");
+    let before = format!("{disk:?}");
+    let mut told = Told { refuses: Some(2), ..Told::default() };
+    let error = recover(&disk, &RecoveryOptions::default(), &mut told).expect_err("refused by the tree");
+    let offset = HEADER_LENGTH + RECORD_OVERHEAD + TxnHeader::LENGTH + 4;
+    assert!(error.to_string().starts_with(&format!("cannot apply txn 0x2 at log.1:{offset}: no room")), "{error}");
+    assert_eq!(format!("{disk:?}"), before);
+}
+
+#[test]
+fn a_record_with_a_right_checksum_that_is_not_a_txn_is_refused() {
+    let disk = MemoryDisk::new();
+    snapshot(&disk, 0);
+    let name = log(&disk, &[1]);
+    disk.edit(Dir::Logs, &name, |bytes| put_record(bytes, &[0; 3])).expect("just written");
+    let fault = |result| match result {
+        Err(RecoveryError::Log(error)) => error.fault,
+        other => panic!("{other:?}"),
+    };
+    assert!(matches!(fault(default_run(&disk).1), LogFault::Record(_)));
+    let name = log(&disk, &[1]);
+    disk.edit(Dir::Logs, &name, |bytes| put_record(bytes, &[&[0; 12][..], &2_i64.to_be_bytes(), &[0; 12]].concat()))
+        .expect("there");
+    assert!(matches!(fault(default_run(&disk).1), LogFault::Record(_)));
+}
+
+#[test]
+fn txns_above_a_snapshot_from_the_leader_are_removed_also_after_a_gap_or_damage() {
+    let plan = |disk: &MemoryDisk, target| {
+        let plan =
+            plan_cleanup_after_snapshot(disk, Zxid(target), RecoveryOptions::default().body_bytes_max).expect("memory");
+        (plan.snapshots, plan.logs, plan.cut)
+    };
+    let disk = MemoryDisk::new();
+    let length_of =
+        |records: &[i64]| (HEADER_LENGTH + records.iter().map(|zxid| record(*zxid).len()).sum::<usize>()) as u64;
+    let name = log(&disk, &[1, 2, 7, 8]);
+    assert_eq!(plan(&disk, 7), (vec![], vec![], Some((name.clone(), length_of(&[1, 2, 7])))));
+    assert_eq!(plan(&disk, 5), (vec![], vec![], Some((name.clone(), length_of(&[1, 2])))));
+    assert_eq!(plan(&disk, 8), (vec![], vec![], None));
+    disk.edit(Dir::Logs, &name, |bytes| bytes[HEADER_LENGTH + 40] ^= 1).expect("just written");
+    assert_eq!(plan(&disk, 7), (vec![], vec![name], None), "a good txn after the damage can be above the target");
+    let newest = log(&disk, &[9]);
+    assert_eq!(plan(&disk, 8).1[0], newest);
+}

@@ -1,0 +1,82 @@
+//! Decides which files the purge task deletes (storage.md 8). The caller deletes them.
+
+use super::log_files::LogFile;
+use super::snapshot_files::SnapshotFile;
+use crate::wire::ids::Zxid;
+
+/// At least this many snapshots are kept, whatever the setting says.
+pub const SNAPSHOTS_MIN: usize = 3;
+
+/// Names of files to delete.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Purge {
+    /// In the snapshot directory.
+    pub snapshots: Vec<String>,
+    /// In the log directory.
+    pub logs: Vec<String>,
+}
+
+/// Keeps the newest `keep` good snapshots, and every log that is needed after the oldest of them.
+///
+/// `snapshots` has any order. The flag tells whether a snapshot is known to be good, that is verified and durable.
+/// `pinned` is the lowest zxid that a learner synchronisation is reading from the log: the log file with this zxid and
+/// all later ones are kept, too.
+#[must_use]
+pub fn purge(snapshots: &[(SnapshotFile, bool)], logs: &[LogFile], keep: usize, pinned: Option<Zxid>) -> Purge {
+    let mut good: Vec<Zxid> = snapshots.iter().filter(|(_, good)| *good).map(|(file, _)| file.zxid).collect();
+    good.sort_unstable();
+    let oldest_kept = good.len().saturating_sub(keep.max(SNAPSHOTS_MIN));
+    let Some(oldest) = good.get(oldest_kept).copied() else { return Purge::default() };
+    let needed = pinned.map_or(oldest, |pinned| pinned.min(oldest));
+    // The log file that begins at or before the snapshot can have txns after it.
+    let first_log = logs.iter().map(|log| log.zxid).filter(|zxid| *zxid <= needed).max();
+    Purge {
+        snapshots: snapshots.iter().filter(|(file, _)| file.zxid < oldest).map(|(file, _)| file.name.clone()).collect(),
+        logs: match first_log {
+            Some(first) => logs.iter().filter(|log| log.zxid < first).map(|log| log.name.clone()).collect(),
+            None => Vec::new(),
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::storage::compression::Compression;
+
+    fn plan(snapshots: &[(i64, bool)], logs: &[i64], keep: usize, pinned: Option<i64>) -> (Vec<String>, Vec<String>) {
+        let snapshots: Vec<_> =
+            snapshots.iter().map(|(zxid, good)| (SnapshotFile::new(Zxid(*zxid), Compression::Plain), *good)).collect();
+        let logs: Vec<_> = logs.iter().map(|zxid| LogFile::new(Zxid(*zxid))).collect();
+        let purge = purge(&snapshots, &logs, keep, pinned.map(Zxid));
+        (purge.snapshots, purge.logs)
+    }
+
+    #[test]
+    fn the_newest_good_snapshots_stay_with_the_logs_they_need() {
+        let snapshots = [(2, true), (4, true), (6, true), (8, true)];
+        let (snapshots, logs) = plan(&snapshots, &[1, 3, 4, 7], 3, None);
+        assert_eq!((snapshots, logs), (vec!["snapshot.2".to_owned()], vec!["log.1".to_owned(), "log.3".to_owned()]));
+    }
+
+    #[test]
+    fn a_bad_snapshot_does_not_count() {
+        let snapshots = [(2, true), (4, true), (6, false), (8, true)];
+        assert_eq!(plan(&snapshots, &[1, 3], 3, None), (vec![], vec![]));
+        assert_eq!(plan(&[(2, false)], &[1], 3, None), (vec![], vec![]));
+    }
+
+    #[test]
+    fn at_least_three_snapshots_are_kept() {
+        let snapshots = [(2, true), (4, true), (6, true), (8, true)];
+        assert_eq!(plan(&snapshots, &[], 0, None).0, ["snapshot.2"]);
+        assert_eq!(plan(&snapshots, &[], 9, None).0, [""; 0]);
+    }
+
+    #[test]
+    fn logs_that_a_learner_synchronisation_reads_are_kept() {
+        let snapshots = [(2, true), (4, true), (6, true), (8, true)];
+        assert_eq!(plan(&snapshots, &[1, 3, 4], 3, Some(3)).1, ["log.1"]);
+        assert_eq!(plan(&snapshots, &[1, 3, 4], 3, Some(0)).1, [""; 0]);
+    }
+}

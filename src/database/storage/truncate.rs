@@ -1,0 +1,176 @@
+//! TRUNC: the leader tells a learner to remove all txns above a target zxid, because the ensemble has not committed
+//! them (storage.md 6).
+//!
+//! Apache keeps newer snapshots, and cuts the log after the first txn *at or above* the target. So a txn that was never
+//! committed can survive. zkd removes everything above the target from logs and snapshots. After a crash between any
+//! two steps, another TRUNC to the same target works.
+
+use std::io;
+
+use super::disk::{Dir, Disk};
+use super::last_logged::remove_last_logged;
+use super::log_files::{LogWalk, files_to_replay, list_logs};
+use super::snapshot::{Trailer, read_snapshot};
+use super::snapshot_body::SnapshotSink;
+use super::snapshot_files::{SnapshotFile, list_snapshots};
+use super::txn_log::{HEADER_LENGTH, LogError, LogFault};
+use crate::database::tree::StoredStat;
+use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::proto::AclBytes;
+
+/// The changes on disk for a TRUNC, in this order.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Truncation {
+    /// Snapshots to remove, newest first. Each is above the target, or can have effects of txns above it.
+    pub snapshots: Vec<String>,
+    /// Logs to remove, newest first.
+    pub logs: Vec<String>,
+    /// The log to cut, and its new size in bytes.
+    pub cut: Option<(String, u64)>,
+}
+
+impl Truncation {
+    /// Cuts this log at `offset`, or removes it if it has no txn before `offset`.
+    fn end_at(&mut self, file: String, offset: u64) {
+        if offset <= HEADER_LENGTH as u64 {
+            self.logs.push(file);
+        } else {
+            self.cut = Some((file, offset));
+        }
+    }
+}
+
+/// Plans a TRUNC to `target`. Changes nothing.
+///
+/// Returns `None` if the files do not lead to exactly this state. The server must then ask the leader for a snapshot.
+///
+/// # Errors
+/// Errors of the disk.
+pub fn plan_truncation(disk: &dyn Disk, target: Zxid, body_bytes_max: usize) -> io::Result<Option<Truncation>> {
+    let Some((base, snapshots)) = split_snapshots(disk, target)? else { return Ok(None) };
+    let Some(end) = find_end(disk, base, target, body_bytes_max)? else { return Ok(None) };
+    let mut plan = Truncation { snapshots, ..Truncation::default() };
+    if let Some((file, offset)) = end {
+        let mut newest_first = list_logs(disk)?;
+        newest_first.reverse();
+        let newer = newest_first.iter().take_while(|log| log.name != file).map(|log| log.name.clone());
+        plan.logs = newer.collect();
+        plan.end_at(file, offset);
+    }
+    Ok(Some(plan))
+}
+
+/// Plans to remove everything above `target`. There is a complete snapshot at `target` with the database of the leader.
+/// Changes nothing. If only some steps of the plan are carried out, the disk has the old database, a beginning of the
+/// old database, or the database of the leader.
+///
+/// # Errors
+/// Errors of the disk.
+pub fn plan_cleanup_after_snapshot(disk: &dyn Disk, target: Zxid, body_bytes_max: usize) -> io::Result<Truncation> {
+    let snapshots = list_snapshots(disk)?.into_iter().filter(|file| file.zxid > target).map(|file| file.name).collect();
+    let mut plan = Truncation { snapshots, ..Truncation::default() };
+    let mut logs = list_logs(disk)?;
+    while let Some(last) = logs.pop() {
+        if last.zxid > target {
+            plan.logs.push(last.name);
+            continue;
+        }
+        let files = [last];
+        let mut walk = LogWalk::new(disk, &files, target, body_bytes_max);
+        match walk.advance() {
+            Ok(None) => {}
+            Ok(Some(_)) => plan.end_at(walk.file().to_owned(), walk.offset()),
+            Err(LogError { fault: LogFault::Io(error), .. }) => return Err(error),
+            // A gap before the first txn above the target, or damage. All that comes before the target is in the
+            // snapshot.
+            Err(LogError { file, offset, .. }) => plan.end_at(file, offset),
+        }
+        break;
+    }
+    Ok(plan)
+}
+
+/// Carries out a plan. The caller stops the log thread before; afterwards it recovers the database and starts a new log
+/// thread.
+///
+/// # Errors
+/// Errors of the disk.
+pub fn carry_out(disk: &dyn Disk, plan: &Truncation) -> io::Result<()> {
+    // This comes first, so that after a crash the server does not miss the txns that were cut.
+    remove_last_logged(disk)?;
+    for name in &plan.snapshots {
+        disk.remove(Dir::Snapshots, name)?;
+    }
+    disk.sync_dir(Dir::Snapshots)?;
+    for name in &plan.logs {
+        disk.remove(Dir::Logs, name)?;
+        // Flushes after each file: an older file must not be gone while a newer one is still there.
+        disk.sync_dir(Dir::Logs)?;
+    }
+    match &plan.cut {
+        Some((name, size)) => disk.truncate(Dir::Logs, name, *size),
+        None => Ok(()),
+    }
+}
+
+/// Finds the newest good snapshot without effects of txns above `target`. Returns its zxid and the names of the
+/// snapshots that have such effects. Snapshots older than that one were finished before it began, and are not read.
+fn split_snapshots(disk: &dyn Disk, target: Zxid) -> io::Result<Option<(Zxid, Vec<String>)>> {
+    let mut too_new = Vec::new();
+    for file in list_snapshots(disk)? {
+        if file.zxid > target {
+            too_new.push(file.name);
+            continue;
+        }
+        match read_trailer(disk, &file)? {
+            Some(trailer) if trailer.end_zxid().is_some_and(|end| end > target) => too_new.push(file.name),
+            Some(_) => return Ok(Some((file.zxid, too_new))),
+            None => {}
+        }
+    }
+    Ok(None)
+}
+
+/// Returns `None` if the snapshot is damaged, or was purged in the meantime.
+fn read_trailer(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<Option<Trailer>> {
+    let source = match disk.open(Dir::Snapshots, &file.name, 0) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        source => source?,
+    };
+    Ok(read_snapshot(source, file.compression, &file.name, &mut Discard).ok())
+}
+
+type End = Option<(String, u64)>;
+
+/// Finds the first txn above `target`, where the log has to end. `Some(None)`: there is none.
+///
+/// Returns `None` if the log does not lead from `base` to `target`.
+fn find_end(disk: &dyn Disk, base: Zxid, target: Zxid, body_bytes_max: usize) -> io::Result<Option<End>> {
+    let (files, _) = files_to_replay(disk, base)?;
+    let mut walk = LogWalk::new(disk, &files, base, body_bytes_max);
+    let mut last = base;
+    let end = loop {
+        match walk.advance() {
+            Ok(None) => break None,
+            Ok(Some(zxid)) if zxid > target => break Some((walk.file().to_owned(), walk.offset())),
+            Ok(Some(zxid)) => last = zxid,
+            Err(LogError { fault: LogFault::Io(error), .. }) => return Err(error),
+            // Damage after the target is removed with the txns there.
+            Err(LogError { file, offset, .. }) => break Some((file, offset)),
+        }
+    };
+    Ok((last == target).then_some(end))
+}
+
+/// Discards all content: the snapshot is read only for its checksums and its trailer.
+struct Discard;
+
+impl SnapshotSink for Discard {
+    fn session(&mut self, _: SessionId, _: i32) {}
+
+    fn acl(&mut self, _: i64, _: AclBytes<'_>) {}
+
+    fn znode(&mut self, _: &str, _: Option<&[u8]>, _: i64, _: &StoredStat) -> Result<(), String> {
+        Ok(())
+    }
+}

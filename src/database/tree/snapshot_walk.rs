@@ -1,0 +1,180 @@
+//! Iterates over the tree as it was at one zxid, for a snapshot, while writes go on.
+//!
+//! A walk goes through the [`ZnodeTable`] from start to end, a few znodes at a time.
+//! Before a znode changes that the walk has not reached yet, its old record is kept. If a znode is created in a place
+//! that the walk has not reached yet, the walk remembers that the place was empty. So the result is the tree as it was
+//! when the walk began. The cost is that of the znodes that change in the meantime.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use crate::wire::ids::SessionId;
+use crate::wire::jute::JuteWrite;
+
+use super::Tree;
+use super::znode_table::{ROOT, ZnodeId, ZnodeTable};
+
+/// A running walk.
+#[derive(Debug)]
+pub(super) struct Walk {
+    number: u64,
+    /// The next place. The walker changes it under the shared lock of the tree; the writer only reads it.
+    next: AtomicU32,
+    /// The end of the places that existed when the walk began.
+    end: ZnodeId,
+    /// The old records of places that have changed since; `None` for a place that was empty.
+    old_records: HashMap<ZnodeId, Option<Vec<u8>>>,
+    /// Whether another walk was asked for meanwhile.
+    is_awaited: bool,
+}
+
+/// The result of a step of a walk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WalkProgress {
+    /// There are more znodes.
+    More,
+    /// All znodes are written, and the terminator is appended.
+    Done,
+    /// The tree was replaced. What was written is of no use.
+    Lost,
+}
+
+impl Tree {
+    /// Begins walk `number`. Appends what a snapshot has before the znodes: the sessions and the ACL table (storage.md
+    /// 3.2).
+    ///
+    /// Returns false and does nothing if another walk is running.
+    pub fn begin_walk(
+        &mut self,
+        number: u64,
+        sessions: impl ExactSizeIterator<Item = (SessionId, i32)>,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        if let Some(running) = &mut self.walk {
+            running.is_awaited = true;
+            return false;
+        }
+        out.length(sessions.len());
+        for (session, timeout_ms) in sessions {
+            out.long(session.0);
+            out.int(timeout_ms);
+        }
+        out.length(self.acls.entries().count());
+        for (key, acl) in self.acls.entries() {
+            out.long(key);
+            out.extend_from_slice(acl.as_bytes());
+        }
+        self.walk = Some(Walk {
+            number,
+            next: AtomicU32::new(ROOT),
+            end: self.nodes.end(),
+            old_records: HashMap::new(),
+            is_awaited: false,
+        });
+        true
+    }
+
+    /// Whether a walk is under way.
+    #[must_use]
+    pub const fn is_walked(&self) -> bool {
+        self.walk.is_some()
+    }
+
+    /// Whether the next walk waits for the end of the running one.
+    #[must_use]
+    pub fn walk_is_awaited(&self) -> bool {
+        self.walk.as_ref().is_some_and(|walk| walk.is_awaited)
+    }
+
+    /// Appends the next znodes of walk `number`, until more than `bytes_max` bytes are appended.
+    pub fn walk(&self, number: u64, bytes_max: usize, out: &mut Vec<u8>) -> WalkProgress {
+        let Some(walk) = self.walk.as_ref().filter(|walk| walk.number == number) else { return WalkProgress::Lost };
+        let start = out.len();
+        let mut next = walk.next.load(Ordering::Relaxed);
+        let mut path = LastPath::default();
+        while next < walk.end && out.len() - start < bytes_max {
+            match walk.old_records.get(&next) {
+                Some(Some(record)) => out.extend_from_slice(record),
+                Some(None) => {}
+                None if self.nodes.is_alive(next) => self.put_record(next, path.of(&self.nodes, next), out),
+                None => {}
+            }
+            next += 1;
+        }
+        walk.next.store(next, Ordering::Relaxed);
+        if next < walk.end {
+            return WalkProgress::More;
+        }
+        out.ustring("/");
+        WalkProgress::Done
+    }
+
+    /// Ends walk `number`, complete or not, and frees the old records.
+    pub fn end_walk(&mut self, number: u64) {
+        self.walk.take_if(|walk| walk.number == number);
+    }
+
+    /// Keeps the record of a znode that is about to change, if the walk needs it.
+    pub(super) fn preserve(&mut self, id: ZnodeId) {
+        if self.needs_old_record(id) {
+            let mut record = Vec::new();
+            self.put_record(id, &self.nodes.path(id), &mut record);
+            self.keep(id, Some(record));
+        }
+    }
+
+    /// Remembers that the place of a new znode was empty when the walk began.
+    pub(super) fn preserve_absence(&mut self, id: ZnodeId) {
+        if self.needs_old_record(id) {
+            self.keep(id, None);
+        }
+    }
+
+    fn keep(&mut self, id: ZnodeId, record: Option<Vec<u8>>) {
+        if let Some(walk) = &mut self.walk {
+            walk.old_records.insert(id, record);
+        }
+    }
+
+    fn needs_old_record(&self, id: ZnodeId) -> bool {
+        self.walk.as_ref().is_some_and(|walk| {
+            (walk.next.load(Ordering::Relaxed)..walk.end).contains(&id) && !walk.old_records.contains_key(&id)
+        })
+    }
+
+    fn put_record(&self, id: ZnodeId, path: &str, out: &mut Vec<u8>) {
+        let znode = self.nodes.get(id);
+        out.ustring(path);
+        out.buffer(znode.data());
+        out.long(znode.acl.file_key());
+        self.nodes.stat(id).encode(out);
+    }
+}
+
+/// Builds paths in one buffer. It holds only while the tree does not change.
+#[derive(Default)]
+struct LastPath {
+    path: String,
+    /// The parent of the last znode: the next one often has the same.
+    parent: Option<ZnodeId>,
+    /// Where the name of the last znode begins in `path`.
+    name_start: usize,
+}
+
+impl LastPath {
+    fn of(&mut self, nodes: &ZnodeTable, id: ZnodeId) -> &str {
+        if id == ROOT {
+            return "";
+        }
+        let znode = nodes.get(id);
+        if self.parent.replace(znode.parent()) != Some(znode.parent()) {
+            self.path.clear();
+            self.path.push_str(&nodes.path(znode.parent()));
+            self.path.push('/');
+            self.name_start = self.path.len();
+        }
+        self.path.truncate(self.name_start);
+        self.path.push_str(znode.name());
+        &self.path
+    }
+}

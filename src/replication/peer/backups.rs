@@ -1,0 +1,117 @@
+//! Snapshots on request, and the replacement of the database by a snapshot that an operator restores.
+//!
+//! Only a standalone server restores a snapshot: its own log is the quorum. It winds up as at the end of any role, writes the
+//! new database to disk with a zxid above all txns in its log, and only then serves again.
+
+use std::sync::Arc;
+use std::task::Waker;
+
+use super::core::{Core, Leave, Outcome, WalkFor};
+use super::role_status::Mode;
+use super::server::{QuorumPeer, Role};
+use super::standalone::Standalone;
+use super::{Output, SnapshotStart};
+use crate::database::pipeline::DatabaseBuilder;
+use crate::replication::zab::EpochHistory;
+use crate::wire::ids::{Now, Zxid};
+
+/// How far the history of a server reaches.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HistoryExtent {
+    /// The last committed txn that the database has applied, or the beginning of the current epoch.
+    pub applied: Zxid,
+    /// Everything up to here is on this server's disk, in the log or in a snapshot.
+    pub durable: Zxid,
+    /// The epochs of the history.
+    pub epochs: EpochHistory,
+}
+
+impl QuorumPeer {
+    /// How far this server's history reaches; `None` while it does not serve, or if it keeps nothing on disk.
+    #[must_use]
+    pub fn history_extent(&self) -> Option<HistoryExtent> {
+        let role_status = &self.core.role_status;
+        if !self.writes_snapshots() || !(role_status.serves || role_status.mode == Mode::Standalone) {
+            return None;
+        }
+        // A follower's tree has the epoch's zxid only after the first txn of the epoch.
+        let applied = self.core.database.read().last_zxid().max(Zxid::new(role_status.epoch, 0));
+        Some(HistoryExtent { applied, durable: self.core.durable.zxid(), epochs: self.core.record.epochs.clone() })
+    }
+
+    /// Everything up to here is committed and on this server's disk.
+    #[must_use]
+    pub fn committed_on_disk(&self) -> Zxid {
+        self.core.committed.min(self.core.durable.zxid())
+    }
+
+    /// Begins a snapshot that the caller writes to a file, and then reports with
+    /// [`Input::SnapshotWritten`](super::Input::SnapshotWritten). `None`: this server cannot write one, or not now.
+    #[must_use]
+    pub fn begin_snapshot(&mut self) -> Option<SnapshotStart> {
+        if self.writes_snapshots() { self.core.begin_asked() } else { None }
+    }
+
+    /// Whether this server can write snapshots: not while it looks for a leader, and not as an observer that keeps nothing on
+    /// disk.
+    #[must_use]
+    pub fn writes_snapshots(&self) -> bool {
+        matches!(self.role, Role::Standalone(_) | Role::Leading(_) | Role::Following(_)) && self.core.keeps_log()
+    }
+
+    /// Whether a restored database is not in place yet.
+    #[must_use]
+    pub fn restoring(&self) -> bool {
+        self.election.is_none() && matches!(self.role, Role::WindingUp { .. })
+    }
+
+    /// How many restored databases have been put in place.
+    #[must_use]
+    pub const fn restored(&self) -> u64 {
+        self.restored
+    }
+
+    /// An operator restores a snapshot, which replaces this server's database.
+    pub(super) fn restore(&mut self, load: Box<DatabaseBuilder>) -> Outcome {
+        if self.core.stopping || !matches!(self.role, Role::Standalone(_)) {
+            return Ok(());
+        }
+        self.to_restore = Some(load);
+        Err(Leave::because("an operator has restored a snapshot, which replaces the database"))
+    }
+
+    /// Replaces the database once nothing is in flight any more, and serves again once the new one is on disk.
+    pub(super) fn try_restore(&mut self, now: Now, wake: &mut Vec<Waker>) {
+        if !self.core.is_settled() || self.core.is_writing_file() {
+            return;
+        }
+        let last = self.core.last_logged;
+        let _nobody_is_connected = self.core.apply(now, last, &[], wake);
+        if let Some(mut load) = self.to_restore.take() {
+            // This leaves a gap in the log. Without it, txns after the restore would seem to lead on from those before.
+            load.advance_last_zxid(Zxid(last.0 + 1));
+            self.restored += 1;
+            self.core.take_over(now, *load);
+            return;
+        }
+        match Standalone::begin(&mut self.core, now) {
+            Ok(standalone) => self.role = Role::Standalone(Box::new(standalone)),
+            Err(leave) => self.core.outbox.push(Output::Fail(leave.reason)),
+        }
+    }
+}
+
+impl Core {
+    /// Begins a snapshot that the caller writes to a file.
+    fn begin_asked(&mut self) -> Option<SnapshotStart> {
+        // While the log is being truncated, the database is about to be replaced.
+        if !self.is_free() {
+            return None;
+        }
+        let database = Arc::clone(&self.database);
+        let start = self.begin_walk(&mut database.write(), WalkFor::File)?;
+        self.snapshots.begun();
+        self.outbox.after_log(Output::RollLog);
+        Some(start)
+    }
+}

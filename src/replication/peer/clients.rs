@@ -1,0 +1,326 @@
+//! The clients of a learner. The leader tracks their sessions and orders their writes (zab.md 8, 9).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::Waker;
+
+use super::core::{Core, drop_request};
+use super::local_sessions::LocalSessions;
+use crate::database::pipeline::{
+    ClientConnection, Origin, SessionRequest, SyncRequest, WriteRequest, makes_ephemeral, multi_result_ops,
+    refuse_unsafe_for_apache,
+};
+use crate::database::session::{Heartbeat, Session, SessionOwner, password};
+use crate::metrics::Counter;
+use crate::replication::zab::{LearnerRequest, Packet};
+use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId};
+use crate::wire::jute::JuteWrite;
+use crate::wire::proto::{ErrorCode, OpCode, Request, needs_clickhouse_leader};
+
+/// How long after its session's timeout a connection may stay silent, ms. Apache servers round up by as much. The session
+/// expires before that, unless it is alive at another server.
+const SILENCE_MS: u64 = 10_000;
+
+/// The clients of a learner.
+#[derive(Debug)]
+pub(super) struct Clients {
+    known: BTreeMap<SessionId, GlobalSession>,
+    /// Sessions whose connections are gone, and whose last sign of life the leader has not heard of, with their timeouts, ms.
+    departed: Vec<(SessionId, i32)>,
+    local: Option<LocalSessions>,
+    /// Clients that reconnect to a session, in the order in which the leader was asked whether it is valid.
+    returning: Vec<Returning>,
+}
+
+/// A global session whose client is connected to this server.
+#[derive(Debug)]
+struct GlobalSession {
+    connection: ConnectionId,
+    timeout_ms: i32,
+    heartbeat: Arc<Heartbeat>,
+    /// The last sign of life of which the leader has heard.
+    told_ms: u64,
+}
+
+/// A client that reconnects to a session, while the leader is asked whether it is valid.
+#[derive(Debug)]
+struct Returning {
+    session: SessionId,
+    timeout_ms: i32,
+    place: ClientPlace,
+}
+
+/// Where a client is.
+#[derive(Debug)]
+enum ClientPlace {
+    /// At this server: its connection, and what to tell it of read-only mode.
+    Here(Arc<ClientConnection>, Option<bool>),
+    /// At an observer that learns from this server.
+    AtObserver(LinkId),
+}
+
+impl GlobalSession {
+    /// The session with its timeout, if the leader has to hear of a new sign of life.
+    fn unreported(&self, session: SessionId) -> Option<(SessionId, i32)> {
+        (self.heartbeat.heard_ms() > self.told_ms).then_some((session, self.timeout_ms))
+    }
+
+    fn is_silent(&self, now: Now) -> bool {
+        let patience_ms = u64::try_from(self.timeout_ms).unwrap_or(0) + SILENCE_MS;
+        now.steady_ms.saturating_sub(self.heartbeat.heard_ms()) > patience_ms
+    }
+}
+
+impl Clients {
+    /// No clients yet.
+    pub(super) fn new(core: &Core) -> Self {
+        Self { known: BTreeMap::new(), departed: Vec::new(), local: core.local_sessions(), returning: Vec::new() }
+    }
+
+    /// The local sessions, if they are enabled.
+    pub(super) const fn local(&self) -> Option<&LocalSessions> {
+        self.local.as_ref()
+    }
+
+    /// Takes the sessions that have shown a sign of life since the last call. A connection that was silent for too long is
+    /// closed: its client has gone to another server (client-protocol.md 3.6).
+    pub(super) fn heard(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Vec<(SessionId, i32)> {
+        let mut heard = std::mem::take(&mut self.departed);
+        self.known.retain(|id, session| {
+            heard.extend(session.unreported(*id));
+            session.told_ms = session.heartbeat.heard_ms();
+            let is_silent = session.is_silent(now);
+            core.cut_connection(is_silent.then_some(session.connection), wake);
+            !is_silent
+        });
+        heard
+    }
+
+    /// These sessions have ended: closes their connections.
+    pub(super) fn ended(&mut self, core: &mut Core, ended: &[SessionId], wake: &mut Vec<Waker>) {
+        for session in ended {
+            let connection = self.known.remove(session).map(|session| session.connection);
+            core.close_connection(connection, wake);
+        }
+    }
+
+    /// A client asks for a session. Returns true if the leader has to say first whether its old session is valid.
+    pub(super) fn connect(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) -> bool {
+        let timeout_ms = core.rules.session_timeouts.negotiate(request.timeout_ms);
+        let read_only = request.read_only.map(|_| false);
+        if request.session == SessionId::NONE {
+            match &mut self.local {
+                Some(local) => local.create(core, now, connection, request, wake),
+                None => self.create_session(core, now, connection, (timeout_ms, read_only)),
+            }
+            return false;
+        }
+        if self.local.as_mut().is_some_and(|local| local.reattach(core, now, connection, request, wake)) {
+            return false;
+        }
+        let session = request.session;
+        core.rules.metrics.count(Counter::connection_revalidate_count, 1);
+        // The old connection is closed before the password is checked (CL-10).
+        core.warn_of_takeover(session, self.known.get(&session).map(|known| known.connection), connection);
+        self.close_old(core, session, wake);
+        if request.password != password(session) {
+            wake.extend(connection.refuse(read_only));
+            return false;
+        }
+        core.connections.insert(Arc::clone(connection));
+        self.ask(core, session, timeout_ms, ClientPlace::Here(Arc::clone(connection), read_only));
+        true
+    }
+
+    /// An observer that learns from this server asks whether a session is valid, because its client has connected there. If the
+    /// client had a connection here, that is closed: requests that still come on it would be too late.
+    pub(super) fn observer_asks(
+        &mut self,
+        core: &mut Core,
+        link: LinkId,
+        (session, timeout_ms): (SessionId, i32),
+        wake: &mut Vec<Waker>,
+    ) {
+        self.close_old(core, session, wake);
+        self.ask(core, session, timeout_ms, ClientPlace::AtObserver(link));
+    }
+
+    /// Closes the connections that have this session, or have asked for it.
+    fn close_old(&mut self, core: &mut Core, session: SessionId, wake: &mut Vec<Waker>) {
+        let known = self.known.remove(&session).map(|session| session.connection);
+        core.cut_connection(known, wake);
+        for returning in self.returning.iter().filter(|returning| returning.session == session) {
+            if let ClientPlace::Here(connection, _) = &returning.place {
+                core.cut_connection(Some(connection.id), wake);
+            }
+        }
+    }
+
+    fn ask(&mut self, core: &mut Core, session: SessionId, timeout_ms: i32, place: ClientPlace) {
+        core.outbox.send_to_leader(&Packet::Revalidate { session, timeout_ms });
+        self.returning.push(Returning { session, timeout_ms, place });
+    }
+
+    fn create_session(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        (timeout_ms, read_only): (i32, Option<bool>),
+    ) {
+        let session = core.new_session(|id| self.known.contains_key(&id));
+        let heartbeat = self.admit(now, session, connection.id, timeout_ms);
+        core.connections.insert(Arc::clone(connection));
+        let (connection, asked_ms) = (Arc::clone(connection), now.steady_ms);
+        let origin = Origin::Connect { connection, session, timeout_ms, heartbeat, read_only, asked_ms };
+        forward_session(core, session, timeout_ms, origin);
+    }
+
+    fn admit(&mut self, now: Now, session: SessionId, connection: ConnectionId, timeout_ms: i32) -> Arc<Heartbeat> {
+        let heartbeat = Arc::new(Heartbeat::default());
+        heartbeat.touch(now.steady_ms);
+        let local = GlobalSession { connection, timeout_ms, heartbeat: Arc::clone(&heartbeat), told_ms: 0 };
+        self.known.insert(session, local);
+        heartbeat
+    }
+
+    /// The leader says whether a session is valid. If an observer had asked, returns its connection.
+    pub(super) fn revalidated(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        session: SessionId,
+        valid: bool,
+        wake: &mut Vec<Waker>,
+    ) -> Option<LinkId> {
+        let at = self.returning.iter().position(|returning| returning.session == session)?;
+        let Returning { timeout_ms, place, .. } = self.returning.remove(at);
+        let (connection, read_only) = match place {
+            ClientPlace::Here(connection, read_only) => (connection, read_only),
+            ClientPlace::AtObserver(link) => {
+                // The client was here for a moment after it had connected there.
+                let old = if valid { self.known.remove(&session) } else { None };
+                core.cut_connection(old.map(|session| session.connection), wake);
+                return Some(link);
+            }
+        };
+        // The connection may have been closed while the leader was asked.
+        if !core.connections.contains(connection.id) {
+            return None;
+        }
+        if valid {
+            let heartbeat = self.admit(now, session, connection.id, timeout_ms);
+            core.open_connection(&connection, (session, timeout_ms), heartbeat, read_only, wake);
+        } else {
+            core.connections.remove(connection.id);
+            wake.extend(connection.refuse(read_only));
+        }
+        None
+    }
+
+    /// Forwards a client's write to the leader, or answers it here.
+    pub(super) fn write(&mut self, core: &mut Core, now: Now, request: WriteRequest, wake: &mut Vec<Waker>) {
+        let WriteRequest { connection, session, xid, op, body, identities, received_ms } = request;
+        let is_local = self.local.as_ref().is_some_and(|local| local.is_here(session, connection.id));
+        if !is_local && self.known.get(&session).is_none_or(|known| known.connection != connection.id) {
+            drop_request(&connection, wake);
+            return;
+        }
+        if !core.database.read().leader_knows_clickhouse() && needs_clickhouse_leader(op, &body) {
+            // The client has connected under another leader. Once it reconnects, it is told what this leader can do.
+            drop_request(&connection, wake);
+            return;
+        }
+        let result_ops = multi_result_ops(op, &body);
+        let origin = Origin::Request { connection, xid, op, received_ms, result_ops };
+        if let Some(error) = self.answer_local(core, is_local, session, (op, &body)) {
+            core.forwarded.answer(error, origin, &core.database.read(), now, wake);
+            return;
+        }
+        if let Some(error) = refuse_unsafe_for_apache(op, &body) {
+            core.forwarded.answer(error, origin, &core.database.read(), now, wake);
+            return;
+        }
+        if op == OpCode::SYNC
+            && let Ok((_, Request::Sync(path))) = Request::decode(op, &body)
+        {
+            let path = path.map(std::borrow::Cow::into_owned);
+            core.forwarded.push_sync(SyncRequest { origin, path });
+        } else {
+            core.forwarded.push(session, xid, core.last_logged, origin);
+        }
+        let identities = Some(identities.to_vec());
+        core.outbox.send_to_leader(&Packet::Request(LearnerRequest { session, cxid: xid, op, body, identities }));
+    }
+
+    /// Answers a request of a local session if it does not need the leader. If the session is about to create an ephemeral, it
+    /// becomes a global one first, so that the leader knows it.
+    fn answer_local(
+        &mut self,
+        core: &mut Core,
+        is_local: bool,
+        session: SessionId,
+        (op, body): (OpCode, &[u8]),
+    ) -> Option<ErrorCode> {
+        let local = self.local.as_mut().filter(|_| is_local)?;
+        if op == OpCode::CLOSE_SESSION {
+            local.remove(session);
+            return Some(ErrorCode::OK);
+        }
+        // Without upgrading, the leader refuses the request.
+        if !core.ensemble().local_sessions_upgrade || !makes_ephemeral(op, body) {
+            return None;
+        }
+        let Session { timeout_ms, heartbeat, owner, .. } = local.remove(session)?;
+        if let Some(SessionOwner::Connection(connection)) = owner {
+            self.known.insert(session, GlobalSession { connection, timeout_ms, heartbeat, told_ms: 0 });
+        }
+        forward_session(core, session, timeout_ms, Origin::NoClientRecorded);
+        None
+    }
+
+    pub(super) fn disconnected(&mut self, session: SessionId, connection: ConnectionId) {
+        if let Some(local) = &mut self.local {
+            local.disconnected(session, connection);
+        }
+        if self.known.get(&session).is_some_and(|known| known.connection == connection)
+            && let Some(known) = self.known.remove(&session)
+        {
+            self.departed.extend(known.unreported(session));
+        }
+    }
+
+    /// Ends the local sessions that have expired.
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+        if let Some(local) = &mut self.local {
+            local.expire(core, now, wake);
+        }
+    }
+
+    /// When [`Clients::tick`] is due.
+    pub(super) fn next_deadline(&self) -> Option<u64> {
+        self.local.as_ref().and_then(LocalSessions::next_deadline)
+    }
+}
+
+/// Asks the leader to create a session.
+fn forward_session(core: &mut Core, session: SessionId, timeout_ms: i32, origin: Origin) {
+    core.forwarded.push(session, 0, core.last_logged, origin);
+    let mut body = Vec::with_capacity(4);
+    body.int(timeout_ms);
+    let op = OpCode::CREATE_SESSION;
+    core.outbox.send_to_leader(&Packet::Request(LearnerRequest {
+        session,
+        cxid: 0,
+        op,
+        body: body.into(),
+        identities: None,
+    }));
+}

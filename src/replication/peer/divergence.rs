@@ -1,0 +1,228 @@
+//! Detects diverged histories (split brain), by the rules D1 to D4 of docs/replication.md.
+//!
+//! A leader can lack committed txns only if servers have lost txns that they had acknowledged: after a change of disks, with a
+//! wrong directory, or after a restored backup. The leader's quorum cannot know that, but a member that still has the data can.
+//! Everything that would remove or continue a learner's txns asks here first.
+
+use super::core::{Core, Leave};
+use crate::database::pipeline::DatabaseBuilder;
+use crate::database::tree::{Tree, ZnodeRef};
+use crate::replication::zab::{EpochHistory, HistoryState, OwnHistory, StateSummary};
+use crate::wire::ids::{Sid, Zxid};
+use crate::wire::txn::{LogEntry, Txn};
+
+/// How many of the newest txns are looked for in a snapshot that is to replace this server's database.
+const CHANGES_COMPARED: usize = 20;
+
+/// A server that refuses a leader passes it over in elections. With each further refusal this time doubles, at most so often.
+const AVOID_DOUBLINGS_MAX: u32 = 4;
+
+/// Whether `own` has znodes of clients, and `other` has none of them. A znode is identified by its path, and by the zxid and the
+/// time of its creation. It cannot outlive its parent, so the children of the root tell.
+fn has_nothing_in_common(own: &Tree, other: &Tree) -> bool {
+    let creation =
+        |tree: &Tree, path: &str| tree.find(path).map(|znode| (znode.stored_stat().czxid, znode.stored_stat().ctime));
+    let names = own.find("/").into_iter().flat_map(ZnodeRef::children).filter(|name| *name != "zookeeper");
+    let mut paths = names.map(|name| format!("/{name}")).peekable();
+    paths.peek().is_some() && !paths.any(|path| creation(own, &path) == creation(other, &path))
+}
+
+/// Whether a tree can include this txn. Each create, change or delete leaves its zxid in the tree, and a later txn leaves a
+/// greater one.
+fn shows(tree: &Tree, zxid: Zxid, txn: &Txn<'_>) -> bool {
+    match txn {
+        Txn::Create(create) => shows_below(tree, zxid, &create.path),
+        Txn::Delete(path) => shows_below(tree, zxid, path),
+        Txn::SetData(set) => match tree.find(&set.path) {
+            Some(znode) => set.path.starts_with("/zookeeper") || znode.stored_stat().mzxid >= zxid.0,
+            None => shows_below(tree, zxid, &set.path),
+        },
+        // A multi that failed changed nothing, though its log record has the parts before the error.
+        Txn::Multi(txns) if txns.iter().any(|(_, txn)| matches!(txn, Txn::Error(_))) => true,
+        Txn::Multi(txns) => txns.iter().all(|(_, txn)| shows(tree, zxid, txn)),
+        Txn::SetAcl(_) | Txn::Check(..) | Txn::CreateSession(_) | Txn::CloseSession(_) | Txn::Error(_) => true,
+    }
+}
+
+/// The nearest ancestor that still exists has the zxid of the last change of its children.
+fn shows_below(tree: &Tree, zxid: Zxid, path: &str) -> bool {
+    let ancestors = path.match_indices('/').rev().map(|(at, _)| if at == 0 { "/" } else { &path[..at] });
+    let nearest = ancestors.filter_map(|path| tree.find(path)).next();
+    nearest.is_none_or(|znode| znode.stored_stat().pzxid >= zxid.0)
+}
+
+impl Core {
+    /// Everything up to `upto` is committed. Only txns in the log count here: the beginning of an epoch is not a txn.
+    pub(super) fn note_committed(&mut self, upto: Zxid) {
+        let known = upto.min(self.last_logged);
+        if known.counter() != 0 {
+            self.known_committed = self.known_committed.max(known);
+        }
+    }
+
+    /// D1: at the start, what the data show to be committed, also without the file `committedZxid`. A standalone server commits
+    /// all that it logs, and an epoch has txns only after everything before it was committed.
+    pub(super) fn infer_committed(&mut self) {
+        let last = self.last_logged;
+        let before_epoch = self.history.back_from(Zxid::new(last.epoch(), 0)).next();
+        let committed = before_epoch.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+        self.note_committed(if self.record.epochs.is_standalone(last.epoch()) { last } else { committed });
+    }
+
+    /// This server's history, for elections and discovery.
+    pub(super) fn own_history(&self) -> OwnHistory {
+        OwnHistory::new(self.history_state, StateSummary::new(self.epochs.current, self.last_zxid()))
+    }
+
+    /// D2: whether the epochs of a leader show that it lacks a committed txn of this server, or has other txns under its zxids.
+    /// Apache servers and the first release of zkd tell no epochs.
+    pub(super) fn has_diverged_from(&self, epochs: Option<&EpochHistory>) -> bool {
+        let (own, none) = (&self.record.epochs, EpochHistory::default());
+        let leader = epochs.unwrap_or(&none);
+        self.has_history()
+            && (self.known_committed > Zxid::ZERO && leader.lacks(self.known_committed, own)
+                || self.last_logged.counter() != 0 && leader.differs_in(self.last_logged.epoch(), own))
+    }
+
+    /// Whether a committed txn comes after `upto`.
+    pub(super) fn has_committed_after(&self, upto: Zxid) -> bool {
+        self.has_history() && upto < self.known_committed
+    }
+
+    /// D3: whether nothing proves that this server's history and the leader's have one origin, so that only their trees can tell.
+    /// An Apache leader has no such proof to offer, so a server that has followed a leader with its data before trusts it.
+    pub(super) fn doubts_origin(&self, epochs: Option<&EpochHistory>) -> bool {
+        let own = &self.record.epochs;
+        self.has_history()
+            && match epochs {
+                Some(leader) => !leader.has_common_epoch(own),
+                None => own.starts().is_empty() || self.is_untouched(),
+            }
+    }
+
+    /// D3: whether a DIFF could continue this server's log with the txns of another history. If only one of the two servers has
+    /// a mark for the epoch of this server's last txn, that epoch may have had two leaders. So may any epoch of a database to which
+    /// no client has written: it drops its marks when it gives way. Members that are restored to different points in time get the
+    /// same zxid.
+    pub(super) fn doubts_last_txn(&self, epochs: Option<&EpochHistory>) -> bool {
+        let (last, own) = (self.last_zxid(), &self.record.epochs);
+        let is_marked = epochs.is_some_and(|leader| leader.is_marked(last.epoch()));
+        let may_have_begun_empty = || epochs.is_some() && self.is_untouched();
+        self.doubts_origin(epochs) && (is_marked != own.is_marked(last.epoch()) || may_have_begun_empty())
+            || last.counter() == 0 && epochs.is_some_and(|leader| leader.begins_elsewhere(last.epoch(), own))
+    }
+
+    /// D2 and D3: whether a leader's snapshot is of another history than this server's database.
+    pub(super) fn has_diverged_from_snapshot(&self, load: &DatabaseBuilder, epochs: Option<&EpochHistory>) -> bool {
+        let Some(tree) = load.tree().filter(|_| self.has_history()) else { return false };
+        let newest = self.history.back_from(self.known_committed).take(CHANGES_COMPARED);
+        let mut committed = newest.filter_map(|(_, txn)| LogEntry::decode(txn).ok());
+        self.has_committed_after(load.last_zxid())
+            || !committed.all(|entry| shows(tree, entry.header.zxid, &entry.txn))
+            || self.doubts_origin(epochs) && has_nothing_in_common(self.database.read().tree(), tree)
+    }
+
+    /// Whether this server has a history that a leader has to continue. The beginning of an epoch stands for all txns before it.
+    fn has_history(&self) -> bool {
+        self.last_zxid() > Zxid::ZERO && self.history_state != HistoryState::Replaceable
+    }
+
+    /// Whether no client has ever written to this server's database.
+    pub(super) fn is_untouched(&self) -> bool {
+        self.database.read().tree().is_untouched()
+    }
+
+    /// D4: of two diverged histories, one to which no client has written is given up. Returns whether this server's is.
+    pub(super) fn give_up_untouched_history(&mut self) -> bool {
+        if self.history_state == HistoryState::Known && self.is_untouched() {
+            self.history_state = HistoryState::Replaceable;
+        }
+        self.history_state == HistoryState::Replaceable
+    }
+
+    /// D4: refuses a leader, and tells the operator, who has to decide which data are the right ones.
+    pub(super) fn refuse_leader(&mut self, leader: Sid) -> Leave {
+        let avoid_ms = self.avoid_ms() << self.refusals.min(AVOID_DOUBLINGS_MAX);
+        self.refusals += 1;
+        tracing::error!(
+            leader = leader.0,
+            committed = %self.known_committed,
+            last = %self.last_logged,
+            "server {} was elected, and its database lacks committed transactions that this server has. This server keeps its \
+             files and does not follow. If its data are the right ones: stop the other servers, move their version-2 \
+             directories away, and start them again: they copy this server's. If theirs are the right ones: do that with \
+             this server's version-2 directories",
+            leader.0
+        );
+        Leave::avoiding(leader, avoid_ms, "the leader lacks committed transactions")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::tree::TreeOptions;
+    use crate::wire::ids::SessionId;
+    use crate::wire::proto::{ErrorCode, OPEN_ACL, OpCode};
+    use crate::wire::txn::{CreateKind, CreateTxn, SetDataTxn, TxnHeader};
+
+    fn load(changes: &[(i64, Txn<'_>)]) -> DatabaseBuilder {
+        let mut load = DatabaseBuilder::new(TreeOptions::default());
+        for (zxid, txn) in changes {
+            let header =
+                TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(*zxid), time_ms: 0, op: OpCode::CREATE };
+            load.apply(&LogEntry { header, txn: txn.clone(), digest: None });
+        }
+        load
+    }
+
+    fn create(path: &str) -> Txn<'_> {
+        Txn::Create(CreateTxn {
+            path: path.into(),
+            data: None,
+            acl: OPEN_ACL,
+            kind: CreateKind::Persistent,
+            parent_cversion: -1,
+        })
+    }
+
+    fn set(path: &str) -> Txn<'_> {
+        Txn::SetData(SetDataTxn { path: path.into(), data: None, version: 1 })
+    }
+
+    #[test]
+    fn trees_are_related_if_they_have_one_znode_in_common() {
+        let unrelated = |own: &[(i64, Txn<'_>)], other: &[(i64, Txn<'_>)]| {
+            has_nothing_in_common(load(own).tree().expect("a tree"), load(other).tree().expect("a tree"))
+        };
+        let (own, session) = ([(1, create("/a")), (2, create("/b"))], [(1, Txn::CreateSession(1000))]);
+        assert!(!unrelated(&own, &[(2, create("/b")), (3, create("/c"))]));
+        assert!(unrelated(&own, &[(1, create("/b")), (2, create("/a"))]), "the same paths, created by other txns");
+        assert!(unrelated(&own, &session));
+        assert!(!unrelated(&session, &own), "there is nothing to lose");
+    }
+
+    #[test]
+    fn no_tree_has_to_show_the_parts_of_a_failed_multi() {
+        let parts = |last| Txn::Multi(vec![(OpCode::CREATE, create("/b")), last]);
+        let tree = load(&[(1, create("/a"))]);
+        let shows = |multi| shows(tree.tree().expect("a tree"), Zxid(2), &multi);
+        assert!(shows(parts((OpCode::ERROR, Txn::Error(ErrorCode::BAD_VERSION)))));
+        assert!(!shows(parts((OpCode::CREATE, create("/c")))));
+    }
+
+    #[test]
+    fn a_txn_shows_in_every_later_tree_and_in_no_earlier_one() {
+        let changes = [(1, create("/a")), (2, create("/a/b")), (3, set("/a/b")), (4, Txn::Delete("/a/b".into()))];
+        let later = [(5, Txn::Delete("/a".into())), (6, create("/a"))];
+        for upto in 1..=changes.len() {
+            let tree = load(&changes[..upto]);
+            let after = load(&[&changes[..], &later[..]].concat());
+            for (zxid, txn) in &changes {
+                let is_in = *zxid <= upto as i64;
+                assert_eq!(shows(tree.tree().expect("a tree"), Zxid(*zxid), txn), is_in, "{zxid} after {upto}");
+                assert!(shows(after.tree().expect("a tree"), Zxid(*zxid), txn), "{zxid} after all");
+            }
+        }
+    }
+}

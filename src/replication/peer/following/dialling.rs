@@ -1,0 +1,132 @@
+//! Connecting to the server to learn from: the leader, or for an observer one of the observer masters, if there are any.
+
+use super::super::LearnerPort;
+use super::super::core::{Core, Leave};
+use crate::wire::ids::{LinkId, Now, Sid};
+
+/// How many times this server tries the leader, or all observer masters, before it looks for a leader again. The leader may
+/// notice its election a moment later than this server.
+const ROUNDS_MAX: u32 = 12;
+/// A running machine refuses a connection at once. If an attempt has failed after more than this time, ms, no machine has
+/// answered.
+const REFUSAL_MS: u64 = 500;
+
+/// The attempts to connect.
+#[derive(Debug)]
+pub(super) struct Dialling {
+    port: LearnerPort,
+    /// The servers to try, in this order.
+    candidates: Vec<Sid>,
+    /// The index of the server that is being tried, or was reached.
+    at: usize,
+    rounds: u32,
+    dialled_ms: u64,
+    redial_at_ms: Option<u64>,
+    /// Until when the leader may still be waiting for a better vote.
+    undecided_until_ms: u64,
+    /// When this server gives up.
+    until_ms: u64,
+}
+
+impl Dialling {
+    pub(super) fn begin(core: &mut Core, now: Now, leader: Sid) -> Self {
+        let rules = core.ensemble();
+        let wants_master = rules.observer_masters && core.observes();
+        // Any follower may be an observer master. If the leader is the only voter, there is none, and observers learn from the
+        // leader.
+        let masters: Vec<_> = core.members().voters().filter(|sid| wants_master && *sid != leader).collect();
+        let undecided_until_ms = now.steady_ms + 2 * rules.election.finalize_ms;
+        let mut dialling = Self {
+            port: if masters.is_empty() { LearnerPort::Quorum } else { LearnerPort::ObserverMaster },
+            candidates: if masters.is_empty() { vec![leader] } else { masters },
+            at: 0,
+            rounds: 0,
+            dialled_ms: now.steady_ms,
+            redial_at_ms: None,
+            undecided_until_ms,
+            until_ms: until_ms(core, now),
+        };
+        core.random.shuffle(&mut dialling.candidates);
+        dialling
+    }
+
+    /// The server that is being tried, or was reached.
+    pub(super) fn target(&self) -> Sid {
+        self.candidates.get(self.at).copied().unwrap_or(Sid(0))
+    }
+
+    pub(super) fn dial(&mut self, core: &mut Core, now: Now) -> LinkId {
+        let link = core.new_link();
+        (self.dialled_ms, self.redial_at_ms) = (now.steady_ms, None);
+        core.outbox.dial_leader(link, self.target(), self.port);
+        link
+    }
+
+    /// Connects again to the server that was reached.
+    pub(super) fn again(&mut self, core: &mut Core, now: Now) -> LinkId {
+        (self.rounds, self.until_ms) = (0, until_ms(core, now));
+        self.dial(core, now)
+    }
+
+    /// The last attempt has failed. Tries the next server, if there is one. If the leader's machine does not answer at all, it
+    /// will not for some time, so an election has to find out whether another server can lead.
+    pub(super) fn failed(&mut self, core: &mut Core, now: Now) -> Result<Option<LinkId>, Leave> {
+        if self.port == LearnerPort::Quorum && !self.is_recent(now) {
+            return Err(self.give_up(core, "the leader does not answer"));
+        }
+        self.at += 1;
+        if self.at < self.candidates.len() {
+            return Ok(Some(self.dial(core, now)));
+        }
+        (self.at, self.rounds) = (0, self.rounds + 1);
+        core.random.shuffle(&mut self.candidates);
+        let rules = core.ensemble();
+        let (target, least_ms) = match self.port {
+            LearnerPort::Quorum => ("the leader", 0),
+            LearnerPort::ObserverMaster => ("an observer master", rules.observer_reconnect_ms),
+        };
+        if self.rounds >= ROUNDS_MAX && now.steady_ms < self.undecided_until_ms {
+            self.redial_at_ms = Some(self.undecided_until_ms);
+            return Ok(None);
+        }
+        if self.rounds >= ROUNDS_MAX {
+            return Err(self.give_up(core, &format!("{target} cannot be reached")));
+        }
+        let wait_ms = (5 << self.rounds.min(8)).min(rules.connect_retry_ms).max(least_ms);
+        self.redial_at_ms = Some(now.steady_ms + wait_ms);
+        Ok(None)
+    }
+
+    /// Whether the last attempt began only a moment ago.
+    pub(super) const fn is_recent(&self, now: Now) -> bool {
+        now.steady_ms.saturating_sub(self.dialled_ms) <= REFUSAL_MS
+    }
+
+    fn give_up(&self, core: &Core, reason: &str) -> Leave {
+        match self.port {
+            LearnerPort::Quorum => Leave::avoiding(self.target(), core.avoid_ms(), reason),
+            LearnerPort::ObserverMaster => Leave::because(reason),
+        }
+    }
+
+    /// Time has passed, and no server was reached yet.
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now) -> Result<Option<LinkId>, Leave> {
+        if now.steady_ms >= self.until_ms {
+            return Err(self.give_up(core, "the leader was not reached in time"));
+        }
+        let is_due = self.redial_at_ms.is_some_and(|at| now.steady_ms >= at);
+        Ok(is_due.then(|| self.dial(core, now)))
+    }
+
+    /// When [`Dialling::tick`] is due.
+    pub(super) fn next_deadline(&self) -> u64 {
+        self.redial_at_ms.map_or(self.until_ms, |at| at.min(self.until_ms))
+    }
+}
+
+/// When this server gives up (`connectToLearnerMasterLimit`).
+fn until_ms(core: &Core, now: Now) -> u64 {
+    let rules = core.ensemble();
+    let limit = if rules.connect_limit > 0 { rules.connect_limit } else { rules.init_limit };
+    now.steady_ms + core.ticks_ms(limit)
+}

@@ -1,0 +1,318 @@
+//! An observer master: a follower from which observers learn in place of the leader (zab.md 13).
+//!
+//! It passes on what the leader has committed, and decides nothing. Requests of the observers' clients go to the leader, and
+//! the answers come back in their place among the commits.
+
+use std::collections::BTreeMap;
+
+use super::super::core::{Core, WalkFor};
+use super::super::learner_handler::{
+    LearnerHandler, LearnerHandlers, Stage, earlier_connection, learner_statuses, sid_of, too_new,
+};
+use super::super::learner_sync::{LearnersEpoch, Rejected, log_read, sample_syncs, synchronise_waiting};
+use super::super::role_status::RoleStatus;
+use super::super::{LearnerPort, Output};
+use crate::metrics::Counter;
+use crate::replication::zab::{LearnerInfo, LearnerRequest, LoggedTxn, PROTOCOL_VERSION, Packet};
+use crate::wire::ids::{LinkId, Now, SessionId, Zxid};
+use crate::wire::jute::JuteWrite;
+use crate::wire::proto::OpCode;
+
+/// The observers that learn from this server.
+#[derive(Debug)]
+pub(super) struct Observers {
+    epoch: LearnersEpoch,
+    learners: LearnerHandlers,
+    /// The last txn that was sent to the observers.
+    passed_on: Zxid,
+    ping_at_ms: u64,
+    /// The sessions of which observers have heard since the last PING to the leader, with their timeouts, ms.
+    heard: BTreeMap<SessionId, i32>,
+    /// At which observer the client of each session is, from the moment on at which it asked there; `None`: at this server.
+    ///
+    /// The leader takes all these sessions for this server's own. So only this server can notice that a session has moved from
+    /// one observer to another (CL-58).
+    locations: BTreeMap<SessionId, Option<LinkId>>,
+}
+
+impl Observers {
+    /// Begins to accept observers.
+    pub(super) fn begin(core: &mut Core, now: Now, epoch: Zxid) -> Self {
+        core.outbox.after_log(Output::Listen(Some(LearnerPort::ObserverMaster)));
+        Self {
+            epoch: LearnersEpoch { zxid: epoch, has_begun: true },
+            learners: LearnerHandlers::new(),
+            passed_on: Zxid::ZERO,
+            ping_at_ms: now.steady_ms,
+            heard: BTreeMap::new(),
+            locations: BTreeMap::new(),
+        }
+    }
+
+    /// Disconnects all observers.
+    pub(super) fn leave(core: &mut Core) {
+        core.outbox.after_log(Output::Listen(None));
+    }
+
+    pub(super) fn connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
+        core.outbox.learner_connected(link);
+        self.learners.insert(link, LearnerHandler::new(link, now.steady_ms));
+    }
+
+    /// An observer has received more of its snapshot.
+    pub(super) fn snapshot_progress(&mut self, now: Now, link: LinkId) {
+        if let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage < Stage::Synced) {
+            learner.heard_ms = now.steady_ms;
+        }
+    }
+
+    /// An observer's connection is gone.
+    pub(super) fn gone(&mut self, core: &mut Core, link: LinkId) {
+        let Some(learner) = self.learners.remove(&link) else { return };
+        core.outbox.learner_gone(link);
+        if let Stage::ReadingLog { .. } = learner.stage {
+            core.history.release();
+        }
+        self.report_status(core);
+    }
+
+    fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
+        if let Some(learner) = self.learners.get(&link) {
+            tracing::warn!(observer = learner.sid.map(|sid| sid.0), reason, "closing an observer's connection");
+            core.outbox.close_learner(link);
+            self.gone(core, link);
+        }
+    }
+
+    fn reject(&mut self, core: &mut Core, rejected: impl IntoIterator<Item = Rejected>) {
+        for (link, reason) in rejected {
+            self.close(core, link, reason);
+        }
+    }
+
+    fn report_status(&self, core: &mut Core) {
+        let learners = learner_statuses(&self.learners, core.membership());
+        core.report_status(RoleStatus { learners, ..core.role_status.clone() });
+    }
+
+    /// Packets from an observer. Returns the sessions, with their timeouts in ms, with which clients have moved to the
+    /// observer: the leader has to say whether they are valid.
+    pub(super) fn packets(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        link: LinkId,
+        packets: Vec<Packet>,
+    ) -> Vec<(SessionId, i32)> {
+        let mut wanted = Vec::new();
+        for packet in packets {
+            let Some(learner) = self.learners.get_mut(&link) else { break };
+            learner.heard_ms = now.steady_ms;
+            match (learner.stage, packet) {
+                (Stage::Connected, Packet::LearnerInfo(info)) => self.greet(core, link, info),
+                (Stage::EpochSent, Packet::AckEpoch { zxid, .. }) => {
+                    learner.stage = if zxid.epoch() == self.epoch.zxid.epoch() {
+                        Stage::Ahead(zxid)
+                    } else {
+                        Stage::Unsynced(zxid)
+                    };
+                    self.synchronise(core);
+                }
+                (Stage::NewLeaderSent, Packet::Ack(zxid)) if zxid == self.epoch.zxid => {
+                    core.outbox.send_to_learner(link, &Packet::UpToDate);
+                    learner.stage = Stage::Serving;
+                    let method = learner.synced_by;
+                    tracing::info!(observer = learner.sid.map(|sid| sid.0), "an observer is synchronised");
+                    sample_syncs(&self.learners, core, method);
+                    self.report_status(core);
+                }
+                (Stage::Serving, Packet::Revalidate { session, timeout_ms }) => {
+                    core.rules.metrics.count(Counter::revalidate_count, 1);
+                    // The client is there now. Requests that it has sent elsewhere come too late.
+                    self.locations.insert(session, Some(link));
+                    wanted.push((session, timeout_ms));
+                }
+                (Stage::Serving, packet) => self.request(core, link, packet),
+                (_, packet) => {
+                    let reason = format!("it sent {packet:?} out of turn");
+                    self.close(core, link, &reason);
+                }
+            }
+        }
+        wanted
+    }
+
+    /// OBSERVERINFO: an observer has said who it is. The epoch is the leader's, and has begun.
+    fn greet(&mut self, core: &mut Core, link: LinkId, info: LearnerInfo) {
+        if !info.observer {
+            self.close(core, link, "it is no observer, and only the leader has followers");
+            return;
+        }
+        if let Some(reason) = too_new(info, core) {
+            self.close(core, link, &reason);
+            return;
+        }
+        let sid = sid_of(info);
+        if let Some(earlier) = earlier_connection(&self.learners, link, sid) {
+            self.close(core, earlier, "the same server has connected again");
+        }
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        tracing::info!(observer = sid.map(|sid| sid.0), "an observer has connected");
+        (learner.info, learner.sid, learner.stage) = (Some(info), sid, Stage::EpochSent);
+        let epochs = info.is_zkd.then(|| core.record.epochs.clone());
+        // The observer's writes go to the leader.
+        let knows_clickhouse = core.database.read().leader_knows_clickhouse();
+        let (zxid, protocol) = (self.epoch.zxid, PROTOCOL_VERSION);
+        let configurations = vec![core.membership().of_leader().clone()];
+        let leader_info = Packet::LeaderInfo { zxid, protocol, epochs, knows_clickhouse, configurations };
+        core.outbox.send_to_learner(link, &leader_info);
+    }
+
+    /// Synchronises the observers that wait for it, as far as that is possible now.
+    fn synchronise(&mut self, core: &mut Core) {
+        // An observer may come from another server, and have txns whose COMMIT has not reached this one yet.
+        let last = core.database.read().last_zxid().max(self.epoch.zxid);
+        for learner in self.learners.values_mut() {
+            if let Stage::Ahead(zxid) = learner.stage
+                && zxid <= last
+            {
+                learner.stage = Stage::Unsynced(zxid);
+            }
+        }
+        self.pass_on(core, None);
+        let rejected = synchronise_waiting(&mut self.learners, core, self.epoch);
+        self.reject(core, rejected);
+    }
+
+    /// Txns were applied, and these sessions have ended.
+    pub(super) fn applied(&mut self, core: &mut Core, ended: &[SessionId]) {
+        ended.iter().for_each(|session| self.session_is_gone(*session));
+        if self.learners.values().any(|learner| matches!(learner.stage, Stage::Ahead(_))) {
+            self.synchronise(core);
+        }
+    }
+
+    /// The log on disk was read for an observer.
+    pub(super) fn log_read(&mut self, core: &mut Core, link: LinkId, txns: Option<Vec<LoggedTxn>>) {
+        self.pass_on(core, None);
+        let rejected = log_read(&mut self.learners, core, link, txns, self.epoch);
+        self.reject(core, rejected);
+    }
+
+    /// The tree is not walked any more, for whatever snapshot that was.
+    pub(super) fn walk_ended(&mut self, core: &mut Core, whom: WalkFor, whole: bool) {
+        if let (WalkFor::Learner(link), false) = (whom, whole) {
+            self.close(core, link, "the snapshot could not be sent");
+        }
+        self.synchronise(core);
+    }
+
+    /// What an observer asks for its clients.
+    fn request(&mut self, core: &mut Core, link: LinkId, packet: Packet) {
+        match packet {
+            Packet::Request(_) if core.stopping => {}
+            Packet::Request(request) => self.forward(core, link, request),
+            Packet::Pong { sessions, .. } => {
+                let database = core.database.read();
+                let known = |(session, _): &(SessionId, i32)| database.sessions().contains_key(session);
+                self.heard.extend(sessions.into_iter().filter(known));
+            }
+            other => tracing::debug!(?link, ?other, "ignored"),
+        }
+    }
+
+    /// Forwards a request of an observer's client to the leader.
+    fn forward(&mut self, core: &mut Core, link: LinkId, request: LearnerRequest) {
+        let request = match request.op {
+            OpCode::SYNC => {
+                core.forwarded.push_relayed(link);
+                request
+            }
+            // A client may end its session at any server where it was.
+            op if op != OpCode::CLOSE_SESSION && self.has_moved(core, request.session, link) => failing(request),
+            _ => request,
+        };
+        core.outbox.send_to_leader(&Packet::Request(request));
+    }
+
+    /// Whether a session's client is at another server now. If its place is unknown, it is where its first write comes from.
+    fn has_moved(&mut self, core: &Core, session: SessionId, link: LinkId) -> bool {
+        let is_known = core.database.read().sessions().contains_key(&session);
+        is_known && *self.locations.entry(session).or_insert(Some(link)) != Some(link)
+    }
+
+    /// A session's client has connected to this server.
+    pub(super) fn session_is_here(&mut self, session: SessionId) {
+        if !self.learners.is_empty() {
+            self.locations.insert(session, None);
+        }
+    }
+
+    /// A session has ended.
+    pub(super) fn session_is_gone(&mut self, session: SessionId) {
+        self.locations.remove(&session);
+    }
+
+    /// The leader says whether a session may go on at an observer.
+    pub(super) fn revalidated(&mut self, core: &mut Core, link: LinkId, session: SessionId, valid: bool) {
+        if !valid {
+            self.session_is_gone(session);
+        }
+        core.outbox.send_to_learner(link, &Packet::Revalidated { session, valid });
+    }
+
+    /// Takes the sessions of which observers have heard since the last call.
+    pub(super) fn heard(&mut self) -> BTreeMap<SessionId, i32> {
+        std::mem::take(&mut self.heard)
+    }
+
+    /// Sends observers the newly committed txns, before they are applied. `activates` is a reconfiguration among them, and the
+    /// server that leads from then on.
+    pub(super) fn pass_on(&mut self, core: &mut Core, activates: Option<(Zxid, i64)>) {
+        let (passed_on, committed) = (self.passed_on, core.committed);
+        if self.learners.is_empty() || committed <= passed_on {
+            return;
+        }
+        let txns = core.in_flight.txns().skip_while(|(zxid, _)| *zxid <= passed_on);
+        for (zxid, txn) in txns.take_while(|(zxid, _)| *zxid <= committed) {
+            let txn = txn.clone();
+            let packet = match activates {
+                Some((reconfig, designated)) if reconfig == zxid => Packet::InformAndActivate { zxid, designated, txn },
+                Some(_) | None => Packet::Inform { zxid, txn },
+            };
+            let told = self.learners.values().filter(|learner| learner.is_forwarded_to());
+            told.for_each(|learner| core.outbox.send_to_learner(learner.link, &packet));
+            self.passed_on = zxid;
+        }
+    }
+
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now) {
+        if now.steady_ms < self.ping_at_ms {
+            return;
+        }
+        self.ping_at_ms = now.steady_ms + core.rules.tick_ms / 2;
+        let (first_ms, patience_ms) = core.patience_ms();
+        let mut late = Vec::new();
+        for (link, learner) in &mut self.learners {
+            late.extend(learner.late(now.steady_ms, patience_ms, first_ms).map(|reason| (*link, reason)));
+            if learner.is_forwarded_to() {
+                core.outbox.send_to_learner(*link, &Packet::Ping(self.passed_on));
+            }
+        }
+        self.reject(core, late);
+    }
+
+    /// When [`Observers::tick`] is due.
+    pub(super) fn next_deadline(&self) -> Option<u64> {
+        (!self.learners.is_empty()).then_some(self.ping_at_ms)
+    }
+}
+
+/// Replaces a request by one that always fails: to delete the root. The client has moved to another server, so its request must
+/// not be carried out. But the observer waits for a txn that answers it, and only the leader can make one.
+fn failing(request: LearnerRequest) -> LearnerRequest {
+    let mut body = Vec::new();
+    body.ustring("/");
+    body.int(-1);
+    LearnerRequest { op: OpCode::DELETE, body: body.into(), ..request }
+}

@@ -1,0 +1,415 @@
+//! Leading an ensemble (zab.md 3, 4, 6, 7).
+//!
+//! ```text
+//! discovery      a quorum tells which epochs it has accepted; the new epoch is above all of them
+//!     ▼
+//! establishment  a quorum accepts the new epoch, and gets this leader's history
+//!     ▼
+//! broadcast      this leader orders writes, and commits what a quorum has logged
+//! ```
+
+mod alone;
+mod broadcast;
+mod duplicate_myid;
+mod establishment;
+mod silence;
+mod support;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::task::Waker;
+
+use self::broadcast::Broadcast;
+use self::duplicate_myid::Duplicates;
+use self::establishment::{Discovery, Establishment, NewEpoch};
+use self::support::GivingWay;
+use super::core::{Core, Leave, Outcome, WalkFor, refuse_all};
+use super::learner_handler::{LearnerHandler, LearnerHandlers, Stage, learner_statuses};
+use super::learner_sync::{LearnersEpoch, Rejected, log_read, synchronise_waiting};
+use super::role_status::{Mode, RoleStatus};
+use super::write_coordinator::WriteCoordinator;
+use super::{LearnerPort, Output};
+use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
+use crate::metrics::{BasicSummary, Counter};
+use crate::replication::zab::{Acks, HistoryState, LoggedTxn, Packet};
+use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
+use crate::wire::proto::OpCode;
+
+/// The role of a server that an ensemble has elected.
+#[derive(Debug)]
+pub(super) struct Leader {
+    phase: LeaderPhase,
+    learners: LearnerHandlers,
+    /// Learners whose `myid` is that of a server that is connected already.
+    duplicates: Duplicates,
+    /// Up to which txn each voter has synced its log.
+    acks: Acks,
+    /// When learners are pinged next.
+    ping_at_ms: u64,
+    /// Until when supporters that have not connected are expected.
+    expects_until_ms: u64,
+    /// Set once this leader gives way to a member with data. From then on it commits nothing.
+    giving_way: Option<GivingWay>,
+}
+
+/// The phases of a leader. Each owns what exists only in it.
+#[derive(Debug)]
+enum LeaderPhase {
+    Discovery(Discovery),
+    Establishment(Establishment),
+    Broadcast(Box<Broadcast>),
+}
+
+impl LeaderPhase {
+    /// The epoch of this leader, once a quorum has agreed on it.
+    fn epoch(&self) -> Option<&NewEpoch> {
+        match self {
+            Self::Discovery(_) => None,
+            Self::Establishment(establishment) => Some(&establishment.epoch),
+            Self::Broadcast(broadcast) => Some(&broadcast.epoch),
+        }
+    }
+
+    /// The epoch into which learners are synchronised, as soon as this server itself has joined it.
+    fn learners_epoch(&self) -> Option<LearnersEpoch> {
+        match self {
+            Self::Discovery(_) => None,
+            Self::Establishment(establishment) => {
+                let zxid = establishment.epoch.zxid();
+                establishment.synchronises().then_some(LearnersEpoch { zxid, has_begun: false })
+            }
+            Self::Broadcast(broadcast) => Some(LearnersEpoch { zxid: broadcast.epoch.zxid(), has_begun: true }),
+        }
+    }
+}
+
+impl Leader {
+    /// Begins to lead: after an election, or because the last leader has named this server its successor. A quorum has to
+    /// connect within `patience_ms`.
+    pub(super) fn begin(core: &mut Core, now: Now, patience_ms: u64) -> Self {
+        assert!(core.history_state == HistoryState::Known, "a server leads with a {:?} history", core.history_state);
+        assert!(core.is_settled(), "a server leads before its history is on disk");
+        core.outbox.after_log(Output::Listen(Some(LearnerPort::Quorum)));
+        let mut leader = Self {
+            phase: LeaderPhase::Discovery(Discovery::begin(core, now, patience_ms)),
+            learners: LearnerHandlers::new(),
+            duplicates: Duplicates::new(),
+            acks: Acks::default(),
+            ping_at_ms: now.steady_ms + core.rules.tick_ms / 2,
+            expects_until_ms: now.steady_ms + patience_ms,
+            giving_way: None,
+        };
+        // This server may be a quorum by itself.
+        leader.try_agree(core);
+        leader
+    }
+
+    /// The epoch that this leader serves in.
+    pub(super) fn epoch(&self) -> Option<Epoch> {
+        match &self.phase {
+            LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) => None,
+            LeaderPhase::Broadcast(broadcast) => Some(broadcast.epoch.number),
+        }
+    }
+
+    /// What orders writes, once the epoch has begun.
+    pub(super) fn coordinator(&self) -> Option<&WriteCoordinator> {
+        match &self.phase {
+            LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) => None,
+            LeaderPhase::Broadcast(broadcast) => Some(&broadcast.coordinator),
+        }
+    }
+
+    pub(super) fn coordinator_mut(&mut self) -> Option<&mut WriteCoordinator> {
+        match &mut self.phase {
+            LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) => None,
+            LeaderPhase::Broadcast(broadcast) => Some(&mut broadcast.coordinator),
+        }
+    }
+
+    /// The voters that are connected and have said who they are.
+    pub(super) fn connected_voters(&self) -> BTreeSet<Sid> {
+        self.learners.values().filter_map(LearnerHandler::follower).collect()
+    }
+
+    /// Whether what is prepared now can still be committed.
+    fn takes_writes(&self) -> bool {
+        matches!(&self.phase, LeaderPhase::Broadcast(broadcast) if !broadcast.is_replaced())
+            && self.giving_way.is_none()
+    }
+
+    /// Whether clients may connect.
+    fn takes_clients(&self, core: &Core) -> bool {
+        self.takes_writes() && core.ensemble().leader_serves
+    }
+
+    /// A client asks for a session.
+    pub(super) fn connect(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        let takes_clients = self.takes_clients(core);
+        match self.coordinator_mut().filter(|_| takes_clients) {
+            Some(coordinator) => coordinator.connect(core, now, connection, request, wake),
+            None => {
+                wake.extend(connection.lock().cut());
+                Ok(())
+            }
+        }
+    }
+
+    /// Writes of this server's clients.
+    pub(super) fn writes(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        requests: Vec<WriteRequest>,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        let reconfigures = requests.iter().any(|request| request.op == OpCode::RECONFIG);
+        let followers = if reconfigures { self.followers(core, now) } else { BTreeSet::new() };
+        let takes_writes = self.takes_writes();
+        match self.coordinator_mut().filter(|_| takes_writes) {
+            Some(coordinator) => coordinator.writes(core, now, requests, &followers, wake),
+            None => refuse_all(&requests, wake),
+        }
+    }
+
+    /// The followers that have this leader's history. A server that has become an observer, and has not heard of it yet, does
+    /// not count: it will connect again as an observer.
+    fn followers(&self, core: &Core, now: Now) -> BTreeSet<Sid> {
+        let patience_ms = core.ticks_ms(core.ensemble().sync_limit);
+        let is_alive = |learner: &&LearnerHandler| {
+            learner.stage >= Stage::Synced && now.steady_ms.saturating_sub(learner.heard_ms) <= patience_ms
+        };
+        let followers = self.learners.values().filter(is_alive).filter_map(LearnerHandler::follower);
+        followers.filter(|sid| !core.members().is_observer(*sid)).collect()
+    }
+
+    /// A learner has connected.
+    pub(super) fn learner_connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
+        core.outbox.learner_connected(link);
+        self.learners.insert(link, LearnerHandler::new(link, now.steady_ms));
+    }
+
+    /// A learner's connection is gone.
+    pub(super) fn learner_gone(&mut self, core: &mut Core, link: LinkId) {
+        let Some(learner) = self.learners.remove(&link) else { return };
+        core.outbox.learner_gone(link);
+        self.duplicates.remove(&link);
+        if let Stage::ReadingLog { .. } = learner.stage {
+            core.history.release();
+        }
+        if let Some(sid) = learner.sid
+            && !self.learners.values().any(|other| other.sid == Some(sid) && other.stage >= Stage::Synced)
+        {
+            self.acks.forget(sid);
+        }
+        if let LeaderPhase::Broadcast(broadcast) = &mut self.phase {
+            // The quorum may have needed it; or it was the last one that had to hear of the next leader.
+            broadcast.check_quorum_soon();
+        }
+        self.report_status(core);
+        // Without it, the quorum may need a learner that could wait before.
+        self.synchronise_waiting(core);
+    }
+
+    fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
+        if let Some(learner) = self.learners.get(&link) {
+            tracing::warn!(learner = learner.sid.map(|sid| sid.0), reason, "closing a learner's connection");
+            core.outbox.close_learner(link);
+            self.learner_gone(core, link);
+        }
+    }
+
+    fn reject(&mut self, core: &mut Core, rejected: impl IntoIterator<Item = Rejected>) {
+        for (link, reason) in rejected {
+            self.close(core, link, reason);
+        }
+    }
+
+    /// Packets from a learner.
+    pub(super) fn learner_packets(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        link: LinkId,
+        packets: Vec<Packet>,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        let requests = packets.iter().filter(|packet| matches!(packet, Packet::Request(_))).count();
+        if requests > 0 {
+            core.rules.metrics.sample(BasicSummary::prep_processor_queue_size, requests as u64);
+        }
+        let has_acks = packets.iter().any(|packet| matches!(packet, Packet::Ack(_)));
+        for packet in packets {
+            let Some(learner) = self.learners.get_mut(&link) else { break };
+            learner.heard_ms = now.steady_ms;
+            match (learner.stage, packet) {
+                (Stage::Connected, Packet::LearnerInfo(info)) => self.greet(core, now, link, info)?,
+                (Stage::EpochSent, Packet::AckEpoch { zxid, epoch }) => self.epoch_accepted(core, link, zxid, epoch),
+                (stage, Packet::Refuse(last)) if stage >= Stage::EpochSent => self.refused(core, now, link, last),
+                (stage, Packet::Ack(zxid)) if stage >= Stage::NewLeaderSent => self.ack(core, now, link, zxid)?,
+                (stage, packet) if stage >= Stage::Synced => self.request(core, now, link, packet, wake)?,
+                (_, packet) => {
+                    let reason = format!("it sent {packet:?} out of turn");
+                    self.close(core, link, &reason);
+                }
+            }
+        }
+        // Once for all ACKs: each commit counts quorums, and goes through the txns in flight.
+        if has_acks {
+            self.commit(core, now);
+        }
+        Ok(())
+    }
+
+    /// What a learner asks for its clients.
+    fn request(&mut self, core: &mut Core, now: Now, link: LinkId, packet: Packet, wake: &mut Vec<Waker>) -> Outcome {
+        let takes_writes = self.takes_writes();
+        match packet {
+            Packet::Request(_) if core.stopping || !takes_writes => {}
+            Packet::Request(request) if request.op == OpCode::SYNC => self.sync(core, link),
+            Packet::Request(request) => {
+                let reconfigures = request.op == OpCode::RECONFIG;
+                let followers = if reconfigures { self.followers(core, now) } else { BTreeSet::new() };
+                if let Some(coordinator) = self.coordinator_mut() {
+                    coordinator.learner_request(core, now, link, &request, &followers)?;
+                }
+            }
+            Packet::Pong { sessions, .. } => {
+                if let Some(coordinator) = self.coordinator() {
+                    coordinator.touch(now, &sessions);
+                }
+            }
+            Packet::Revalidate { session, timeout_ms } => {
+                let Some(coordinator) = self.coordinator_mut() else { return Ok(()) };
+                core.rules.metrics.count(Counter::revalidate_count, 1);
+                let valid = coordinator.revalidate(core, now, link, (session, timeout_ms), wake);
+                core.outbox.send_to_learner(link, &Packet::Revalidated { session, valid });
+            }
+            // Unknown kinds are ignored once the handshake is over (zab.md 1).
+            other => tracing::debug!(?link, ?other, "ignored"),
+        }
+        Ok(())
+    }
+
+    /// A learner has received more of its snapshot. If a quorum needs that learner, the quorum gets more time.
+    pub(super) fn snapshot_progress(&mut self, core: &Core, now: Now, link: LinkId) {
+        let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage < Stage::Synced) else {
+            return;
+        };
+        learner.heard_ms = now.steady_ms;
+        if let LeaderPhase::Establishment(establishment) = &mut self.phase
+            && learner.follower().is_some_and(|sid| core.membership().is_voter(sid))
+        {
+            establishment.extend(core, now);
+        }
+    }
+
+    /// Synchronises the learners that wait for it, as far as that is possible now.
+    fn synchronise_waiting(&mut self, core: &mut Core) {
+        // NEWLEADER is followed by everything in flight: that must not be proposed to the same learner again.
+        self.send_proposals(core);
+        if let Some(epoch) = self.phase.learners_epoch() {
+            let rejected = synchronise_waiting(&mut self.learners, core, epoch);
+            self.reject(core, rejected);
+        }
+    }
+
+    /// The log on disk was read for a learner.
+    pub(super) fn log_read(&mut self, core: &mut Core, link: LinkId, txns: Option<Vec<LoggedTxn>>) {
+        self.send_proposals(core);
+        if let Some(epoch) = self.phase.learners_epoch() {
+            let rejected = log_read(&mut self.learners, core, link, txns, epoch);
+            self.reject(core, rejected);
+        }
+    }
+
+    /// The tree is not walked any more, for whatever snapshot that was.
+    pub(super) fn walk_ended(&mut self, core: &mut Core, whom: WalkFor, whole: bool) {
+        if let (WalkFor::Learner(link), false) = (whom, whole) {
+            self.close(core, link, "the snapshot could not be sent");
+        }
+        self.synchronise_waiting(core);
+    }
+
+    /// Reports this leader and its learners, once it serves.
+    fn report_status(&self, core: &mut Core) {
+        let LeaderPhase::Broadcast(broadcast) = &self.phase else { return };
+        core.report_status(RoleStatus {
+            mode: Mode::Leader,
+            serves: self.takes_clients(core),
+            epoch: broadcast.epoch.number,
+            leader: Some(core.me()),
+            learners: learner_statuses(&self.learners, core.membership()),
+            since: broadcast.epoch.zxid(),
+            since_ms: broadcast.since_ms,
+            ..RoleStatus::default()
+        });
+    }
+
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        if let Some(coordinator) = self.coordinator_mut() {
+            coordinator.tick(core, now, wake)?;
+        }
+        self.admit_duplicates(core, now)?;
+        if let Some((until_ms, awaited)) = self.patience()
+            && now.steady_ms >= until_ms
+        {
+            return Err(Leave::because(format!("this leader has waited too long for {awaited}")));
+        }
+        if now.steady_ms >= self.ping_at_ms {
+            self.ping_at_ms = now.steady_ms + core.rules.tick_ms / 2;
+            self.ping(core, now);
+        }
+        self.check_silence(core, now)?;
+        self.commit_alone(core, now);
+        self.check_quorum(core, now)
+    }
+
+    /// Until the epoch has begun: when this leader gives up, and what it waits for.
+    const fn patience(&self) -> Option<(u64, &'static str)> {
+        match &self.phase {
+            LeaderPhase::Discovery(discovery) => Some((discovery.until_ms, "a quorum to connect")),
+            LeaderPhase::Establishment(establishment) => Some((establishment.until_ms, establishment.awaited())),
+            LeaderPhase::Broadcast(_) => None,
+        }
+    }
+
+    /// Pings learners, and disconnects those that are silent or do not acknowledge.
+    fn ping(&mut self, core: &mut Core, now: Now) {
+        let (first_ms, patience_ms) = core.patience_ms();
+        let begins_with = self.phase.epoch().map_or(Zxid::ZERO, NewEpoch::zxid);
+        let last = core.last_logged.max(begins_with);
+        let last_proposal = Some(last).filter(|last| *last > begins_with);
+        let mut late = Vec::new();
+        for (link, learner) in &mut self.learners {
+            if let Some(reason) = learner.late(now.steady_ms, patience_ms, first_ms) {
+                late.push((*link, reason));
+            }
+            learner.note_missing_ack(now.steady_ms, last_proposal);
+            if learner.is_forwarded_to() {
+                core.outbox.send_to_learner(*link, &Packet::Ping(last));
+            }
+        }
+        self.reject(core, late);
+    }
+
+    /// When [`Leader::tick`] is due.
+    pub(super) fn next_deadline(&self, core: &Core) -> u64 {
+        if self.can_admit_duplicate() {
+            return 0;
+        }
+        let phase_ms = match &self.phase {
+            LeaderPhase::Discovery(discovery) => discovery.until_ms,
+            LeaderPhase::Establishment(establishment) => establishment.until_ms,
+            LeaderPhase::Broadcast(broadcast) => broadcast.next_deadline(core),
+        };
+        phase_ms.min(self.ping_at_ms).min(self.giving_way.map_or(u64::MAX, |giving_way| giving_way.until_ms))
+    }
+}

@@ -1,0 +1,41 @@
+//! Leading without the other of two voters, while the oracle allows it.
+
+use super::{Leader, LeaderPhase};
+use crate::replication::peer::core::{Core, Outcome};
+use crate::replication::zab::Oracle;
+use crate::wire::ids::{LinkId, Now};
+
+impl Leader {
+    /// The connection of the other voter, if it is sent proposals.
+    pub(super) fn other_voter(&self, core: &Core) -> Option<LinkId> {
+        let mut learners = self.learners.values().filter(|learner| learner.is_forwarded_to());
+        let voter = learners.find(|learner| learner.follower().is_some_and(|sid| core.members().is_voter(sid)));
+        voter.map(|learner| learner.link)
+    }
+
+    /// From NEWLEADER on, commits wait for the other voter, whatever the oracle says. So a follower that serves has everything that is
+    /// committed, and the oracle may turn to it.
+    pub(super) fn oracle_for_commits(&self, core: &Core) -> Oracle {
+        match core.oracle() {
+            Oracle::Allows(_) if self.other_voter(core).is_some() => Oracle::Denies,
+            oracle => oracle,
+        }
+    }
+
+    /// Commits the proposals that have waited for a follower which is gone.
+    pub(super) fn commit_alone(&mut self, core: &mut Core, now: Now) {
+        if let Oracle::Allows(_) = self.oracle_for_commits(core) {
+            self.commit(core, now);
+        }
+    }
+
+    /// The oracle has changed its answer: the quorum that this leader waits for may be complete, or its quorum may be lost.
+    pub(in crate::replication::peer) fn oracle_changed(&mut self, core: &mut Core, now: Now) -> Outcome {
+        if let LeaderPhase::Broadcast(broadcast) = &mut self.phase {
+            broadcast.check_quorum_soon();
+        }
+        self.try_agree(core);
+        self.try_join(core);
+        self.try_begin(core, now)
+    }
+}

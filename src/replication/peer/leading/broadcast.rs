@@ -1,0 +1,367 @@
+//! Broadcast (zab.md 7): proposals go to all followers, and what a quorum has synced is committed.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::task::Waker;
+
+use bytes::Bytes;
+
+use super::establishment::NewEpoch;
+use super::silence::Silence;
+use super::{Leader, LeaderPhase};
+use crate::metrics::{AdvancedSummary, Counter};
+use crate::replication::peer::core::{Core, Leave, Outcome};
+use crate::replication::peer::learner_handler::{LearnerHandler, Stage, Successor, designated_leader, find_successor};
+use crate::replication::peer::learner_sync::{LearnersEpoch, sample_syncs, waits_for};
+use crate::replication::peer::write_coordinator::WriteCoordinator;
+use crate::replication::zab::{Oracle, Packet};
+use crate::wire::ids::{LinkId, Now, Sid, Zxid};
+
+/// A txn is applied as soon as it is committed, so both metrics get its age at that moment.
+const LATENCIES: &[AdvancedSummary] = &[AdvancedSummary::propagation_latency, AdvancedSummary::quorum_ack_latency];
+
+/// The epoch has begun: this leader takes writes.
+#[derive(Debug)]
+pub(super) struct Broadcast {
+    pub(super) epoch: NewEpoch,
+    pub(super) coordinator: WriteCoordinator,
+    /// When it began.
+    pub(super) since_ms: u64,
+    /// Proposals up to here have been sent to the followers.
+    proposed: Zxid,
+    /// SYNC requests of learners, each with the last proposal before it. They are answered once that is committed.
+    syncs: VecDeque<(Zxid, LinkId)>,
+    /// When this leader checks next whether a quorum follows it.
+    check_at_ms: u64,
+    silence: Silence,
+    /// Set once the learners know that this server stops, and which server leads then.
+    has_handed_over: bool,
+    /// Set once a reconfiguration gives the lead to another server. From then on this leader commits nothing.
+    replaced: Option<Replaced>,
+}
+
+/// A reconfiguration gives the lead to another server.
+#[derive(Clone, Copy, Debug)]
+struct Replaced {
+    /// The next leader, if this one could choose it.
+    successor: Option<Sid>,
+    /// How long this leader waits for its followers to leave.
+    until_ms: u64,
+}
+
+impl Broadcast {
+    /// Begins the epoch. Everything in this leader's history is committed.
+    pub(super) fn begin(core: &mut Core, now: Now, epoch: NewEpoch) -> Result<Self, Leave> {
+        assert!(core.epochs.current == epoch.number, "epoch {} begins unjoined: {:?}", epoch.number, core.epochs);
+        // A quorum of the previous configurations has joined this epoch, so they can elect nobody with an older history.
+        core.write_record(epoch.history.clone(), vec![core.members().clone()]);
+        core.refusals = 0;
+        let zxid = epoch.zxid();
+        core.database.write().begin_epoch(zxid);
+        tracing::info!(epoch = epoch.number, "this server leads the ensemble");
+        // This may complete a reconfiguration of the last leader, and the new members may not include this server as a voter.
+        // The others see that at UPTODATE, and hold an election.
+        let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(core.me(), next));
+        let until_ms = now.steady_ms + core.leave_patience_ms();
+        let replaced = (!leads_on).then_some(Replaced { successor: None, until_ms });
+        core.commit(zxid);
+        core.publish_members(now);
+        Ok(Self {
+            coordinator: WriteCoordinator::begin(core, now, zxid)?,
+            epoch,
+            since_ms: now.steady_ms,
+            proposed: zxid,
+            syncs: VecDeque::new(),
+            check_at_ms: now.steady_ms + core.rules.tick_ms,
+            silence: Silence::new(now),
+            has_handed_over: false,
+            replaced,
+        })
+    }
+
+    /// Whether a reconfiguration gives the lead to another server.
+    pub(super) const fn is_replaced(&self) -> bool {
+        self.replaced.is_some()
+    }
+
+    /// Checks at the next tick whether a quorum follows.
+    pub(super) const fn check_quorum_soon(&mut self) {
+        self.check_at_ms = 0;
+    }
+
+    /// Gives a learner that was just admitted a tick to synchronise, before the quorum is checked.
+    pub(super) fn check_quorum_later(&mut self, core: &Core, now: Now) {
+        self.check_at_ms = now.steady_ms + core.rules.tick_ms;
+    }
+
+    pub(super) fn next_deadline(&self, core: &Core) -> u64 {
+        let replaced_ms = self.replaced.map_or(u64::MAX, |replaced| replaced.until_ms);
+        let own_ms = self.check_at_ms.min(self.silence.next_deadline()).min(replaced_ms);
+        self.coordinator.next_deadline(core).map_or(own_ms, |at| at.min(own_ms))
+    }
+}
+
+impl Leader {
+    /// This server's own log is synced up to `core.durable`.
+    pub(in crate::replication::peer) fn log_synced(&mut self, core: &mut Core, now: Now) {
+        self.acks.note(core.me(), core.durable.zxid());
+        self.commit(core, now);
+    }
+
+    /// ACK: a learner has synced its log up to `zxid`. With the epoch's own zxid it acknowledges NEWLEADER, and then UPTODATE.
+    /// The caller commits afterwards.
+    pub(super) fn ack(&mut self, core: &mut Core, now: Now, link: LinkId, zxid: Zxid) -> Outcome {
+        let Some(epoch) = self.phase.epoch().map(NewEpoch::zxid) else { return Ok(()) };
+        let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
+        if zxid != epoch {
+            if zxid.epoch() == epoch.epoch() && zxid <= core.last_logged {
+                learner.acked = learner.acked.max(zxid);
+                learner.sid.into_iter().for_each(|sid| core.observe_ack(now, sid, zxid));
+                if let Some(sid) = learner.follower().filter(|_| learner.stage >= Stage::Synced) {
+                    self.acks.note(sid, learner.acked);
+                }
+            }
+            return Ok(());
+        }
+        if learner.stage > Stage::NewLeaderSent {
+            return Ok(());
+        }
+        learner.stage = Stage::Synced;
+        if learner.is_zkd() {
+            // An Apache server may acknowledge NEWLEADER before the history is on its disk (zab.md 12).
+            learner.acked = learner.acked.max(learner.synced_upto);
+        }
+        tracing::info!(
+            server = learner.sid.map(|sid| sid.0),
+            observer = learner.is_observer(),
+            "a server follows this leader"
+        );
+        let follower = learner.follower();
+        let method = learner.synced_by;
+        if let Some(sid) = follower.filter(|_| learner.acked > Zxid::ZERO) {
+            self.acks.note(sid, learner.acked);
+        }
+        sample_syncs(&self.learners, core, method);
+        if let LeaderPhase::Broadcast(_) = self.phase {
+            if let Some(learner) = self.learners.get_mut(&link) {
+                learner.let_serve(&mut core.outbox, now);
+            }
+            self.report_status(core);
+            return Ok(());
+        }
+        self.history_acknowledged(core, now, follower)
+    }
+
+    /// Sends followers the proposals since the last call.
+    pub(in crate::replication::peer) fn send_proposals(&mut self, core: &mut Core) {
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
+        if core.last_logged <= broadcast.proposed {
+            return;
+        }
+        let new: Vec<_> = core.in_flight.txns().skip_while(|(zxid, _)| *zxid <= broadcast.proposed).collect();
+        for follower in self.learners.values().filter(|learner| learner.is_forwarded_to() && !learner.is_observer()) {
+            core.outbox.propose_to_learner(follower.link, &new);
+        }
+        core.rules.metrics.count(Counter::proposal_count, new.len() as u64);
+        broadcast.proposed = core.last_logged;
+    }
+
+    /// Commits what a quorum has synced. After a reconfiguration the quorums are different ones, so it is committed by itself.
+    pub(super) fn commit(&mut self, core: &mut Core, now: Now) {
+        self.send_proposals(core);
+        while self.takes_writes()
+            && let Some(upto) = self.committable(core).filter(|upto| *upto > core.committed)
+        {
+            assert!(upto <= core.last_logged, "{upto} is committed, and the last proposal is {}", core.last_logged);
+            match core.membership().pending().filter(|reconfig| *reconfig <= upto) {
+                Some(reconfig) => {
+                    self.commit_upto(core, Zxid(reconfig.0 - 1));
+                    self.commit_reconfig(core, now, reconfig);
+                }
+                None => self.commit_upto(core, upto),
+            }
+        }
+    }
+
+    fn committable(&self, core: &Core) -> Option<Zxid> {
+        self.acks.committed(core.membership(), self.oracle_for_commits(core))
+    }
+
+    fn commit_upto(&mut self, core: &mut Core, upto: Zxid) {
+        self.send_commits(core, upto, Packet::Commit, |zxid, txn| Packet::Inform { zxid, txn });
+        core.commit(upto.max(core.committed));
+    }
+
+    /// Commits a reconfiguration, and tells everybody who leads from now on. If that is another server, the followers leave
+    /// this leader, and then it gives up its role. The next leader commits the txns after the reconfiguration.
+    fn commit_reconfig(&mut self, core: &mut Core, now: Now, reconfig: Zxid) {
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
+        let (Some(next), me) = (core.membership().proposed(), core.me()) else { return };
+        let mut leader = me;
+        if !core.stays_leader(me, next) {
+            let successor = designated_leader(&self.learners, next, me);
+            leader = successor.unwrap_or(me);
+            tracing::warn!(
+                successor = successor.map(|sid| sid.0),
+                "a reconfiguration gives the lead to another server"
+            );
+            broadcast.replaced = Some(Replaced { successor, until_ms: now.steady_ms + core.leave_patience_ms() });
+        }
+        let designated = leader.0.into();
+        let commit = |zxid| Packet::CommitAndActivate { zxid, designated };
+        self.send_commits(core, reconfig, commit, |zxid, txn| Packet::InformAndActivate { zxid, designated, txn });
+        core.commit(reconfig);
+        self.report_status(core);
+    }
+
+    /// Tells learners what is newly committed: followers get a `commit`, observers an `inform`, which holds the txn.
+    fn send_commits(
+        &mut self,
+        core: &mut Core,
+        upto: Zxid,
+        commit: impl Fn(Zxid) -> Packet,
+        inform: impl Fn(Zxid, Bytes) -> Packet,
+    ) {
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
+        let (committed, mut count) = (core.committed, 0);
+        for (zxid, txn) in core.in_flight.txns().filter(|(zxid, _)| *zxid > committed && *zxid <= upto) {
+            count += 1;
+            let commit = commit(zxid);
+            for learner in self.learners.values_mut().filter(|learner| learner.is_forwarded_to()) {
+                if learner.is_observer() {
+                    core.outbox.send_to_learner(learner.link, &inform(zxid, txn.clone()));
+                } else {
+                    learner.send_commit(&mut core.outbox, &commit);
+                }
+            }
+            // A learner matches what comes back with its requests in order, so SYNC has its place between two txns.
+            while let Some((_, link)) = broadcast.syncs.pop_front_if(|(last, _)| *last <= zxid) {
+                core.outbox.send_to_learner(link, &Packet::Sync);
+            }
+        }
+        core.rules.metrics.count(Counter::commit_count, count);
+    }
+
+    /// A learner's client wants to see everything that has been proposed so far. If all of it is committed, it is answered at
+    /// once.
+    pub(super) fn sync(&mut self, core: &mut Core, link: LinkId) {
+        match &mut self.phase {
+            LeaderPhase::Broadcast(broadcast) if core.last_logged > core.committed => {
+                broadcast.syncs.push_back((core.last_logged, link));
+            }
+            LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) | LeaderPhase::Broadcast(_) => {
+                core.outbox.send_to_learner(link, &Packet::Sync);
+            }
+        }
+    }
+
+    /// How many SYNC requests of learners wait.
+    pub(in crate::replication::peer) fn pending_syncs(&self) -> usize {
+        match &self.phase {
+            LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) => 0,
+            LeaderPhase::Broadcast(broadcast) => broadcast.syncs.len(),
+        }
+    }
+
+    /// Applies what is committed, and answers clients.
+    pub(in crate::replication::peer) fn apply(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
+        let last = broadcast.coordinator.apply(core, now, LATENCIES, wake);
+        let epoch = LearnersEpoch { zxid: broadcast.epoch.zxid(), has_begun: true };
+        if waits_for(&self.learners, last, epoch) {
+            self.synchronise_waiting(core);
+        }
+    }
+
+    /// Hands the lead over, because this server stops. Once nothing is in flight, the zkds among the learners are told whom to
+    /// follow now. Apache servers find out by an election.
+    pub(in crate::replication::peer) fn hand_over(&mut self, core: &mut Core) {
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
+        if broadcast.has_handed_over || broadcast.is_replaced() || !core.in_flight.is_empty() {
+            return;
+        }
+        let last = Some(core.last_logged).filter(|last| last.epoch() == broadcast.epoch.number);
+        match find_successor(&self.learners, core.members(), core.me(), last) {
+            Successor::Ready(successor) => {
+                tracing::info!(successor = successor.0, "this leader stops, and hands over to another server");
+                let told = self.learners.values().filter(|learner| learner.is_zkd() && learner.is_serving());
+                told.for_each(|learner| core.outbox.send_to_learner(learner.link, &Packet::HandOver(successor)));
+                broadcast.has_handed_over = true;
+            }
+            Successor::NotYet => {}
+            Successor::Nobody => broadcast.has_handed_over = true,
+        }
+    }
+
+    /// Whether this server can stop: nothing is in flight, and no learner has to hear anything more.
+    pub(in crate::replication::peer) fn can_stop(&self, core: &Core) -> bool {
+        match &self.phase {
+            LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) => true,
+            LeaderPhase::Broadcast(broadcast) => core.in_flight.is_empty() && broadcast.has_handed_over,
+        }
+    }
+
+    /// This server has not read what the others have sent.
+    pub(in crate::replication::peer) fn peer_input_paused(&mut self, now: Now) {
+        if let LeaderPhase::Broadcast(broadcast) = &mut self.phase {
+            broadcast.silence.excuse(now);
+        }
+    }
+
+    /// Ends the role if a quorum is connected and none is heard. Such a leader can send and not receive; its followers would
+    /// keep it, and could commit nothing. Apache servers speak only when they are pinged, and may collect garbage for seconds:
+    /// they have `syncLimit`. If the oracle allows it, the leader goes on without the silent follower instead.
+    pub(super) fn check_silence(&mut self, core: &mut Core, now: Now) -> Outcome {
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return Ok(()) };
+        if broadcast.is_replaced() {
+            return Ok(());
+        }
+        // A zkd of the first release speaks only when it is pinged, every half tick.
+        let unasked_ms = (core.rules.tick_ms / 2).saturating_sub(1000);
+        let (me, learners) = (core.me(), &self.learners);
+        let has_quorum = |is_heard: &dyn Fn(&LearnerHandler) -> bool| {
+            let counts = |learner: &&LearnerHandler| learner.stage >= Stage::Synced && is_heard(learner);
+            let heard: BTreeSet<Sid> = learners.values().filter(counts).filter_map(LearnerHandler::follower).collect();
+            core.membership().quorums(Oracle::Absent).is_quorum(|sid| sid == me || heard.contains(&sid))
+        };
+        let is_silent = broadcast.silence.is_too_long(now, |since_ms| {
+            has_quorum(&|learner| learner.heard_ms + unasked_ms >= since_ms || !learner.is_zkd())
+                || !has_quorum(&|_| true)
+        });
+        if !is_silent {
+            return Ok(());
+        }
+        let (Oracle::Allows(_), Some(follower)) = (core.oracle(), self.other_voter(core)) else {
+            return Err(Leave::because("a quorum is connected, but this leader has heard nothing from it for 1.5 s"));
+        };
+        self.close(core, follower, "it is silent, and the oracle allows this leader to serve alone");
+        Ok(())
+    }
+
+    /// Ends the role if no quorum follows any more (EN-14). A leader that was replaced by a reconfiguration waits for that, and
+    /// for a limited time.
+    pub(super) fn check_quorum(&mut self, core: &Core, now: Now) -> Outcome {
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return Ok(()) };
+        if now.steady_ms < broadcast.check_at_ms && !broadcast.is_replaced() {
+            return Ok(());
+        }
+        broadcast.check_at_ms = now.steady_ms + core.rules.tick_ms;
+        let replaced = broadcast.replaced;
+        let followers = self.followers(core, now);
+        let has_quorum = core.quorums().is_quorum(|sid| sid == core.me() || followers.contains(&sid));
+        match replaced {
+            Some(Replaced { until_ms, .. }) if has_quorum && now.steady_ms < until_ms => Ok(()),
+            Some(Replaced { successor: Some(next), .. }) => {
+                Err(Leave::to(next, None, "a reconfiguration gives the lead to"))
+            }
+            Some(Replaced { successor: None, .. }) => {
+                Err(Leave::because("a reconfiguration takes the lead from this server"))
+            }
+            None if has_quorum => Ok(()),
+            None => {
+                let left: Vec<_> = followers.iter().map(|sid| sid.0.to_string()).collect();
+                let left = if left.is_empty() { "none".to_owned() } else { left.join(", ") };
+                Err(Leave::because(format!("no quorum follows any more; followers left: {left}")))
+            }
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! A learner says that it is a server that is connected already. Either it is that server, whose old connection nobody has
+//! ended; or it is another one with the same `myid`, as after copying a data directory. If the later connection replaced the
+//! earlier one at once, two such servers would disconnect each other hundreds of times a second.
+//!
+//! So the later connection waits. If the earlier one ends, or falls silent, the later one is admitted. If the earlier one keeps
+//! sending, there are two servers. Then the later one is told so, if it is a zkd, and takes no part for a while: two votes
+//! with one `myid` could make two quorums.
+
+use std::collections::BTreeMap;
+
+use super::{Leader, LeaderPhase};
+use crate::replication::peer::Output;
+use crate::replication::peer::core::{Core, Outcome};
+use crate::replication::peer::learner_handler::{earlier_connection, sid_of};
+use crate::replication::zab::{LearnerInfo, Packet};
+use crate::wire::ids::{LinkId, Now};
+
+/// How long the earlier connection may be silent before it is closed, ms. If a tick is longer, it counts instead: Apache
+/// servers speak only when they are pinged.
+const SILENCE_MAX_MS: u64 = 1000;
+/// How many times the earlier connection must have sent something new before there are two servers. Once is not enough: packets
+/// may arrive long after the learner has given up the connection, and the end of the connection right after them.
+const SIGNS_OF_LIFE_MIN: u32 = 3;
+
+/// The learners that wait because an earlier connection has their `myid`.
+pub(super) type Duplicates = BTreeMap<LinkId, Duplicate>;
+
+/// One of them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Duplicate {
+    info: LearnerInfo,
+    since_ms: u64,
+    /// When the earlier connection was heard last, as of the last check.
+    heard_ms: u64,
+    /// At how many checks it had sent something new.
+    signs_of_life: u32,
+}
+
+impl Leader {
+    /// The earlier connection with this learner's `myid`, if there is one.
+    fn earlier(&self, link: LinkId, info: LearnerInfo) -> Option<LinkId> {
+        earlier_connection(&self.learners, link, sid_of(info))
+    }
+
+    /// Whether a learner waits that does not have to wait any more.
+    pub(super) fn can_admit_duplicate(&self) -> bool {
+        self.duplicates.iter().any(|(link, later)| self.earlier(*link, later.info).is_none())
+    }
+
+    /// FOLLOWERINFO or OBSERVERINFO.
+    pub(super) fn greet(&mut self, core: &mut Core, now: Now, link: LinkId, info: LearnerInfo) -> Outcome {
+        if self.earlier(link, info).is_none() {
+            return self.admit(core, link, info);
+        }
+        let later = Duplicate { info, since_ms: now.steady_ms, heard_ms: now.steady_ms, signs_of_life: 0 };
+        self.duplicates.insert(link, later);
+        Ok(())
+    }
+
+    /// Admits the learners that have waited long enough, and warns of two servers with one `myid`.
+    pub(super) fn admit_duplicates(&mut self, core: &mut Core, now: Now) -> Outcome {
+        let patience_ms = core.rules.tick_ms.max(SILENCE_MAX_MS);
+        for link in self.duplicates.keys().copied().collect::<Vec<_>>() {
+            let Some(later) = self.duplicates.get(&link).copied() else { continue };
+            if let Some(earlier) = self.earlier(link, later.info) {
+                let heard_ms = self.learners.get(&earlier).map_or(0, |learner| learner.heard_ms);
+                if now.steady_ms.saturating_sub(later.since_ms.max(heard_ms)) <= patience_ms {
+                    if heard_ms > later.heard_ms {
+                        self.note_sign_of_life(core, link, earlier, Duplicate { heard_ms, ..later });
+                    }
+                    continue;
+                }
+                self.close(core, earlier, "it has sent nothing for too long, and the same server has connected again");
+            }
+            if self.duplicates.remove(&link).is_some() {
+                if let LeaderPhase::Broadcast(broadcast) = &mut self.phase {
+                    broadcast.check_quorum_later(core, now);
+                }
+                self.admit(core, link, later.info)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The earlier connection has sent something since the last check.
+    fn note_sign_of_life(&mut self, core: &mut Core, link: LinkId, earlier: LinkId, later: Duplicate) {
+        let signs_of_life = later.signs_of_life + 1;
+        self.duplicates.insert(link, Duplicate { signs_of_life, ..later });
+        if let (SIGNS_OF_LIFE_MIN, Some(sid)) = (signs_of_life, sid_of(later.info)) {
+            core.outbox.push(Output::DuplicateMyid { sid, serves: earlier, waits: link });
+            if later.info.is_zkd {
+                core.outbox.send_to_learner(link, &Packet::DuplicateMyid);
+            }
+        }
+    }
+}

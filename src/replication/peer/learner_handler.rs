@@ -1,0 +1,239 @@
+//! A learner as the server that it learns from sees it: the leader, or an observer master.
+
+use std::collections::BTreeMap;
+
+use super::core::Core;
+use super::learner_sync::SyncMethod;
+use super::outbox::Outbox;
+use super::role_status::LearnerStatus;
+use crate::replication::zab::{Ensemble, LearnerInfo, Membership, Packet};
+use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
+
+/// How far a learner has come (zab.md 3, 4, 6).
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Stage {
+    /// It has connected.
+    Connected,
+    /// It has sent FOLLOWERINFO or OBSERVERINFO, with its accepted epoch.
+    Introduced,
+    /// It was sent LEADERINFO, with the new epoch.
+    EpochSent,
+    /// Only at an observer master: the observer has accepted the epoch, and has txns that this server has not applied yet. The
+    /// last one is this.
+    Ahead(Zxid),
+    /// It has accepted the epoch, and waits for DIFF, TRUNC or SNAP. This is the last txn in its log.
+    Unsynced(Zxid),
+    /// Txns are being read from the log on disk for it.
+    ReadingLog {
+        /// The last txn in the learner's log.
+        from: Zxid,
+        /// The oldest txn in memory when the reading began.
+        until: Zxid,
+    },
+    /// It was sent the history, and NEWLEADER.
+    NewLeaderSent,
+    /// It has acknowledged NEWLEADER: it has the history that the epoch begins with.
+    Synced,
+    /// It was sent UPTODATE.
+    Serving,
+}
+
+/// One connected learner.
+#[derive(Debug)]
+pub(super) struct LearnerHandler {
+    pub(super) link: LinkId,
+    pub(super) stage: Stage,
+    /// What it has said in FOLLOWERINFO or OBSERVERINFO.
+    pub(super) info: Option<LearnerInfo>,
+    /// Its `myid`, if that is a valid one.
+    pub(super) sid: Option<Sid>,
+    /// When its last packet came.
+    pub(super) heard_ms: u64,
+    /// The last txn that it has acknowledged.
+    pub(super) acked: Zxid,
+    /// The last committed txn that it was sent before NEWLEADER. For these it sends no ACK.
+    pub(super) synced_upto: Zxid,
+    /// How it was synchronised. Only valid from [`Stage::NewLeaderSent`] on.
+    pub(super) synced_by: SyncMethod,
+    /// The oldest ACK that it has not sent.
+    missing_ack: Option<MissingAck>,
+    /// It gets a snapshot as soon as the tree is not walked for another one.
+    pub(super) awaits_snapshot: bool,
+    /// COMMITs that are sent after UPTODATE. If the learner does not come that far within initLimit, it is disconnected.
+    held_commits: Vec<Packet>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct MissingAck {
+    zxid: Zxid,
+    since_ms: u64,
+}
+
+impl LearnerHandler {
+    pub(super) const fn new(link: LinkId, now_ms: u64) -> Self {
+        Self {
+            link,
+            stage: Stage::Connected,
+            info: None,
+            sid: None,
+            heard_ms: now_ms,
+            acked: Zxid::ZERO,
+            synced_upto: Zxid::ZERO,
+            synced_by: SyncMethod::Txns,
+            missing_ack: None,
+            awaits_snapshot: false,
+            held_commits: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_observer(&self) -> bool {
+        self.info.is_some_and(|info| info.observer)
+    }
+
+    /// Its `myid`, if it is a follower: followers acknowledge proposals. Whether its ACKs count is for the quorums to say.
+    pub(super) fn follower(&self) -> Option<Sid> {
+        self.sid.filter(|_| !self.is_observer())
+    }
+
+    pub(super) fn is_zkd(&self) -> bool {
+        self.info.is_some_and(|info| info.is_zkd)
+    }
+
+    pub(super) fn is_serving(&self) -> bool {
+        self.stage == Stage::Serving
+    }
+
+    /// Whether it is sent new proposals and commits.
+    pub(super) fn is_forwarded_to(&self) -> bool {
+        self.stage >= Stage::NewLeaderSent
+    }
+
+    /// Sends a follower COMMIT or COMMITANDACTIVATE.
+    ///
+    /// Between NEWLEADER and UPTODATE an Apache server compares COMMITANDACTIVATE with the first txn that it has received
+    /// since NEWLEADER. If they differ, it keeps the old members. So it gets this packet, and all commits after it, only after
+    /// UPTODATE.
+    pub(super) fn send_commit(&mut self, outbox: &mut Outbox, commit: &Packet) {
+        let activates = matches!(commit, Packet::CommitAndActivate { .. });
+        if !self.is_zkd() && !self.is_serving() && (activates || !self.held_commits.is_empty()) {
+            self.held_commits.push(commit.clone());
+        } else {
+            outbox.send_to_learner(self.link, commit);
+        }
+    }
+
+    /// Sends UPTODATE: from now on the learner serves clients.
+    pub(super) fn let_serve(&mut self, outbox: &mut Outbox, now: Now) {
+        outbox.send_to_learner(self.link, &Packet::UpToDate);
+        self.held_commits.drain(..).for_each(|commit| outbox.send_to_learner(self.link, &commit));
+        self.stage = Stage::Serving;
+        self.heard_ms = now.steady_ms;
+    }
+
+    /// The last txn that it needs no ACK for.
+    fn settled_upto(&self) -> Zxid {
+        self.acked.max(self.synced_upto)
+    }
+
+    /// Why it has to be disconnected, if it has to (zab.md 2): it is silent, or does not acknowledge.
+    pub(super) fn late(&self, now_ms: u64, patience_ms: u64, first_ms: u64) -> Option<&'static str> {
+        let silence_max_ms = match self.stage {
+            Stage::Serving => patience_ms,
+            // It has nothing to say until the epoch begins.
+            Stage::Synced => u64::MAX,
+            _ => first_ms,
+        };
+        if now_ms.saturating_sub(self.heard_ms) > silence_max_ms {
+            return Some("it has sent nothing for too long");
+        }
+        let missing = self.missing_ack?;
+        let is_late = self.settled_upto() < missing.zxid && now_ms.saturating_sub(missing.since_ms) > patience_ms;
+        is_late.then_some("it does not acknowledge proposals")
+    }
+
+    /// Notes that the ACK of `last`, the last proposal of this epoch, is missing, unless an older one still is.
+    pub(super) fn note_missing_ack(&mut self, now_ms: u64, last: Option<Zxid>) {
+        if self.missing_ack.is_some_and(|missing| self.settled_upto() < missing.zxid) {
+            return;
+        }
+        let acknowledges = self.stage >= Stage::Synced && !self.is_observer();
+        let missing = last.filter(|last| acknowledges && *last > self.settled_upto());
+        self.missing_ack = missing.map(|zxid| MissingAck { zxid, since_ms: now_ms });
+    }
+}
+
+/// All connected learners.
+pub(super) type LearnerHandlers = BTreeMap<LinkId, LearnerHandler>;
+
+/// A learner's `myid`, if it is a valid one: 0 to 255.
+pub(super) fn sid_of(info: LearnerInfo) -> Option<Sid> {
+    info.sid.and_then(|sid| u8::try_from(sid).ok()).map(Sid)
+}
+
+/// Why a learner must not be admitted because its epoch or its configuration is too new. After the last possible epoch no
+/// leader can begin another one: a learner that is believed to have accepted it would keep this server from ever leading again.
+pub(super) fn too_new(info: LearnerInfo, core: &Core) -> Option<String> {
+    if info.epoch == Epoch::MAX {
+        return Some(format!("it has accepted the last possible epoch, {}", info.epoch));
+    }
+    let config_version = core.membership().newest().version();
+    let is_newer = info.config_version > config_version;
+    is_newer.then(|| format!("its configuration {:x} is newer than {config_version:x}", info.config_version))
+}
+
+/// Another connection of the same server, if there is one.
+pub(super) fn earlier_connection(learners: &LearnerHandlers, link: LinkId, sid: Option<Sid>) -> Option<LinkId> {
+    sid?;
+    learners.iter().find_map(|(other, learner)| (*other != link && learner.sid == sid).then_some(*other))
+}
+
+/// The learners as reports show them.
+pub(super) fn learner_statuses(learners: &LearnerHandlers, membership: &Membership) -> Vec<LearnerStatus> {
+    let status = |learner: &LearnerHandler| LearnerStatus {
+        sid: learner.sid,
+        voter: learner.follower().is_some_and(|sid| membership.is_voter(sid)),
+        observer: learner.is_observer(),
+        synced: learner.stage >= Stage::Synced,
+    };
+    learners.values().filter(|learner| learner.info.is_some()).map(status).collect()
+}
+
+/// The server that can take over from a leader that stops.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Successor {
+    /// This server: it has the whole history, and a quorum without the old leader is there to follow it.
+    Ready(Sid),
+    /// A server that does not have the whole history yet.
+    NotYet,
+    /// There is none: an election has to find a leader.
+    Nobody,
+}
+
+/// Looks for a successor among the zkds. Apache servers do not understand HANDOVER and would not follow, so the zkds alone must
+/// be a quorum. `last` is the last txn of this epoch, if it has one.
+pub(super) fn find_successor(
+    learners: &LearnerHandlers,
+    ensemble: &Ensemble,
+    me: Sid,
+    last: Option<Zxid>,
+) -> Successor {
+    let serving = || learners.values().filter(|learner| learner.is_serving() && learner.is_zkd());
+    if !ensemble.is_quorum(|sid| sid != me && serving().any(|learner| learner.sid == Some(sid))) {
+        return Successor::Nobody;
+    }
+    let may_lead = |learner: &LearnerHandler| learner.follower().filter(|sid| ensemble.may_lead(*sid));
+    let has_all = |learner: &LearnerHandler| last.is_none_or(|last| learner.acked >= last);
+    match serving().filter_map(|learner| Some((has_all(learner), may_lead(learner)?))).max() {
+        Some((true, sid)) => Successor::Ready(sid),
+        Some((false, _)) => Successor::NotYet,
+        None => Successor::Nobody,
+    }
+}
+
+/// The next leader, if a reconfiguration removes this one: the server with the newest ACK among those that have acknowledged
+/// the reconfiguration.
+pub(super) fn designated_leader(learners: &LearnerHandlers, next: &Ensemble, me: Sid) -> Option<Sid> {
+    let follows = |learner: &&LearnerHandler| learner.stage >= Stage::Synced && learner.acked >= next.zxid();
+    let candidates = learners.values().filter(follows).filter_map(|learner| Some((learner.acked, learner.follower()?)));
+    candidates.filter(|(_, sid)| *sid != me && next.may_lead(*sid)).max().map(|(_, sid)| sid)
+}

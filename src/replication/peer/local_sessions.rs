@@ -1,0 +1,114 @@
+//! Local sessions: only this server knows them, and no txn begins or ends them (SE-10). A read-only server has no other
+//! sessions.
+
+use std::sync::Arc;
+use std::task::Waker;
+
+use super::core::Core;
+use crate::database::pipeline::{ClientConnection, SessionRequest};
+use crate::database::session::{Session, SessionOwner, Sessions, password};
+use crate::wire::ids::{ConnectionId, Now, SessionId};
+
+/// The local sessions of a server.
+#[derive(Debug)]
+pub(super) struct LocalSessions {
+    sessions: Sessions,
+    read_only: bool,
+}
+
+impl LocalSessions {
+    /// No sessions yet. `read_only` is what clients are told of the server's mode.
+    pub(super) fn new(core: &Core, read_only: bool) -> Self {
+        Self { sessions: Sessions::new(core.rules.tick_ms), read_only }
+    }
+
+    /// All local sessions.
+    pub(super) const fn sessions(&self) -> &Sessions {
+        &self.sessions
+    }
+
+    /// A client asks for a new session.
+    pub(super) fn create(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) {
+        let session = core.new_session(|id| self.sessions.get(id).is_some());
+        self.open(core, now, connection, session, request, wake);
+    }
+
+    /// A client reconnects to its session. Returns false if that is not a local session.
+    pub(super) fn reattach(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) -> bool {
+        let session = request.session;
+        let Some(tracked) = self.sessions.get_mut(session) else { return false };
+        let old = tracked.connection();
+        tracked.owner = None;
+        // The old connection is closed before the password is checked (CL-10).
+        core.warn_of_takeover(session, old, connection);
+        core.cut_connection(old, wake);
+        if request.password == password(session) {
+            self.open(core, now, connection, session, request, wake);
+        } else {
+            wake.extend(connection.refuse(request.read_only.map(|_| self.read_only)));
+        }
+        true
+    }
+
+    fn open(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        session: SessionId,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) {
+        let timeout_ms = core.rules.session_timeouts.negotiate(request.timeout_ms);
+        let tracked = self.sessions.track(now, session, timeout_ms);
+        tracked.owner = Some(SessionOwner::Connection(connection.id));
+        let read_only = request.read_only.map(|_| self.read_only);
+        core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only, wake);
+        core.connections.insert(Arc::clone(connection));
+    }
+
+    /// Whether this connection belongs to this local session.
+    pub(super) fn is_here(&self, session: SessionId, connection: ConnectionId) -> bool {
+        self.sessions.get(session).is_some_and(|session| session.connection() == Some(connection))
+    }
+
+    /// A connection is gone. Its session waits for another one until it expires.
+    pub(super) fn disconnected(&mut self, session: SessionId, connection: ConnectionId) {
+        if let Some(session) = self.sessions.get_mut(session).filter(|s| s.connection() == Some(connection)) {
+            session.owner = None;
+        }
+    }
+
+    /// Removes a session: it has ended, or becomes a global one.
+    pub(super) fn remove(&mut self, session: SessionId) -> Option<Session> {
+        self.sessions.remove(session)
+    }
+
+    /// Ends the sessions that have expired.
+    pub(super) fn expire(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+        for session in self.sessions.expire(now) {
+            tracing::info!(%session, "local session expired");
+            let connection = self.sessions.remove(session).and_then(|session| session.connection());
+            core.cut_connection(connection, wake);
+        }
+    }
+
+    /// When [`LocalSessions::expire`] is due.
+    pub(super) fn next_deadline(&self) -> Option<u64> {
+        self.sessions.next_deadline()
+    }
+}

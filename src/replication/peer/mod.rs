@@ -1,0 +1,237 @@
+//! One server as a value: inputs go in, outputs come out. Nothing here waits, reads a clock or touches a file.
+//!
+//! A server has one role at a time. A standalone server serves at once. A member of an ensemble looks for a leader, then leads
+//! or follows. When that role ends, it winds up (everything that it has logged is synced), and looks for a leader again:
+//!
+//! ```text
+//!                ┌──► leading     discovery ─► establishment ─► broadcast
+//! looking ───────┤
+//!    ▲           └──► following   connecting ─► handshake ─► synchronisation ─► serving
+//!    │                        │
+//! winding up ◄────────────────┘   the quorum or the leader is lost
+//! ```
+
+mod backups;
+mod clients;
+mod core;
+mod database_loader;
+mod divergence;
+mod following;
+mod leading;
+mod learner_handler;
+mod learner_sync;
+mod local_sessions;
+mod members;
+mod no_service;
+mod oracle;
+mod outbox;
+mod read_only;
+mod role_change;
+mod role_status;
+mod rules;
+mod server;
+mod snapshot_schedule;
+mod standalone;
+mod write_coordinator;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::database::pipeline::{ClientConnection, DatabaseBuilder, SessionRequest, SharedDatabase, WriteRequest};
+use crate::database::storage::Durable;
+use crate::database::storage::epochs::{EpochFile, Epochs};
+use crate::database::storage::snapshot::SnapshotDigest;
+use crate::replication::zab::{EnsembleRecord, LeaderMessage, LoggedTxn, Membership, Notification, Packet};
+use crate::wire::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
+
+pub use backups::HistoryExtent;
+pub use database_loader::DatabaseLoader;
+pub use oracle::OracleAnswer;
+pub use role_status::{ExpirySets, LearnerStatus, Mode, PeerCounters, RoleStatus};
+pub use rules::{EnsembleRules, PeerRules, ReaperRules, SnapshotRules};
+pub use server::QuorumPeer;
+
+/// Everything that can happen to a server.
+#[derive(Debug)]
+pub enum Input {
+    /// A client has connected and asks for a session.
+    Connect(Arc<ClientConnection>, SessionRequest),
+    /// Writes and syncs of clients. Those of one connection are in the order in which it received them.
+    Writes(Vec<WriteRequest>),
+    /// A client's connection is gone.
+    Disconnected(ConnectionId),
+    /// The log is synced up to this txn.
+    Durable(Durable),
+    /// Whether the log's disk is full.
+    DiskFull(bool),
+    /// [`Output::SnapshotToLearner`] is done: the number of its tree walk, and whether the snapshot was complete.
+    SnapshotSent(u64, bool),
+    /// [`Output::WriteSnapshot`] is done: the number of its tree walk, and up to where the file is synced. `None`: there is no
+    /// file.
+    SnapshotWritten(u64, Option<Durable>),
+    /// The log file has reached its size limit, so a new one has to begin.
+    LogFileFull,
+    /// Another server has sent a notification on the election port.
+    Notified(Sid, Notification),
+    /// The election port of another server can be reached, or cannot any more.
+    Reachable(Sid, bool),
+    /// A learner has connected to the quorum port, or to `observerMasterPort`.
+    LearnerConnected(LinkId),
+    /// Packets from a learner.
+    FromLearner(LinkId, Vec<Packet>),
+    /// A learner has received more of its snapshot.
+    SnapshotProgress(LinkId),
+    /// A learner's connection is gone.
+    LearnerGone(LinkId),
+    /// [`Output::Dial`] has reached the leader.
+    LeaderConnected(LinkId),
+    /// What the leader has sent. A snapshot comes as one message once it is complete; until then the list may be empty.
+    FromLeader(LinkId, Vec<LeaderMessage>),
+    /// The leader was not reached, or its connection is gone.
+    LeaderGone(LinkId),
+    /// Packets of other servers are not read until this server's disk has caught up. So their silence means nothing.
+    PeerInputPaused,
+    /// [`Output::WriteEpoch`] is done.
+    EpochWritten(EpochFile, Epoch),
+    /// [`Output::Truncate`] is done: the database that is left. `None`: the files on disk do not allow it.
+    Truncated(Option<Box<ReloadedDatabase>>),
+    /// [`Output::ReadLog`] is done. `None`: the log does not go back far enough, or the txns are too many.
+    LogRead(LinkId, Option<Vec<LoggedTxn>>),
+    /// An operator restores a snapshot: it replaces this server's database. Members of an ensemble ignore this.
+    Restore(Box<DatabaseBuilder>),
+    /// The oracle was asked. Only a member of an ensemble with `oraclePath` gets this.
+    Oracle(OracleAnswer),
+    /// Time has passed.
+    Tick,
+    /// The server has to stop: it accepts no more writes, and finishes those that it has accepted.
+    Stop,
+}
+
+/// Everything that a server wants done. The owner task carries outputs out in their order; `outbox.rs` has the rules for it.
+#[derive(Debug)]
+pub enum Output {
+    /// Append these records to the log, and sync it. Then comes [`Input::Durable`].
+    Append(Vec<LoggedTxn>),
+    /// Begin a new log file with the next record.
+    RollLog,
+    /// Write a snapshot file: this is its beginning, and a tree walk yields the rest. Then comes [`Input::SnapshotWritten`].
+    WriteSnapshot(SnapshotStart),
+    /// Remove all txns and snapshots above this zxid, except the snapshot that was just written: it holds the leader's
+    /// database, which has replaced them. This has to be done before anything else is appended.
+    DiscardAbove(Zxid),
+    /// Write an epoch file. Then comes [`Input::EpochWritten`].
+    WriteEpoch(EpochFile, Epoch),
+    /// Write the file `ensembleRecord`, before the next output is carried out.
+    WriteEnsembleRecord(Box<EnsembleRecord>),
+    /// Remove the txns after this one from the log, and load the database that is left. Then comes [`Input::Truncated`].
+    Truncate(Zxid),
+    /// Read the txns between these two from the log for a learner, without the two themselves. The log has to begin at or
+    /// before the first. Then comes [`Input::LogRead`].
+    ReadLog(LinkId, Zxid, Zxid),
+    /// Send a notification to another server on the election port.
+    Notify(Sid, Notification),
+    /// The members have changed: write them to disk before anything else is appended, and use the new addresses.
+    MembershipChanged(Box<Membership>),
+    /// Accept learners at this port and at no other, and close all earlier connections of learners.
+    Listen(Option<LearnerPort>),
+    /// Send these bytes to a learner.
+    ToLearner(LinkId, Vec<u8>),
+    /// Send a snapshot to a learner: SNAP, this beginning, what a tree walk yields, and the signature. It keeps its place among
+    /// the packets before and after it. Then comes [`Input::SnapshotSent`].
+    SnapshotToLearner(LinkId, SnapshotStart),
+    /// Close a learner's connection.
+    CloseLearner(LinkId),
+    /// Warn the operator that two servers have the same `myid`.
+    DuplicateMyid {
+        /// Their `myid`.
+        sid: Sid,
+        /// The connection of the server that follows.
+        serves: LinkId,
+        /// The connection of the server that came later, and waits.
+        waits: LinkId,
+    },
+    /// Connect to this port of a server, to learn from it. An earlier connection is closed. Then comes
+    /// [`Input::LeaderConnected`] or [`Input::LeaderGone`].
+    Dial(LinkId, Sid, LearnerPort),
+    /// Send these bytes to the leader.
+    ToLeader(LinkId, Vec<u8>),
+    /// Close the connection to the leader.
+    CloseLeader(LinkId),
+    /// A session has expired.
+    SessionExpired(SessionId),
+    /// This server's role has changed, or what reports show of it.
+    RoleStatus(Arc<RoleStatus>),
+    /// An election has begun.
+    ElectionStarted,
+    /// The election has chosen a leader. Once this server serves, [`Output::RoleStatus`] tells it.
+    ElectionEnded,
+    /// The server cannot go on. The process has to report this reason and end.
+    Fail(String),
+}
+
+/// The port at which a server accepts learners.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LearnerPort {
+    /// The quorum port of a leader.
+    Quorum,
+    /// `observerMasterPort` of a follower, from which observers may learn instead.
+    ObserverMaster,
+}
+
+/// The beginning of a snapshot. A tree walk yields the rest.
+#[derive(Debug)]
+pub struct SnapshotStart {
+    /// The number of the tree walk.
+    pub walk: u64,
+    /// The last txn in the snapshot, which also names the file.
+    pub zxid: Zxid,
+    /// The tree's digest; `None` if digests are off.
+    pub digest: Option<SnapshotDigest>,
+    /// The encoded sessions and ACL table.
+    pub head: Vec<u8>,
+}
+
+/// The database that is left after the log was truncated.
+#[derive(Debug)]
+pub struct ReloadedDatabase {
+    /// The database.
+    pub load: DatabaseBuilder,
+    /// The last txns, as many as are kept in memory, oldest first.
+    pub history: Vec<LoggedTxn>,
+    /// The last txn. Everything up to it is synced.
+    pub durable: Durable,
+}
+
+/// What a server has recovered from disk when it starts.
+#[derive(Debug)]
+pub struct RecoveredState {
+    /// The database.
+    pub database: SharedDatabase,
+    /// The last txns, as many as are kept in memory, oldest first.
+    pub history: Vec<LoggedTxn>,
+    /// The last txn in the log, all of which is synced; -1 if the database is lost.
+    pub durable: Durable,
+    /// How many txns were replayed on the snapshot. They count towards the next snapshot.
+    pub replayed_txns: u64,
+    /// The content of the epoch files. A standalone server only learns from it that its data are a member's.
+    pub epochs: Epochs,
+    /// The last txn that was known to be committed when the server stopped. More may be.
+    pub committed: Zxid,
+    /// The content of the file `ensembleRecord`; `None` if it is damaged.
+    pub record: Option<EnsembleRecord>,
+}
+
+/// How the owner task drives a server.
+pub trait StateMachine {
+    /// Handles one input completely. Its outputs wait in [`StateMachine::poll_output`]. The tasks of connections that have
+    /// something to send are put into `wake`.
+    fn handle(&mut self, now: Now, input: Input, wake: &mut Vec<std::task::Waker>);
+    /// Takes the next output.
+    fn poll_output(&mut self) -> Option<Output>;
+    /// When [`Input::Tick`] is due, on the steady clock.
+    fn next_deadline(&self) -> Option<u64>;
+}
+
+/// The log record of a txn.
+type Record = Bytes;

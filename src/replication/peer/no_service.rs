@@ -1,0 +1,148 @@
+//! Tells the operator why a member of an ensemble does not serve: which servers do not answer, and what can be done.
+
+use super::core::Core;
+use super::leading::Leader;
+use super::server::{QuorumPeer, Role};
+use crate::config::{ServerAddress, ServerSpec};
+use crate::replication::zab::{Election, EnsembleRecord, HistoryState, Oracle};
+use crate::wire::ids::{Now, Sid, Zxid};
+
+/// How often the reason is logged, ms.
+const TELL_EVERY_MS: u64 = 10_000;
+/// How long other servers have to answer before they are named as silent, ms.
+const ANSWER_MS: u64 = 2000;
+
+/// What is known about the time without service.
+#[derive(Debug, Default)]
+pub(super) struct NoService {
+    /// When the reason is logged next; `None` while this server serves.
+    tell_at_ms: Option<u64>,
+    /// Why the last role ended, and when.
+    ended: Option<(String, u64)>,
+}
+
+impl NoService {
+    /// Notes whether this server serves.
+    pub(super) fn note(&mut self, now: Now, serves: bool) {
+        if serves {
+            self.tell_at_ms = None;
+        } else {
+            self.tell_at_ms.get_or_insert(now.steady_ms + TELL_EVERY_MS);
+        }
+    }
+
+    /// A role has ended.
+    pub(super) fn role_ended(&mut self, now: Now, reason: &str) {
+        self.ended = Some((reason.to_owned(), now.steady_ms));
+    }
+
+    fn why_ended(&self) -> String {
+        self.ended.as_ref().map_or_else(|| "it has not begun".to_owned(), |(reason, _)| reason.clone())
+    }
+
+    /// Why the last role ended, if that was a moment ago.
+    fn just_ended(&self, now: Now) -> Option<&str> {
+        let (reason, ended_ms) = self.ended.as_ref()?;
+        (now.steady_ms < ended_ms + ANSWER_MS).then_some(reason)
+    }
+
+    fn is_due(&mut self, now: Now) -> bool {
+        let is_due = self.tell_at_ms.is_some_and(|at| at <= now.steady_ms);
+        if is_due {
+            self.tell_at_ms = Some(now.steady_ms + TELL_EVERY_MS);
+        }
+        is_due
+    }
+
+    pub(super) const fn next_deadline(&self) -> Option<u64> {
+        self.tell_at_ms
+    }
+}
+
+impl QuorumPeer {
+    /// Logs why this server does not serve, if it is time.
+    pub(super) fn log_no_service(&mut self, now: Now) {
+        let Some(election) = &self.election else { return };
+        if self.no_service.is_due(now) {
+            let reason = match &self.role {
+                Role::Looking { .. } => match self.no_service.just_ended(now) {
+                    Some(ended) => format!("it looks for a leader again, because {ended}"),
+                    None => why_no_leader(&self.core, election),
+                },
+                Role::Leading(leading) => why_no_followers(&self.core, leading),
+                Role::Following(following) => {
+                    let leader = following.leader();
+                    let at = place(&self.core, leader, |address| address.quorum_port);
+                    format!(
+                        "server {} ({at}) was elected, and has not admitted this server yet; its log may say why",
+                        leader.0
+                    )
+                }
+                Role::Standalone(_) | Role::WindingUp { .. } => self.no_service.why_ended(),
+            };
+            tracing::warn!(reason, "this server does not serve clients");
+        }
+    }
+}
+
+fn why_no_leader(core: &Core, election: &Election) -> String {
+    match core.history_state {
+        HistoryState::Lost if core.last_logged == Zxid(-1) => {
+            return "logged transactions are missing here, so that it does not vote before a leader has sent it the database; \
+                    if the other members cannot elect one, restore the files, or accept the loss with an empty file \
+                    `initialize` in dataDir and a restart"
+                .to_owned();
+        }
+        HistoryState::Lost => {
+            return format!(
+                "{} is damaged, so that it does not vote before a leader has sent it the database; if the other members \
+                 cannot elect one and all have the same server.N entries, remove that file and restart",
+                EnsembleRecord::FILE
+            );
+        }
+        HistoryState::Replaceable => {
+            return "another member has data that this server lacks, and it waits for that member to lead; to go on with the \
+                    empty database instead, stop that member and restart this server"
+                .to_owned();
+        }
+        HistoryState::Known => {}
+    }
+    let quorums = core.quorums();
+    let silent = election.silent(core.membership());
+    if quorums.is_quorum(|sid| !silent.contains(&sid)) {
+        return "the members that answer have not agreed on a leader yet; those without their logs do not vote"
+            .to_owned();
+    }
+    let silent = list(core, silent, |address| address.election_port);
+    let oracle = if quorums.oracle() == Oracle::Denies {
+        ", and the oracle does not allow this server to serve alone"
+    } else {
+        ""
+    };
+    format!(
+        "there is no quorum without {silent}{oracle}; start the servers that are down, or find out why their election ports do not answer"
+    )
+}
+
+fn why_no_followers(core: &Core, leading: &Leader) -> String {
+    let followers = leading.connected_voters();
+    let absent =
+        core.membership().voters().into_iter().filter(|sid| *sid != core.me() && !followers.contains(sid)).collect();
+    let absent = list(core, absent, |address| address.election_port);
+    if absent.is_empty() {
+        return "it was elected, and its followers are being brought up to date".to_owned();
+    }
+    format!("it was elected, and waits for a quorum to follow; not connected: {absent}")
+}
+
+/// Lists servers as `server 2 (host:3888), server 3 (host:3888)`.
+fn list(core: &Core, servers: Vec<Sid>, port: impl Fn(&ServerAddress) -> u16 + Copy) -> String {
+    let named: Vec<_> =
+        servers.into_iter().map(|sid| format!("server {} ({})", sid.0, place(core, sid, port))).collect();
+    named.join(", ")
+}
+
+fn place(core: &Core, sid: Sid, port: impl Fn(&ServerAddress) -> u16) -> String {
+    let at = |server: &ServerSpec| server.addresses.iter().map(|at| at.at(port(at))).collect::<Vec<_>>().join("|");
+    core.membership().server(sid).map_or_else(|| "an unknown address".to_owned(), at)
+}

@@ -1,0 +1,171 @@
+//! What a server wants done, in the order in which it has to happen.
+//!
+//! The owner task carries outputs out one after the other, and Zab's promises rest on their order. These are its rules:
+//!
+//! 1. Records are appended to the log in the order of their zxids. All records of one input go to the log together, so that
+//!    they share a flush.
+//! 2. Work on files ([`Outbox::after_log`]) begins after the records that were logged before it: a log file ends, is
+//!    truncated, or is followed by a snapshot at that place.
+//! 3. Packets to other servers leave at the end of an input ([`Outbox::send_packets`]), after the work on files that the same
+//!    input has caused. So no server hears of members that this one has not written to its disk.
+//! 4. A leader's proposals may leave before its own log has synced them: the disks of all servers work at the same time.
+//! 5. A follower's ACK leaves only after its log has synced what the ACK stands for ([`Outbox::ack_when_synced`]).
+//! 6. Packets on one connection keep their order, and a snapshot has its place among them.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use super::{LearnerPort, Output, SnapshotStart};
+use crate::database::storage::Durable;
+use crate::replication::zab::{LoggedTxn, Packet};
+use crate::wire::ids::{LinkId, Sid, Zxid};
+
+/// Type, zxid, length of the data, and number of identities (zab.md 1).
+const PACKET_OVERHEAD_BYTES: usize = 20;
+
+/// Outputs that the owner task has not taken yet, and what will become of them.
+#[derive(Debug, Default)]
+pub(super) struct Outbox {
+    outputs: VecDeque<Output>,
+    /// Log records of this input.
+    records: Vec<LoggedTxn>,
+    /// Encoded packets for each learner that is connected.
+    to_learners: BTreeMap<LinkId, Vec<u8>>,
+    /// The connection to the leader, or the one that was tried last.
+    leader: Option<LinkId>,
+    /// Encoded packets for the leader.
+    send_to_leader: Vec<u8>,
+    /// Proposals whose ACK waits until the log has synced them.
+    unsynced: VecDeque<Zxid>,
+}
+
+impl Outbox {
+    /// Something that does not depend on the log.
+    pub(super) fn push(&mut self, output: Output) {
+        self.outputs.push_back(output);
+    }
+
+    /// Something that has to happen after all records so far were handed to the log.
+    pub(super) fn after_log(&mut self, output: Output) {
+        self.append_records();
+        self.outputs.push_back(output);
+    }
+
+    /// Appends a record to the log.
+    pub(super) fn log(&mut self, zxid: Zxid, record: Bytes) {
+        self.records.push((zxid, record));
+    }
+
+    fn append_records(&mut self) {
+        if !self.records.is_empty() {
+            self.outputs.push_back(Output::Append(std::mem::take(&mut self.records)));
+        }
+    }
+
+    /// The next output. The log's records come last, unless [`Outbox::after_log`] needs them earlier.
+    pub(super) fn poll(&mut self) -> Option<Output> {
+        if self.outputs.is_empty() {
+            self.append_records();
+        }
+        self.outputs.pop_front()
+    }
+
+    /// Hands over the packets of this input.
+    pub(super) fn send_packets(&mut self) {
+        if let Some(link) = self.leader.filter(|_| !self.send_to_leader.is_empty()) {
+            self.outputs.push_back(Output::ToLeader(link, std::mem::take(&mut self.send_to_leader)));
+        }
+        for (link, packets) in self.to_learners.iter_mut().filter(|(_, packets)| !packets.is_empty()) {
+            self.outputs.push_back(Output::ToLearner(*link, std::mem::take(packets)));
+        }
+    }
+
+    /// The role has ended: what was not sent yet is void.
+    pub(super) fn discard_packets(&mut self) {
+        self.to_learners.clear();
+        self.send_to_leader.clear();
+        self.unsynced.clear();
+    }
+
+    /// A learner has connected: from now on packets can be sent to it.
+    pub(super) fn learner_connected(&mut self, link: LinkId) {
+        self.to_learners.insert(link, Vec::new());
+    }
+
+    /// A learner's connection is gone.
+    pub(super) fn learner_gone(&mut self, link: LinkId) {
+        self.to_learners.remove(&link);
+    }
+
+    /// Closes a learner's connection. Packets that were not sent yet are dropped.
+    pub(super) fn close_learner(&mut self, link: LinkId) {
+        self.learner_gone(link);
+        self.after_log(Output::CloseLearner(link));
+    }
+
+    /// Sends a packet to a learner, unless its connection is gone.
+    pub(super) fn send_to_learner(&mut self, link: LinkId, packet: &Packet) {
+        if let Some(packets) = self.to_learners.get_mut(&link) {
+            packet.encode(packets);
+        }
+    }
+
+    /// Sends a PROPOSAL for each txn. The buffer gets its size at once: growing in steps would copy the txns again.
+    pub(super) fn propose_to_learner(&mut self, link: LinkId, txns: &[(Zxid, &Bytes)]) {
+        let Some(packets) = self.to_learners.get_mut(&link) else { return };
+        packets.reserve(txns.iter().map(|(_, txn)| txn.len() + PACKET_OVERHEAD_BYTES).sum());
+        for &(zxid, txn) in txns {
+            Packet::encode_proposal(zxid, txn, packets);
+        }
+    }
+
+    /// Sends committed txns to a learner, each with its COMMIT.
+    pub(super) fn committed_to_learner<'a>(&mut self, link: LinkId, txns: impl Iterator<Item = &'a LoggedTxn>) {
+        for (zxid, txn) in txns {
+            self.send_to_learner(link, &Packet::Proposal { zxid: *zxid, txn: txn.clone() });
+            self.send_to_learner(link, &Packet::Commit(*zxid));
+        }
+    }
+
+    /// Sends a learner the whole database, after the packets so far and before those that follow.
+    pub(super) fn snapshot_to_learner(&mut self, link: LinkId, start: SnapshotStart) {
+        if let Some(packets) = self.to_learners.get_mut(&link).map(std::mem::take).filter(|packets| !packets.is_empty())
+        {
+            self.after_log(Output::ToLearner(link, packets));
+        }
+        self.after_log(Output::SnapshotToLearner(link, start));
+    }
+
+    /// Connects to the server to learn from. What was to be sent on an earlier connection is dropped.
+    pub(super) fn dial_leader(&mut self, link: LinkId, sid: Sid, port: LearnerPort) {
+        self.send_to_leader.clear();
+        self.leader = Some(link);
+        self.push(Output::Dial(link, sid, port));
+    }
+
+    /// Closes the connection to the leader.
+    pub(super) fn close_leader(&mut self) {
+        self.send_to_leader.clear();
+        if let Some(link) = self.leader.take() {
+            self.push(Output::CloseLeader(link));
+        }
+    }
+
+    /// Sends a packet to the leader.
+    pub(super) fn send_to_leader(&mut self, packet: &Packet) {
+        packet.encode(&mut self.send_to_leader);
+    }
+
+    /// Acknowledges a proposal as soon as the log has synced it.
+    pub(super) fn ack_when_synced(&mut self, zxid: Zxid) {
+        self.unsynced.push_back(zxid);
+    }
+
+    /// The log has synced everything up to `durable`. Each proposal gets an ACK of its own: an Apache leader counts them so.
+    pub(super) fn log_synced(&mut self, durable: Durable) {
+        while let Some(zxid) = self.unsynced.pop_front_if(|zxid| *zxid <= durable.zxid()) {
+            self.send_to_leader(&Packet::Ack(zxid));
+        }
+    }
+}

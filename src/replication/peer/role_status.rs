@@ -1,0 +1,93 @@
+//! A server's role as reports show it: four-letter words, the admin server, metrics.
+
+use std::collections::BTreeMap;
+
+use crate::replication::zab::Membership;
+use crate::wire::ids::{Epoch, SessionId, Sid, Zxid};
+
+/// A server's mode, as `stat` and `mntr` show it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Mode {
+    /// It has no ensemble.
+    #[default]
+    Standalone,
+    /// It looks for a leader, or has one and does not serve yet.
+    Looking,
+    /// It leads and serves.
+    Leader,
+    /// It follows and serves.
+    Follower,
+    /// It observes and serves.
+    Observer,
+    /// It finds no quorum, and serves read-only clients.
+    ReadOnly,
+}
+
+impl Mode {
+    /// The name in four-letter words.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Standalone => "standalone",
+            Self::Looking => "looking",
+            Self::Leader => "leader",
+            Self::Follower => "follower",
+            Self::Observer => "observer",
+            Self::ReadOnly => "read-only",
+        }
+    }
+}
+
+/// A server's role.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RoleStatus {
+    /// Its mode.
+    pub mode: Mode,
+    /// Whether clients are served.
+    pub serves: bool,
+    /// The epoch that it serves in.
+    pub epoch: Epoch,
+    /// On a leader: itself. On a learner: the server that it learns from, which may be an observer master.
+    pub leader: Option<Sid>,
+    /// On a leader: the learners. On a follower: the observers that learn from it.
+    pub learners: Vec<LearnerStatus>,
+    /// The last txn when it began to serve.
+    pub since: Zxid,
+    /// When it began to serve, on the steady clock, ms.
+    pub since_ms: u64,
+    /// The members of the ensemble; `None` on a standalone server.
+    pub membership: Option<Membership>,
+}
+
+/// The sessions by expiry time, for `dump`. Collecting them takes time in proportion to their number.
+#[derive(Clone, Debug, Default)]
+pub struct ExpirySets {
+    /// The global sessions by expiry time, on the server that tracks them: the leader or a standalone server.
+    pub tracked: Option<BTreeMap<u64, Vec<SessionId>>>,
+    /// The local sessions by expiry time, if there can be any.
+    pub local: Option<BTreeMap<u64, Vec<SessionId>>>,
+}
+
+/// What reports tell of a server beside its [`RoleStatus`], when they ask: a few numbers, however many sessions there are.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PeerCounters {
+    /// The number of local sessions.
+    pub local_sessions: usize,
+    /// The size of the last proposal, the smallest and the largest, bytes; `None` before the first.
+    pub proposal_bytes: Option<(usize, usize, usize)>,
+    /// How many SYNC requests of learners wait for a commit.
+    pub pending_syncs: usize,
+}
+
+/// A learner that is connected to this server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LearnerStatus {
+    /// Its `myid`; `None` if it has not sent one.
+    pub sid: Option<Sid>,
+    /// Whether it is a voter.
+    pub voter: bool,
+    /// Whether it is an observer.
+    pub observer: bool,
+    /// Whether it has this server's history.
+    pub synced: bool,
+}

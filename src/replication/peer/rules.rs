@@ -1,0 +1,101 @@
+//! The settings that a server needs.
+
+use std::sync::Arc;
+
+use crate::database::pipeline::PrepareRules;
+use crate::database::session::SessionTimeoutBounds;
+use crate::metrics::Metrics;
+use crate::replication::zab::{ElectionRules, Membership};
+use crate::wire::ids::Sid;
+
+/// The settings of any server.
+#[derive(Clone, Debug)]
+pub struct PeerRules {
+    /// Its `myid`, which goes into the top byte of session ids. A standalone server uses 1.
+    pub sid: Sid,
+    /// `tickTime`, ms.
+    pub tick_ms: u64,
+    /// Bounds of session timeouts.
+    pub session_timeouts: SessionTimeoutBounds,
+    /// The settings for preparing txns.
+    pub prepare: PrepareRules,
+    /// The metrics in which it counts.
+    pub metrics: Arc<Metrics>,
+    /// When it writes snapshots.
+    pub snapshots: SnapshotRules,
+    /// When it removes containers and TTL znodes.
+    pub reaper: ReaperRules,
+    /// The seed of its random numbers.
+    pub seed: u64,
+    /// The settings of a member of an ensemble; `None` for a standalone server.
+    pub ensemble: Option<EnsembleRules>,
+}
+
+/// The settings of a member of an ensemble.
+#[derive(Clone, Debug)]
+pub struct EnsembleRules {
+    /// The members when the server starts.
+    pub membership: Membership,
+    /// `standaloneEnabled`: a reconfiguration must leave two voters.
+    pub standalone_enabled: bool,
+    /// `multiAddress.enabled`: a server may have several addresses.
+    pub several_addresses: bool,
+    /// `initLimit`, ticks: how long following a new leader may take.
+    pub init_limit: u32,
+    /// `syncLimit`, ticks: how long another server may be silent.
+    pub sync_limit: u32,
+    /// `connectToLearnerMasterLimit`, ticks: how long connecting to the leader may take; 0 means `initLimit`.
+    pub connect_limit: u32,
+    /// The waiting times of elections.
+    pub election: ElectionRules,
+    /// `leaderServes`: whether a leader accepts clients.
+    pub leader_serves: bool,
+    /// `zookeeper.commitLogCount`: how many txns are kept in memory for learners.
+    pub history_txns: usize,
+    /// `zookeeper.forceSnapshotSync`: learners always get a snapshot.
+    pub force_snapshot: bool,
+    /// Whether learners may get txns from the log on disk: `zookeeper.snapshotSizeFactor` is not negative.
+    pub sync_from_log: bool,
+    /// `leader.ackLoggingFrequency`: the metric `ack_latency` gets the ACKs of each n-th txn. 0: of none.
+    pub ack_latency_every: u64,
+    /// `leader.maxConcurrentSnapSyncs`: while so many learners get a snapshot, observers that need one are disconnected.
+    pub snap_syncs_max: usize,
+    /// `leader.maxConcurrentDiffSyncs`: the same while the log on disk is read for so many learners.
+    pub diff_syncs_max: usize,
+    /// `localSessionsEnabled`.
+    pub local_sessions: bool,
+    /// `localSessionsUpgradingEnabled`.
+    pub local_sessions_upgrade: bool,
+    /// `readonlymode.enabled`.
+    pub read_only_mode: bool,
+    /// `leaderConnectDelayDuringRetryMs`: the longest time between two attempts to reach the leader, ms.
+    pub connect_retry_ms: u64,
+    /// `syncEnabled`: whether an observer writes txns and snapshots to disk.
+    pub observer_writes: bool,
+    /// `observer.reconnectDelayMs`: how long an observer waits before it connects again, ms.
+    pub observer_reconnect_ms: u64,
+    /// Whether `observerMasterPort` is set: followers accept observers, and observers learn from a follower.
+    pub observer_masters: bool,
+    /// `zookeeper.observer.election.DelayMs`: an observer that has lost its leader waits for a random time up to this, ms.
+    pub observer_delay_ms: u64,
+}
+
+/// When to write snapshots (ST-11).
+#[derive(Clone, Copy, Debug)]
+pub struct SnapshotRules {
+    /// `snapCount`: a snapshot is written after half as many txns, and a random part of the other half.
+    pub txns: u64,
+    /// `snapSizeLimitInKb`, in bytes: the same for the size of the txns; 0 is no limit.
+    pub bytes: u64,
+}
+
+/// When to remove containers and TTL znodes (NO-11).
+#[derive(Clone, Copy, Debug)]
+pub struct ReaperRules {
+    /// `znode.container.checkIntervalMs`.
+    pub interval_ms: u64,
+    /// `znode.container.maxPerMinute`.
+    pub per_minute_max: u64,
+    /// `znode.container.maxNeverUsedIntervalMs`; with 0, containers that never had a child are kept.
+    pub never_used_ms: i64,
+}

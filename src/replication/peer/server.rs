@@ -1,0 +1,429 @@
+//! A server: its role, and the way of inputs to the role.
+
+use std::sync::Arc;
+use std::task::Waker;
+
+use super::core::{Core, HandOver, Leave, Outcome, WalkFor, refuse_all};
+use super::following::Learner;
+use super::leading::Leader;
+use super::local_sessions::LocalSessions;
+use super::no_service::NoService;
+use super::read_only::ReadOnlyService;
+use super::role_status::{ExpirySets, Mode, PeerCounters, RoleStatus};
+use super::rules::PeerRules;
+use super::standalone::Standalone;
+use super::{Input, OracleAnswer, Output, RecoveredState, StateMachine};
+use crate::database::pipeline::{ClientConnection, DatabaseBuilder, WriteRequest};
+use crate::database::session::Sessions;
+use crate::replication::zab::Election;
+use crate::wire::ids::{Now, Zxid};
+
+/// One server: standalone, or a member of an ensemble.
+#[derive(Debug)]
+pub struct QuorumPeer {
+    pub(super) core: Core,
+    /// `None` on a standalone server.
+    pub(super) election: Option<Election>,
+    pub(super) role: Role,
+    stop_by_ms: Option<u64>,
+    pub(super) no_service: NoService,
+    /// A snapshot that an operator restores. It replaces the database once nothing is in flight.
+    pub(super) to_restore: Option<Box<DatabaseBuilder>>,
+    /// How many snapshots were restored.
+    pub(super) restored: u64,
+}
+
+/// The role of a server. Each role owns the data that only it needs.
+#[derive(Debug)]
+pub(super) enum Role {
+    /// The last role has ended. Everything that it has logged has to be synced before the next role begins (ZOOKEEPER-4712).
+    /// That is not before the given time. After a handover the successor leads then without an election.
+    WindingUp { not_before_ms: u64, hand_over: Option<HandOver> },
+    /// It looks for a leader. If that takes long, it may serve read-only clients.
+    Looking { read_only_at_ms: Option<u64>, read_only: Option<Box<ReadOnlyService>> },
+    /// It has no ensemble.
+    Standalone(Box<Standalone>),
+    /// It leads an ensemble.
+    Leading(Box<Leader>),
+    /// It follows a leader, as a follower or an observer.
+    Following(Box<Learner>),
+}
+
+/// How long a server that has to stop waits for requests in flight, ms.
+const FAREWELL_MS: u64 = 2000;
+
+impl QuorumPeer {
+    /// A server with the state that was recovered from disk.
+    #[must_use]
+    pub fn new(rules: PeerRules, recovered_state: RecoveredState, now: Now) -> Self {
+        let election = rules.ensemble.as_ref().map(|ensemble| Election::new(rules.sid, ensemble.election));
+        let core = Core::new(rules, recovered_state, now);
+        let mut peer = Self {
+            core,
+            election,
+            role: Role::WindingUp { not_before_ms: now.steady_ms, hand_over: None },
+            stop_by_ms: None,
+            no_service: NoService::default(),
+            to_restore: None,
+            restored: 0,
+        };
+        if peer.election.is_some() {
+            peer.core.report_status(RoleStatus { mode: Mode::Looking, ..RoleStatus::default() });
+            peer.look(now);
+            peer.elect(now, &mut Vec::new());
+        } else {
+            peer.core.forks_after = (peer.core.epochs.current > 0).then_some(peer.core.last_logged);
+            match Standalone::begin(&mut peer.core, now) {
+                Ok(standalone) => {
+                    peer.role = Role::Standalone(Box::new(standalone));
+                    peer.core.begin_due_snapshot();
+                }
+                Err(leave) => peer.core.outbox.push(Output::Fail(leave.reason)),
+            }
+        }
+        peer
+    }
+
+    /// The global sessions, on the server that tracks them: the leader or a standalone server.
+    #[must_use]
+    pub fn sessions(&self) -> Option<&Sessions> {
+        match &self.role {
+            Role::Standalone(standalone) => Some(&standalone.coordinator.sessions),
+            Role::Leading(leader) => leader.coordinator().map(|coordinator| &coordinator.sessions),
+            Role::WindingUp { .. } | Role::Looking { .. } | Role::Following(_) => None,
+        }
+    }
+
+    /// The numbers that reports show beside the [`RoleStatus`].
+    #[must_use]
+    pub fn report(&self) -> PeerCounters {
+        PeerCounters {
+            local_sessions: self.local_sessions().map_or(0, |local| local.sessions().len()),
+            proposal_bytes: self.core.proposal_bytes,
+            pending_syncs: match &self.role {
+                Role::Leading(leader) => leader.pending_syncs(),
+                Role::Standalone(_) | Role::Following(_) | Role::WindingUp { .. } | Role::Looking { .. } => 0,
+            },
+        }
+    }
+
+    /// The sessions by expiry time.
+    #[must_use]
+    pub fn expiry_sets(&self) -> ExpirySets {
+        ExpirySets {
+            tracked: self.sessions().map(Sessions::expiry_sets),
+            local: self.local_sessions().map(|local| local.sessions().expiry_sets()),
+        }
+    }
+
+    fn local_sessions(&self) -> Option<&LocalSessions> {
+        match &self.role {
+            Role::Standalone(standalone) => standalone.coordinator.local.as_ref(),
+            Role::Leading(leader) => leader.coordinator()?.local.as_ref(),
+            Role::Following(learner) => learner.clients()?.local(),
+            Role::Looking { read_only, .. } => read_only.as_ref().map(|read_only| &read_only.local),
+            Role::WindingUp { .. } => None,
+        }
+    }
+
+    /// `srst`: resets the sizes of proposals.
+    pub const fn reset_report(&mut self) {
+        self.core.proposal_bytes = None;
+    }
+
+    /// The last txn in the log that is known to be committed. The server needs it at its next start. An observer that keeps
+    /// no log names none: its disk may still have a log that ends with txns which were never committed.
+    #[must_use]
+    pub fn known_committed(&self) -> Zxid {
+        if self.core.keeps_log() { self.core.known_committed } else { Zxid::ZERO }
+    }
+
+    /// The last txn that is known to be committed.
+    #[must_use]
+    pub const fn committed(&self) -> Zxid {
+        self.core.committed
+    }
+
+    /// Whether a server that has to stop has finished what it has accepted. On a full disk it cannot finish the rest, and no
+    /// client has an answer to that.
+    #[must_use]
+    pub fn is_idle(&self, now: Now) -> bool {
+        let is_done = match &self.role {
+            Role::Standalone(_) => self.core.in_flight.is_empty(),
+            Role::Leading(leader) => leader.can_stop(&self.core),
+            Role::Following(_) | Role::WindingUp { .. } | Role::Looking { .. } => true,
+        };
+        is_done || self.core.disk_full || self.stop_by_ms.is_some_and(|at| now.steady_ms >= at)
+    }
+
+    fn dispatch(&mut self, now: Now, input: Input, wake: &mut Vec<Waker>) -> Outcome {
+        match input {
+            Input::Connect(connection, request) => match &mut self.role {
+                Role::Standalone(standalone) => {
+                    standalone.coordinator.connect(&mut self.core, now, &connection, &request, wake)?;
+                }
+                Role::Leading(leader) => leader.connect(&mut self.core, now, &connection, &request, wake)?,
+                Role::Following(learner) => learner.connect(&mut self.core, now, &connection, &request, wake),
+                Role::Looking { read_only: Some(read_only), .. } => {
+                    read_only.connect(&mut self.core, now, &connection, &request, wake);
+                }
+                Role::WindingUp { .. } | Role::Looking { .. } => wake.extend(connection.lock().cut()),
+            },
+            Input::Writes(requests) => self.writes(now, requests, wake)?,
+            Input::Disconnected(connection) => {
+                if let Some(connection) = self.core.connections.remove(connection) {
+                    self.disconnected(&connection);
+                }
+            }
+            Input::Durable(durable) => {
+                self.core.log_synced(now, durable);
+                match &mut self.role {
+                    Role::Standalone(_) => self.core.commit(self.core.durable.zxid()),
+                    Role::Leading(leader) => leader.log_synced(&mut self.core, now),
+                    Role::Following(learner) => learner.log_synced(&mut self.core, now, wake),
+                    Role::WindingUp { .. } | Role::Looking { .. } => {}
+                }
+            }
+            Input::DiskFull(full) => self.disk_full(full)?,
+            Input::SnapshotSent(number, whole) => match (&mut self.role, self.core.end_walk(number)) {
+                (Role::Leading(leader), Some(whom)) => leader.walk_ended(&mut self.core, whom, whole),
+                (Role::Following(learner), Some(whom)) => learner.walk_ended(&mut self.core, whom, whole),
+                (_, _) => {}
+            },
+            Input::SnapshotWritten(number, durable) => {
+                self.core.snapshot_written(number, durable);
+                match &mut self.role {
+                    Role::Leading(leader) => leader.walk_ended(&mut self.core, WalkFor::File, true),
+                    Role::Following(learner) => learner.snapshot_written(&mut self.core, now, wake)?,
+                    Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
+                }
+            }
+            Input::LogFileFull => self.core.outbox.after_log(Output::RollLog),
+            Input::EpochWritten(file, epoch) => {
+                self.core.epoch_written(file, epoch);
+                match &mut self.role {
+                    Role::Leading(leader) => leader.epoch_written(&mut self.core, now, file)?,
+                    Role::Following(learner) => learner.epoch_written(&mut self.core, now, file, epoch),
+                    Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
+                }
+            }
+            Input::LearnerConnected(link) => match &mut self.role {
+                Role::Leading(leader) => leader.learner_connected(&mut self.core, now, link),
+                Role::Following(learner) => learner.observer_connected(&mut self.core, now, link),
+                Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {
+                    self.core.outbox.close_learner(link);
+                }
+            },
+            Input::FromLearner(link, packets) => match &mut self.role {
+                Role::Leading(leader) => leader.learner_packets(&mut self.core, now, link, packets, wake)?,
+                Role::Following(learner) => learner.observer_packets(&mut self.core, now, link, packets, wake),
+                Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
+            },
+            Input::SnapshotProgress(link) => match &mut self.role {
+                Role::Leading(leader) => leader.snapshot_progress(&self.core, now, link),
+                Role::Following(learner) => learner.snapshot_progress(now, link),
+                Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
+            },
+            Input::LearnerGone(link) => match &mut self.role {
+                Role::Leading(leader) => leader.learner_gone(&mut self.core, link),
+                Role::Following(learner) => learner.observer_gone(&mut self.core, link),
+                Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
+            },
+            Input::LogRead(link, txns) => match &mut self.role {
+                Role::Leading(leader) => leader.log_read(&mut self.core, link, txns),
+                Role::Following(learner) => learner.log_read(&mut self.core, link, txns),
+                Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
+            },
+            Input::LeaderConnected(link) => {
+                if let Role::Following(learner) = &mut self.role {
+                    learner.leader_connected(&mut self.core, now, link);
+                }
+            }
+            Input::FromLeader(link, messages) => {
+                if let Role::Following(learner) = &mut self.role {
+                    learner.leader_messages(&mut self.core, now, link, messages, wake)?;
+                }
+            }
+            Input::LeaderGone(link) => {
+                if let Role::Following(learner) = &mut self.role {
+                    learner.leader_gone(&mut self.core, now, link)?;
+                }
+            }
+            Input::Truncated(restored) => {
+                self.core.disk_work_done();
+                let is_truncated = restored.is_some();
+                if let Some(restored) = restored {
+                    self.core.take_truncated(now, *restored);
+                }
+                if let Role::Following(learner) = &mut self.role {
+                    learner.truncated(&mut self.core, now, is_truncated, wake)?;
+                }
+            }
+            Input::Notified(from, notification) => {
+                self.learn_members(now, from, &notification)?;
+                if let Some(election) = &mut self.election {
+                    election.receive(now, from, &notification, self.core.membership());
+                }
+            }
+            Input::Reachable(sid, reachable) => {
+                if let Some(election) = &mut self.election {
+                    election.reachable(sid, reachable);
+                }
+            }
+            Input::PeerInputPaused => {
+                if let Role::Leading(leader) = &mut self.role {
+                    leader.peer_input_paused(now);
+                }
+            }
+            Input::Restore(load) => self.restore(load)?,
+            Input::Oracle(answer) => self.oracle_answered(now, answer)?,
+            Input::Tick => self.tick(now, wake)?,
+            Input::Stop => {
+                self.core.stopping = true;
+                self.stop_by_ms = Some(now.steady_ms + FAREWELL_MS);
+            }
+        }
+        Ok(())
+    }
+
+    fn writes(&mut self, now: Now, requests: Vec<WriteRequest>, wake: &mut Vec<Waker>) -> Outcome {
+        match &mut self.role {
+            Role::Standalone(standalone) => standalone.writes(&mut self.core, now, requests, wake),
+            Role::Leading(leader) => leader.writes(&mut self.core, now, requests, wake),
+            Role::Following(learner) => {
+                learner.writes(&mut self.core, now, requests, wake);
+                Ok(())
+            }
+            Role::Looking { read_only: Some(read_only), .. } => {
+                read_only.writes(&mut self.core, now, requests, wake);
+                Ok(())
+            }
+            Role::WindingUp { .. } | Role::Looking { .. } => refuse_all(&requests, wake),
+        }
+    }
+
+    fn disconnected(&mut self, connection: &Arc<ClientConnection>) {
+        let session = connection.lock().session();
+        match &mut self.role {
+            Role::Standalone(standalone) => standalone.coordinator.disconnected(session, connection.id),
+            Role::Leading(leader) => {
+                if let Some(coordinator) = leader.coordinator_mut() {
+                    coordinator.disconnected(session, connection.id);
+                }
+            }
+            Role::Following(learner) => {
+                if let Some(clients) = learner.clients_mut() {
+                    clients.disconnected(session, connection.id);
+                }
+            }
+            Role::Looking { read_only, .. } => {
+                if let Some(read_only) = read_only {
+                    read_only.disconnected(session, connection.id);
+                }
+            }
+            Role::WindingUp { .. } => {}
+        }
+    }
+
+    /// A standalone server waits for space on its disk. A member of an ensemble ends its role: it cannot log, so it cannot
+    /// acknowledge anything.
+    fn disk_full(&mut self, full: bool) -> Outcome {
+        self.core.disk_full = full;
+        if full && matches!(self.role, Role::Leading(_) | Role::Following(_)) {
+            return Err(Leave::because("the disk of the log is full"));
+        }
+        Ok(())
+    }
+
+    fn oracle_answered(&mut self, now: Now, answer: OracleAnswer) -> Outcome {
+        match (self.core.note_oracle(now, answer), &mut self.role) {
+            (true, Role::Leading(leader)) => leader.oracle_changed(&mut self.core, now),
+            (_, _) => Ok(()),
+        }
+    }
+
+    fn tick(&mut self, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        self.log_no_service(now);
+        match &mut self.role {
+            Role::Standalone(standalone) => standalone.coordinator.tick(&mut self.core, now, wake),
+            Role::Leading(leader) => leader.tick(&mut self.core, now, wake),
+            Role::Following(learner) => learner.tick(&mut self.core, now, wake),
+            Role::Looking { read_only_at_ms, read_only } => {
+                if let Some(read_only) = read_only {
+                    read_only.local.expire(&mut self.core, now, wake);
+                } else if read_only_at_ms.is_some_and(|at| at <= now.steady_ms) {
+                    *read_only = Some(Box::new(ReadOnlyService::begin(&mut self.core, now)));
+                }
+                Ok(())
+            }
+            Role::WindingUp { .. } => Ok(()),
+        }
+    }
+
+    /// Does what is due after every input.
+    fn settle(&mut self, now: Now, wake: &mut Vec<Waker>) {
+        match &mut self.role {
+            Role::Standalone(standalone) => standalone.apply(&mut self.core, now, wake),
+            Role::Leading(leader) => {
+                leader.apply(&mut self.core, now, wake);
+                if self.core.stopping {
+                    leader.hand_over(&mut self.core);
+                }
+                leader.send_proposals(&mut self.core);
+            }
+            Role::Following(learner) => learner.apply(&mut self.core, now, wake),
+            Role::WindingUp { .. } if self.election.is_none() => self.try_restore(now, wake),
+            Role::WindingUp { .. } => self.try_look(now, wake),
+            Role::Looking { .. } => {}
+        }
+        self.elect(now, wake);
+        self.core.outbox.send_packets();
+        self.core.begin_due_snapshot();
+        let epoch = match &self.role {
+            Role::Leading(leader) => leader.epoch(),
+            Role::Following(learner) => learner.epoch(),
+            Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => None,
+        };
+        if let Some(election) = &mut self.election {
+            self.no_service.note(now, epoch.is_some());
+            if let Some(epoch) = epoch {
+                election.epoch_began(epoch);
+            }
+        }
+    }
+}
+
+impl StateMachine for QuorumPeer {
+    fn handle(&mut self, now: Now, input: Input, wake: &mut Vec<Waker>) {
+        if self.core.oracle_answer.is_some_and(|answer| answer.has_expired(now)) && !matches!(input, Input::Oracle(_)) {
+            self.handle(now, Input::Oracle(OracleAnswer::No), wake);
+        }
+        if let Err(leave) = self.dispatch(now, input, wake).and_then(|()| self.check_support(now)) {
+            if self.election.is_some() || self.to_restore.is_some() {
+                self.wind_up(now, leave, wake);
+            } else {
+                self.core.outbox.push(Output::Fail(leave.reason));
+            }
+        }
+        self.settle(now, wake);
+    }
+
+    fn poll_output(&mut self) -> Option<Output> {
+        self.core.outbox.poll()
+    }
+
+    fn next_deadline(&self) -> Option<u64> {
+        let election = self.election.as_ref().and_then(Election::next_deadline);
+        let role = match &self.role {
+            Role::Standalone(standalone) => standalone.coordinator.next_deadline(&self.core),
+            Role::Leading(leader) => Some(leader.next_deadline(&self.core)),
+            Role::Following(learner) => Some(learner.next_deadline(&self.core)),
+            Role::WindingUp { not_before_ms, .. } => {
+                Some(*not_before_ms).filter(|_| self.election.is_some() && self.core.is_settled())
+            }
+            Role::Looking { read_only_at_ms, read_only: None } => *read_only_at_ms,
+            Role::Looking { read_only: Some(read_only), .. } => read_only.local.next_deadline(),
+        };
+        election.into_iter().chain(role).chain(self.stop_by_ms).chain(self.no_service.next_deadline()).min()
+    }
+}

@@ -1,0 +1,459 @@
+//! Orders writes, on a leader or a standalone server: prepares txns, tracks sessions, removes expired znodes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
+
+use super::Output;
+use super::core::{Core, Leave, Outcome, drop_request};
+use super::local_sessions::LocalSessions;
+use crate::database::pipeline::{
+    ClientConnection, Origin, Prepared, Requester, SessionRequest, SyncRequest, TxnPreparer, WriteRequest,
+    makes_ephemeral,
+};
+use crate::database::session::{Session, SessionOwner, Sessions, password};
+use crate::database::tree::Tree;
+use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
+use crate::replication::zab::{LearnerRequest, ReconfigRules, next_members};
+use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId, Sid, Zxid};
+use crate::wire::jute::int;
+use crate::wire::proto::{ErrorCode, OpCode, OpKind, Request};
+
+/// Orders writes, and tracks sessions.
+#[derive(Debug)]
+pub(super) struct WriteCoordinator {
+    prepare: TxnPreparer,
+    pub(super) sessions: Sessions,
+    pub(super) local: Option<LocalSessions>,
+    reap_at_ms: u64,
+}
+
+impl WriteCoordinator {
+    /// Begins after the txn `last`. All sessions get their full timeouts again, and no connection has them yet.
+    pub(super) fn begin(core: &mut Core, now: Now, last: Zxid) -> Result<Self, Leave> {
+        core.database.write().follow(true);
+        let mut sessions = Sessions::new(core.rules.tick_ms);
+        let prepare = {
+            let database = core.database.read();
+            for (&id, &timeout_ms) in database.sessions() {
+                sessions.track(now, id, timeout_ms);
+            }
+            TxnPreparer::new(core.rules.prepare.clone(), database.tree(), last)
+        };
+        let reap_at_ms = now.steady_ms + core.rules.reaper.interval_ms;
+        let mut serving = Self { prepare, sessions, local: core.local_sessions(), reap_at_ms };
+        serving.close_orphans(core, now)?;
+        Ok(serving)
+    }
+
+    /// Applies what is committed, and answers clients. Returns the last txn in the tree.
+    pub(super) fn apply(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        latencies: &[AdvancedSummary],
+        wake: &mut Vec<Waker>,
+    ) -> Zxid {
+        let applied = core.apply(now, core.committed, latencies, wake);
+        let last = core.database.read().last_zxid();
+        let changes = self.prepare.applied(last);
+        for (counter, count) in [
+            (Counter::outstanding_changes_queued, changes.added),
+            (Counter::outstanding_changes_removed, changes.removed),
+        ] {
+            if count > 0 {
+                core.rules.metrics.count(counter, count as u64);
+            }
+        }
+        for session in applied.ended {
+            let connection = self.sessions.remove(session).and_then(|session| session.connection());
+            core.close_connection(connection, wake);
+        }
+        last
+    }
+
+    /// Ends sessions that have ephemerals but are missing in the session table, which should not happen (SE-08).
+    fn close_orphans(&mut self, core: &mut Core, now: Now) -> Outcome {
+        let mut orphans: Vec<_> = {
+            let database = core.database.read();
+            let sessions = database.tree().ephemeral_sessions();
+            sessions.filter(|id| !database.sessions().contains_key(id)).collect()
+        };
+        orphans.sort_unstable();
+        for session in orphans {
+            tracing::warn!(%session, "closing a session that has ephemerals but is not in the session table");
+            let prepared = self.prepare.close_session(now, core.database.read().tree(), session, 0);
+            propose(core, prepared, Origin::NoClientRecorded)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn connect(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        if core.stopping || core.disk_full && request.session == SessionId::NONE {
+            wake.extend(connection.lock().cut());
+            return Ok(());
+        }
+        let timeout_ms = core.rules.session_timeouts.negotiate(request.timeout_ms);
+        let read_only = request.read_only.map(|_| false);
+        if request.session == SessionId::NONE {
+            if let Some(local) = &mut self.local {
+                local.create(core, now, connection, request, wake);
+                return Ok(());
+            }
+            return self.create_session(core, now, connection, timeout_ms, read_only);
+        }
+        if self.local.as_mut().is_some_and(|local| local.reattach(core, now, connection, request, wake)) {
+            return Ok(());
+        }
+        let session = request.session;
+        core.rules.metrics.count(Counter::connection_revalidate_count, 1);
+        // The old connection is closed before the password is checked (CL-10).
+        let old = self.sessions.get(session).and_then(Session::connection);
+        core.warn_of_takeover(session, old, connection);
+        core.cut_connection(old, wake);
+        let known = self.sessions.get(session).is_some_and(|session| !session.closing);
+        if !known || request.password != password(session) {
+            wake.extend(connection.refuse(read_only));
+            return Ok(());
+        }
+        let tracked = self.sessions.track(now, session, timeout_ms);
+        tracked.owner = Some(SessionOwner::Connection(connection.id));
+        core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only, wake);
+        core.connections.insert(Arc::clone(connection));
+        Ok(())
+    }
+
+    fn create_session(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        timeout_ms: i32,
+        read_only: Option<bool>,
+    ) -> Outcome {
+        let session = core.new_session(|id| self.sessions.get(id).is_some());
+        let tracked = self.sessions.track(now, session, timeout_ms);
+        tracked.owner = Some(SessionOwner::Connection(connection.id));
+        let heartbeat = Arc::clone(&tracked.heartbeat);
+        core.connections.insert(Arc::clone(connection));
+        let prepared = self.prepare.create_session(now, core.database.read().tree(), session, timeout_ms);
+        let (connection, asked_ms) = (Arc::clone(connection), now.steady_ms);
+        let origin = Origin::Connect { connection, session, timeout_ms, heartbeat, read_only, asked_ms };
+        propose(core, prepared, origin)
+    }
+
+    /// Writes of this server's clients. `followers` have the leader's history, which matters for a reconfiguration.
+    pub(super) fn writes(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        requests: Vec<WriteRequest>,
+        followers: &BTreeSet<Sid>,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        core.rules.metrics.sample(BasicSummary::prep_processor_queue_size, requests.len() as u64);
+        let database = Arc::clone(&core.database);
+        let database = database.read();
+        let mut requests = requests.into_iter();
+        while let Some(request) = requests.next() {
+            let WriteRequest { connection, session, xid, op, body, identities, received_ms } = request;
+            let queued_ms = now.steady_ms.saturating_sub(received_ms);
+            core.rules.metrics.observe(AdvancedSummary::prep_processor_queue_time_ms, queued_ms);
+            let mut origin = Origin::Request {
+                connection: Arc::clone(&connection),
+                xid,
+                op,
+                received_ms,
+                result_ops: Box::default(),
+            };
+            if core.stopping {
+                drop_request(&connection, wake);
+                continue;
+            }
+            if op == OpCode::SYNC {
+                sync(core, origin, &body, now, &database, wake);
+                continue;
+            }
+            if core.disk_full {
+                // A write that cannot be logged gets no zxid and no txn.
+                core.in_flight.refuse(ErrorCode::SYSTEM_ERROR, origin, &database, now, wake);
+                continue;
+            }
+            let requester = Requester { session, cxid: xid, identities: &identities, is_local: false };
+            let tree = database.tree();
+            if self.is_local_here(session, connection.id) {
+                if op == OpCode::CLOSE_SESSION {
+                    self.local.as_mut().map(|local| local.remove(session));
+                    core.in_flight.refuse(ErrorCode::OK, origin, &database, now, wake);
+                    continue;
+                }
+                if core.ensemble().local_sessions_upgrade
+                    && makes_ephemeral(op, &body)
+                    && let Err(leave) = self.upgrade(core, now, tree, session)
+                {
+                    drop_all(&connection, requests, wake);
+                    return Err(leave);
+                }
+            }
+            let is_local = self.is_local_here(session, connection.id);
+            let prepared = match self.sessions.get_mut(session) {
+                _ if is_local => {
+                    self.prepare(core, now, tree, Requester { is_local, ..requester }, (op, &body), followers)
+                }
+                Some(tracked) if !tracked.closing => {
+                    let here = SessionOwner::Connection(connection.id);
+                    if *tracked.owner.get_or_insert(here) != here && op != OpCode::CLOSE_SESSION {
+                        // The session has moved to another connection. This one is closed without an answer (CL-58).
+                        drop_request(&connection, wake);
+                        continue;
+                    }
+                    tracked.closing = op == OpCode::CLOSE_SESSION;
+                    self.prepare(core, now, tree, requester, (op, &body), followers)
+                }
+                Some(_) | None => self.prepare.refuse(now, tree, session, xid, error_without_session(core, op)),
+            };
+            if let (Origin::Request { result_ops, .. }, Prepared::Txn { result_ops: prepared, .. }) =
+                (&mut origin, &prepared)
+            {
+                result_ops.clone_from(prepared);
+            }
+            match prepared {
+                Prepared::Refused(error) => core.in_flight.refuse(error, origin, &database, now, wake),
+                prepared => {
+                    if let Err(leave) = propose(core, prepared, origin) {
+                        drop_all(&connection, requests, wake);
+                        return Err(leave);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn is_local_here(&self, session: SessionId, connection: ConnectionId) -> bool {
+        self.local.as_ref().is_some_and(|local| local.is_here(session, connection))
+    }
+
+    /// Turns a local session into a global one.
+    fn upgrade(&mut self, core: &mut Core, now: Now, tree: &Tree, session: SessionId) -> Outcome {
+        let Some(local) = self.local.as_mut().and_then(|local| local.remove(session)) else { return Ok(()) };
+        let tracked = self.sessions.track(now, session, local.timeout_ms);
+        (tracked.owner, tracked.heartbeat) = (local.owner, local.heartbeat);
+        let prepared = self.prepare.create_session(now, tree, session, local.timeout_ms);
+        propose(core, prepared, Origin::NoClientRecorded)
+    }
+
+    /// A write of a learner's client.
+    pub(super) fn learner_request(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        link: LinkId,
+        request: &LearnerRequest,
+        followers: &BTreeSet<Sid>,
+    ) -> Outcome {
+        let LearnerRequest { session, cxid, op, body, identities } = request;
+        let (session, cxid, op, here) = (*session, *cxid, *op, SessionOwner::Learner(link));
+        let database = Arc::clone(&core.database);
+        let database = database.read();
+        let tree = database.tree();
+        let identities = identities.as_deref().unwrap_or_default();
+        let requester = Requester { session, cxid, identities, is_local: false };
+        // With local sessions, only the server that has created a session may know it.
+        let maybe_local = self.local.is_some() && session.issuer() != core.me();
+        let prepared = if op == OpCode::CREATE_SESSION {
+            let timeout_ms = int(body).map_or(0, |(_, timeout_ms)| timeout_ms);
+            self.sessions.track(now, session, timeout_ms).owner = Some(here);
+            self.prepare.create_session(now, tree, session, timeout_ms)
+        } else {
+            match self.sessions.get_mut(session) {
+                _ if op.kind() != OpKind::Write => {
+                    self.prepare.refuse(now, tree, session, cxid, ErrorCode::UNIMPLEMENTED)
+                }
+                Some(tracked) if !tracked.closing => {
+                    tracked.heartbeat.touch(now.steady_ms);
+                    // A client may end its session at any server where it was (client-protocol.md 3.4).
+                    if *tracked.owner.get_or_insert(here) == here || op == OpCode::CLOSE_SESSION {
+                        tracked.closing = op == OpCode::CLOSE_SESSION;
+                        self.prepare(core, now, tree, requester, (op, body), followers)
+                    } else {
+                        self.prepare.refuse(now, tree, session, cxid, ErrorCode::SESSION_MOVED)
+                    }
+                }
+                None if maybe_local => {
+                    self.prepare(core, now, tree, Requester { is_local: true, ..requester }, (op, body), followers)
+                }
+                Some(_) | None => self.prepare.refuse(now, tree, session, cxid, error_without_session(core, op)),
+            }
+        };
+        // Each forwarded request comes back as exactly one txn (zab.md 7).
+        let prepared = match prepared {
+            Prepared::Refused(error) => self.prepare.refuse(now, tree, session, cxid, error),
+            prepared => prepared,
+        };
+        propose(core, prepared, Origin::NoClientRecorded)
+    }
+
+    fn prepare(
+        &mut self,
+        core: &Core,
+        now: Now,
+        tree: &Tree,
+        requester: Requester<'_>,
+        (op, body): (OpCode, &[u8]),
+        followers: &BTreeSet<Sid>,
+    ) -> Prepared {
+        if op == OpCode::CLOSE_SESSION {
+            core.rules.metrics.session_ends.fetch_add(1, Relaxed);
+        }
+        if op != OpCode::RECONFIG {
+            return self.prepare.request(now, tree, requester, (op, body));
+        }
+        self.prepare.reconfig(now, tree, requester, body, |request, zxid| {
+            // A standalone server cannot be reconfigured (EN-27).
+            let membership = core.membership.as_ref().ok_or(ErrorCode::UNIMPLEMENTED)?;
+            let follows = |sid: Sid| sid == core.me() || followers.contains(&sid);
+            let rules = core.ensemble();
+            let limits = ReconfigRules {
+                standalone_enabled: rules.standalone_enabled,
+                several_addresses: rules.several_addresses,
+            };
+            let next = next_members(membership, request, zxid, limits, follows)?;
+            Ok(next.map(|next| next.text()))
+        })
+    }
+
+    /// A client has moved to a learner with this session. Returns whether the session is valid. If so, it belongs to that
+    /// learner, and its connection here is closed (CL-58).
+    pub(super) fn revalidate(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        link: LinkId,
+        (session, timeout_ms): (SessionId, i32),
+        wake: &mut Vec<Waker>,
+    ) -> bool {
+        if self.sessions.get(session).is_none_or(|session| session.closing) {
+            return false;
+        }
+        let tracked = self.sessions.track(now, session, timeout_ms);
+        core.cut_connection(tracked.connection(), wake);
+        tracked.owner = Some(SessionOwner::Learner(link));
+        true
+    }
+
+    /// A learner has heard of these sessions.
+    pub(super) fn touch(&self, now: Now, sessions: &[(SessionId, i32)]) {
+        for tracked in sessions.iter().filter_map(|(session, _)| self.sessions.get(*session)) {
+            tracked.heartbeat.touch(now.steady_ms);
+        }
+    }
+
+    /// A client's connection is gone. A global session keeps it as its owner until the client has connected again. So late
+    /// requests on a still older connection are refused.
+    pub(super) fn disconnected(&mut self, session: SessionId, connection: ConnectionId) {
+        if let Some(local) = &mut self.local {
+            local.disconnected(session, connection);
+        }
+    }
+
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        if core.disk_full || core.stopping {
+            return Ok(());
+        }
+        for session in self.sessions.expire(now) {
+            tracing::info!(%session, "session expired");
+            let connection = self
+                .sessions
+                .get(session)
+                .and_then(|session| session.connection())
+                .and_then(|c| core.connections.get(c));
+            if let Some(connection) = connection {
+                wake.extend(connection.lock().cut());
+            }
+            core.outbox.after_log(Output::SessionExpired(session));
+            core.rules.metrics.session_ends.fetch_add(1, Relaxed);
+            let prepared = self.prepare.close_session(now, core.database.read().tree(), session, 0);
+            propose(core, prepared, Origin::NoClientRecorded)?;
+        }
+        if let Some(local) = &mut self.local {
+            local.expire(core, now, wake);
+        }
+        if now.steady_ms >= self.reap_at_ms {
+            self.reap_at_ms = now.steady_ms + core.rules.reaper.interval_ms.max(1);
+            self.reap(core, now)?;
+        }
+        Ok(())
+    }
+
+    fn reap(&mut self, core: &mut Core, now: Now) -> Outcome {
+        let rules = core.rules.reaper;
+        let most = (rules.per_minute_max * rules.interval_ms.max(1)).div_ceil(60_000);
+        let database = Arc::clone(&core.database);
+        let database = database.read();
+        let due = database.tree().reapable(now.wall_ms, rules.never_used_ms);
+        for path in due.iter().take(usize::try_from(most).unwrap_or(usize::MAX)) {
+            let prepared = self.prepare.delete_container(now, database.tree(), path);
+            propose(core, prepared, Origin::NoClientRecorded)?;
+        }
+        Ok(())
+    }
+
+    /// When [`WriteCoordinator::tick`] is due. Nothing expires whose end cannot be logged.
+    pub(super) fn next_deadline(&self, core: &Core) -> Option<u64> {
+        if core.disk_full || core.stopping {
+            return None;
+        }
+        let local = self.local.as_ref().and_then(LocalSessions::next_deadline);
+        Some(self.sessions.next_deadline().into_iter().chain(local).fold(self.reap_at_ms, u64::min))
+    }
+}
+
+/// Closes the connections of this request and of all requests after it.
+fn drop_all(connection: &ClientConnection, behind: impl Iterator<Item = WriteRequest>, wake: &mut Vec<Waker>) {
+    drop_request(connection, wake);
+    behind.for_each(|request| drop_request(&request.connection, wake));
+}
+
+/// The error for a request of a session that has ended.
+fn error_without_session(core: &Core, op: OpCode) -> ErrorCode {
+    let disabled = op == OpCode::RECONFIG && !core.rules.prepare.reconfig_enabled;
+    if disabled { ErrorCode::RECONFIG_DISABLED } else { ErrorCode::SESSION_EXPIRED }
+}
+
+fn propose(core: &mut Core, prepared: Prepared, origin: Origin) -> Outcome {
+    match prepared {
+        Prepared::Txn { zxid, body, .. } => {
+            core.log(zxid, body, origin);
+            Ok(())
+        }
+        Prepared::Refused(error) => unreachable!("only what a client sends is refused before it is a txn: {error:?}"),
+        Prepared::EpochFull => Err(Leave::because("this epoch's zxids are used up; a new one is needed (EN-17)")),
+    }
+}
+
+fn sync(
+    core: &mut Core,
+    origin: Origin,
+    body: &[u8],
+    now: Now,
+    database: &crate::database::pipeline::Database,
+    wake: &mut Vec<Waker>,
+) {
+    match Request::decode(OpCode::SYNC, body) {
+        Ok((_, Request::Sync(path))) => {
+            let path = path.map(std::borrow::Cow::into_owned);
+            // On a full disk, writes may stay in flight for long, and no client has an answer to them.
+            core.in_flight.sync(SyncRequest { origin, path }, core.disk_full, database, now, wake);
+        }
+        Ok(_) | Err(_) => core.in_flight.refuse(ErrorCode::MARSHALLING, origin, database, now, wake),
+    }
+}

@@ -1,0 +1,62 @@
+//! The result of an election, and which servers still support it (rule E7 of docs/replication.md).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::ElectionRules;
+use crate::replication::zab::{Notification, PeerState, Vote};
+use crate::wire::ids::{Now, Sid};
+
+/// The leader that this server has settled on.
+#[derive(Debug)]
+pub(super) struct Decision {
+    /// The state and vote with which this server answers servers that are LOOKING.
+    pub(super) state: PeerState,
+    pub(super) vote: Vote,
+    supporters: BTreeSet<Sid>,
+    /// Whether the last leader has named this one. After a reconfiguration Apache servers close all election connections, so
+    /// the end of one does not mean that the server is gone.
+    is_handed_over: bool,
+    /// The last vote of each server that was answered, and when, ms.
+    answered: BTreeMap<Sid, (Vote, u64)>,
+}
+
+impl Decision {
+    pub(super) fn elected(state: PeerState, vote: Vote, supporters: impl Iterator<Item = Sid>) -> Self {
+        Self { state, vote, supporters: supporters.collect(), is_handed_over: false, answered: BTreeMap::new() }
+    }
+
+    pub(super) fn handed_over(state: PeerState, vote: Vote, expected: impl Iterator<Item = Sid>) -> Self {
+        Self { is_handed_over: true, ..Self::elected(state, vote, expected) }
+    }
+
+    pub(super) fn is_supporter(&self, sid: Sid) -> bool {
+        self.supporters.contains(&sid)
+    }
+
+    pub(super) fn disconnected(&mut self, sid: Sid) {
+        self.answered.remove(&sid);
+        if !self.is_handed_over {
+            self.supporters.remove(&sid);
+        }
+    }
+
+    /// Notes a notification. Returns whether it has to be answered.
+    pub(super) fn receive(&mut self, now: Now, from: Sid, heard: &Notification, rules: ElectionRules) -> bool {
+        if self.vote.is_supported_by(heard.state, heard.vote) {
+            self.supporters.insert(from);
+        } else {
+            self.supporters.remove(&from);
+        }
+        if heard.state != PeerState::Looking {
+            return false;
+        }
+        // An Apache server answers every message of a server that is not one of its voters. That echo is not answered again.
+        let is_echo =
+            |(vote, at_ms): &(Vote, u64)| *vote == heard.vote && now.steady_ms < at_ms + rules.resend_min_ms / 2;
+        if self.answered.get(&from).is_some_and(is_echo) {
+            return false;
+        }
+        self.answered.insert(from, (heard.vote, now.steady_ms));
+        true
+    }
+}

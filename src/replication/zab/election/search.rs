@@ -1,0 +1,335 @@
+//! The search for a leader while a server is LOOKING (rules E1 to E6 of docs/replication.md).
+//!
+//! Notifications are only stored. [`Search::step`] derives the vote from the last notification of each server, so the result
+//! does not depend on the way in which they arrived.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Context, ElectionRules};
+use crate::replication::zab::{
+    Candidate, Ensemble, Membership, NO_SERVER, Notification, Oracle, OwnHistory, PeerState, Quorums, StateSummary,
+    Vote,
+};
+use crate::wire::ids::{Now, Sid};
+
+/// So many elections in a row may end without the wait for a better vote. Servers that decide and give up at once could
+/// otherwise keep ending each other's attempts.
+const QUICK_ATTEMPTS: u32 = 2;
+
+/// The last notification of another server.
+#[derive(Debug)]
+struct Heard {
+    state: PeerState,
+    vote: Vote,
+    /// If it leads: its configuration.
+    members: Option<Ensemble>,
+}
+
+impl Heard {
+    /// Whether the server takes part in an election. One that has lost its history only asks who leads.
+    fn is_voting(&self) -> bool {
+        self.state == PeerState::Looking && self.vote.history().is_valid()
+    }
+
+    /// Whether this notification of a candidate shows that votes for it in `round` are out of date.
+    fn withdraws(&self, candidate: Candidate, round: i64) -> bool {
+        match self.state {
+            PeerState::Leading => self.vote.history() < candidate.history,
+            PeerState::Following | PeerState::Observing => true,
+            PeerState::Looking => {
+                !self.is_voting() || self.vote.round >= round && self.vote.candidate() < Some(candidate)
+            }
+        }
+    }
+}
+
+/// One search.
+#[derive(Debug)]
+pub(super) struct Search {
+    own: OwnHistory,
+    /// The last notification of each server on the connection that it has now.
+    heard: BTreeMap<Sid, Heard>,
+    /// The candidate that this server votes for in the current round.
+    choice: Option<Candidate>,
+    candidacy: Candidacy,
+    /// The vote that was last sent to everybody.
+    sent: Option<Vote>,
+    /// Servers that may have missed it.
+    uninformed: BTreeSet<Sid>,
+    resend_after_ms: u64,
+    resend_at_ms: u64,
+    /// While a quorum agrees: when the election is decided.
+    final_at_ms: Option<u64>,
+}
+
+/// Whether this server stands for election, if it may lead at all (E5).
+#[derive(Debug)]
+struct Candidacy {
+    is_withdrawn: bool,
+    /// The other voters that took part when this was last checked.
+    participants: BTreeSet<Sid>,
+    /// When a vote changed last, ms.
+    changed_ms: u64,
+    timeout_ms: u64,
+    /// Since when this server is withdrawn, or stands without a quorum, ms.
+    waits_since_ms: Option<u64>,
+}
+
+impl Search {
+    pub(super) fn new(now: Now, own: OwnHistory, rules: ElectionRules) -> Self {
+        Self {
+            own,
+            heard: BTreeMap::new(),
+            choice: None,
+            candidacy: Candidacy::new(now, BTreeSet::new(), rules),
+            sent: None,
+            uninformed: BTreeSet::new(),
+            resend_after_ms: rules.resend_min_ms,
+            resend_at_ms: now.steady_ms + rules.resend_min_ms,
+            final_at_ms: None,
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> u64 {
+        self.final_at_ms.into_iter().chain(self.candidacy.turns_at_ms()).fold(self.resend_at_ms, u64::min)
+    }
+
+    pub(super) fn has_heard(&self, sid: Sid) -> bool {
+        self.heard.contains_key(&sid)
+    }
+
+    /// What a server has said is void with its connection, and this server's vote may have been lost with it.
+    pub(super) fn connection_changed(&mut self, sid: Sid, is_connected: bool) {
+        self.heard.remove(&sid);
+        if is_connected {
+            self.uninformed.insert(sid);
+        }
+    }
+
+    pub(super) fn receive(&mut self, now: Now, from: Sid, heard: &Notification, rules: ElectionRules) {
+        let Notification { state, vote, .. } = *heard;
+        let members = (state == PeerState::Leading).then(|| heard.members()).flatten();
+        let before = self.heard.insert(from, Heard { state, vote, members }).map(|old| (old.state, old.vote));
+        if before == Some((state, vote)) {
+            return;
+        }
+        self.note_change(now, rules);
+        // A server drops the votes that reach it before it is in their round.
+        if state == PeerState::Looking && before.is_none_or(|(was, old)| was != state || old.round != vote.round) {
+            self.uninformed.insert(from);
+        }
+    }
+
+    /// A vote has changed, so there may be a leader soon. An Apache server says that only when it is asked again.
+    fn note_change(&mut self, now: Now, rules: ElectionRules) {
+        self.candidacy.changed_ms = now.steady_ms;
+        self.resend_after_ms = rules.resend_min_ms;
+        self.resend_at_ms = self.resend_at_ms.min(now.steady_ms + rules.resend_min_ms);
+    }
+
+    /// Everybody who may count this server's vote.
+    pub(super) fn audience(&self, membership: &Membership) -> BTreeSet<Sid> {
+        let waiting =
+            self.heard.iter().filter(|(_, heard)| matches!(heard.state, PeerState::Looking | PeerState::Leading));
+        let reported = membership.reported().map(|(sid, _)| sid);
+        membership.voters().into_iter().chain(reported).chain(waiting.map(|(sid, _)| *sid)).collect()
+    }
+
+    /// The other servers that support the leader which `vote` names.
+    pub(super) fn supporters(&self, vote: Vote) -> BTreeSet<Sid> {
+        let supporting = self.heard.iter().filter(|(_, heard)| vote.is_supported_by(heard.state, heard.vote));
+        supporting.map(|(sid, _)| *sid).collect()
+    }
+
+    /// Updates and sends this server's vote. Returns the leader, and the vote for it, when the search ends.
+    pub(super) fn step(&mut self, context: &mut Context, now: Now, quorums: Quorums<'_>) -> Option<(Sid, Vote)> {
+        if let Some(leader) = self.existing_leader(context, quorums) {
+            return Some(leader);
+        }
+        let membership = quorums.membership();
+        let is_observer = membership.committed().is_observer(context.me);
+        let vote = match self.own {
+            _ if is_observer => Vote::of_observer(context.round),
+            OwnHistory::Lost => Vote::new(context.me.0.into(), self.own.reported(), context.round),
+            OwnHistory::Replaceable | OwnHistory::Known(_) => self.vote(context, now, membership),
+        };
+        if self.sent != Some(vote) {
+            let is_lower = |sent: Vote| vote.round == sent.round && vote.candidate() < sent.candidate();
+            assert!(!self.sent.is_some_and(is_lower), "a vote falls within a round: {:?}, {vote:?}", self.sent);
+            self.final_at_ms = None;
+            self.note_change(now, context.rules);
+        }
+        let elected = self.count_votes(context, now, vote, quorums);
+        self.candidacy
+            .schedule(now, self.choice.is_some_and(|choice| choice.sid == context.me) && self.final_at_ms.is_none());
+        self.send(context, now, vote, membership);
+        elected.map(|leader| (leader, vote))
+    }
+
+    /// E1: a server that says itself that it leads. Its word is enough if this server can be part of its quorum. Otherwise it
+    /// must have a quorum already.
+    fn existing_leader(&self, context: &Context, quorums: Quorums<'_>) -> Option<(Sid, Vote)> {
+        let claims = self.heard.iter().filter_map(|(sid, heard)| {
+            let claims_lead = heard.state == PeerState::Leading && heard.vote.leader == i64::from(sid.0);
+            if !claims_lead || !self.is_eligible(context, *sid, heard.vote.history(), quorums.membership()) {
+                return None;
+            }
+            let follows = |sid| {
+                self.heard
+                    .get(&sid)
+                    .is_some_and(|other| other.state != PeerState::Looking && other.vote.leader == heard.vote.leader)
+            };
+            let members = heard.members.as_ref().unwrap_or_else(|| quorums.membership().committed());
+            let has_quorum =
+                members.is_quorum(follows) || quorums.oracle() != Oracle::Absent && members.voters().count() == 2;
+            (has_quorum || self.own.is_covered_by(heard.vote.history())).then_some((has_quorum, *sid, heard.vote))
+        });
+        let best = claims.max_by_key(|(has_quorum, sid, vote)| (*has_quorum, vote.history(), *sid));
+        best.map(|(_, sid, vote)| (sid, vote))
+    }
+
+    /// E2: whether this server would follow `sid` with `history`. A server without data must not begin a second history beside
+    /// one that a voter has.
+    fn is_eligible(&self, context: &Context, sid: Sid, history: StateSummary, membership: &Membership) -> bool {
+        let has_data =
+            |(sid, heard): (&Sid, &Heard)| membership.is_voter(*sid) && heard.vote.history() > StateSummary::EMPTY;
+        membership.is_electable(sid)
+            && !context.unreachable.contains(&sid)
+            && !context.avoided.contains_key(&sid)
+            && (history != StateSummary::EMPTY || !self.heard.iter().any(has_data))
+    }
+
+    /// The other voters that take part in this election. One that has decided for a server which is still voting is among them:
+    /// it has counted the votes by other configurations than that server.
+    fn participants(&self, me: Sid, membership: &Membership) -> BTreeSet<Sid> {
+        let is_voting = |sid| sid == me || self.heard.get(&sid).is_some_and(Heard::is_voting);
+        let takes_part = |heard: &Heard| match heard.state {
+            PeerState::Following => heard.vote.candidate().is_some_and(|leader| is_voting(leader.sid)),
+            PeerState::Looking | PeerState::Leading | PeerState::Observing => heard.is_voting(),
+        };
+        self.heard
+            .iter()
+            .filter(|(sid, heard)| membership.is_voter(**sid) && takes_part(heard))
+            .map(|(sid, _)| *sid)
+            .collect()
+    }
+
+    /// E3: the best candidate that a voter names in the highest round.
+    fn vote(&mut self, context: &mut Context, now: Now, membership: &Membership) -> Vote {
+        let voting = || self.heard.iter().filter(|(sid, heard)| heard.is_voting() && membership.is_voter(**sid));
+        self.candidacy.update(now, self.participants(context.me, membership), context.rules);
+        let own = match self.own {
+            OwnHistory::Known(history) if membership.may_lead(context.me) && !self.candidacy.is_withdrawn => self
+                .is_eligible(context, context.me, history, membership)
+                .then_some(Candidate { history, sid: context.me }),
+            OwnHistory::Known(_) | OwnHistory::Replaceable | OwnHistory::Lost => None,
+        };
+        let is_acceptable = |candidate: &Candidate, round| {
+            let stands = match self.heard.get(&candidate.sid) {
+                _ if candidate.sid == context.me => own == Some(*candidate),
+                heard => !heard.is_some_and(|heard| heard.withdraws(*candidate, round)),
+            };
+            stands
+                && self.own.is_covered_by(candidate.history)
+                && self.is_eligible(context, candidate.sid, candidate.history, membership)
+        };
+        let best_in = |round| {
+            // Apache servers ignore a vote for nobody, and its round. So a server that does not stand takes a candidate of an
+            // older round along into its own.
+            let is_current = |(sid, heard): &(&Sid, &Heard)| {
+                heard.vote.round == round || own.is_none() && heard.vote.leader == i64::from(sid.0)
+            };
+            let named = voting().filter(is_current).filter_map(|(_, heard)| heard.vote.candidate());
+            let kept = self.choice.filter(|_| round == context.round);
+            named.chain(own).chain(kept).filter(|candidate| is_acceptable(candidate, round)).max()
+        };
+        let mut round = voting().map(|(_, heard)| heard.vote.round).fold(context.round, i64::max);
+        if round == context.round && best_in(round) < self.choice {
+            // A vote cannot be taken back within a round.
+            round = round.saturating_add(1);
+        }
+        let choice = best_in(round);
+        (self.choice, context.round) = (choice, round);
+        match choice {
+            Some(Candidate { history, sid }) => Vote::new(sid.0.into(), history, round),
+            None => Vote::new(NO_SERVER, self.own.reported(), round),
+        }
+    }
+
+    /// E4: returns this server's candidate if a quorum agrees, and no better vote can come or has come in time.
+    fn count_votes(&mut self, context: &Context, now: Now, vote: Vote, quorums: Quorums<'_>) -> Option<Sid> {
+        let choice = self.choice?;
+        let heard = |sid| self.heard.get(&sid);
+        let agrees = |sid| {
+            let names_choice = |heard: &Heard| heard.vote.candidate() == Some(choice);
+            sid == context.me
+                || heard(sid).is_some_and(|heard| names_choice(heard) && vote.is_supported_by(heard.state, heard.vote))
+        };
+        if !quorums.is_quorum(agrees) {
+            self.final_at_ms = None;
+            return None;
+        }
+        let is_settled = |sid| {
+            let has_voted = |heard: &Heard| {
+                heard.vote.round == vote.round || heard.state == PeerState::Looking && !heard.is_voting()
+            };
+            agrees(sid) || context.unreachable.contains(&sid) || heard(sid).is_some_and(has_voted)
+        };
+        let final_at_ms = *self.final_at_ms.get_or_insert(now.steady_ms + context.rules.finalize_ms);
+        let is_final = context.attempts < QUICK_ATTEMPTS && quorums.membership().voters().into_iter().all(is_settled);
+        (is_final || final_at_ms <= now.steady_ms).then_some(choice.sid)
+    }
+
+    /// Sends the vote to everybody if it has changed or is due again, and otherwise to those that may have missed it.
+    fn send(&mut self, context: &mut Context, now: Now, vote: Vote, membership: &Membership) {
+        let is_due = self.resend_at_ms <= now.steady_ms;
+        if is_due {
+            self.resend_after_ms = (self.resend_after_ms * 2).min(context.rules.resend_max_ms);
+            self.resend_at_ms = now.steady_ms + self.resend_after_ms;
+        }
+        let mut to = std::mem::take(&mut self.uninformed);
+        if self.sent.replace(vote) != Some(vote) || is_due {
+            to.append(&mut self.audience(membership));
+        }
+        context.send(to, PeerState::Looking, vote, membership);
+    }
+}
+
+impl Candidacy {
+    const fn new(now: Now, participants: BTreeSet<Sid>, rules: ElectionRules) -> Self {
+        Self {
+            is_withdrawn: false,
+            participants,
+            changed_ms: now.steady_ms,
+            timeout_ms: 2 * rules.finalize_ms,
+            waits_since_ms: None,
+        }
+    }
+
+    /// E5: a candidate that gets no quorum withdraws, so that the next best can try. It stands again at once when the
+    /// participants change.
+    fn update(&mut self, now: Now, participants: BTreeSet<Sid>, rules: ElectionRules) {
+        if participants != self.participants {
+            *self = Self::new(now, participants, rules);
+        } else if self.turns_at_ms().is_some_and(|at| at <= now.steady_ms) {
+            if self.is_withdrawn {
+                self.timeout_ms = (2 * self.timeout_ms).min(rules.resend_max_ms.max(self.timeout_ms));
+            }
+            (self.is_withdrawn, self.changed_ms, self.waits_since_ms) = (!self.is_withdrawn, now.steady_ms, None);
+        }
+    }
+
+    /// `lacks_quorum`: this server votes for itself, and no quorum agrees.
+    fn schedule(&mut self, now: Now, lacks_quorum: bool) {
+        let waits = self.is_withdrawn || lacks_quorum && !self.participants.is_empty();
+        self.waits_since_ms = waits.then(|| self.waits_since_ms.unwrap_or(now.steady_ms));
+    }
+
+    /// When this server withdraws or stands again: once the votes rest, or once every participant has had time for an attempt.
+    /// Candidates that cannot win may keep the votes changing for ever.
+    fn turns_at_ms(&self) -> Option<u64> {
+        let wait_ms = if self.is_withdrawn { 2 * self.timeout_ms } else { self.timeout_ms };
+        let attempts = self.participants.len() as u64 + 1;
+        Some((self.changed_ms + wait_ms).min(self.waits_since_ms? + attempts * wait_ms))
+    }
+}

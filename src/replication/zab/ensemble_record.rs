@@ -1,0 +1,133 @@
+//! The file `ensembleRecord`, which only zkd writes: the epochs of a server's history, and the configurations of its last leader.
+//!
+//! Without `reconfigEnabled` an operator changes the static configuration on one server at a time. With only its new
+//! configuration, a server could be elected while the others, by the old one, still follow another leader. So it also requires
+//! a quorum of the configurations in this file (docs/replication.md).
+
+use std::fmt::{self, Write as _};
+use std::io;
+
+use super::{Ensemble, EpochHistory, EpochStart};
+use crate::config::decode;
+use crate::database::storage::disk::read_if_exists;
+use crate::database::storage::{Dir, Disk};
+use crate::wire::ids::Zxid;
+
+/// The content of the file.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct EnsembleRecord {
+    /// The epochs of this server's history.
+    pub epochs: EpochHistory,
+    /// The configurations of which the last leader required a quorum: one, or several while the static configuration changes.
+    /// Empty with `reconfigEnabled`: then the txn log tells the members.
+    pub configurations: Vec<Ensemble>,
+}
+
+impl EnsembleRecord {
+    /// The file's name, in the snapshot directory. Apache servers ignore it.
+    pub const FILE: &'static str = "ensembleRecord";
+
+    /// Reads the file's text.
+    ///
+    /// # Errors
+    /// The invalid line, or what is wrong with the members.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let mut record = Self::default();
+        let mut members: Option<String> = None;
+        for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            if line == MEMBERS {
+                record.close(members.replace(String::new()))?;
+            } else if let Some(members) = &mut members {
+                members.push_str(line);
+                members.push('\n');
+            } else {
+                let start = epoch(line).ok_or_else(|| format!("{line:?} is no epoch"))?;
+                record.epochs.begin(start);
+            }
+        }
+        record.close(members)?;
+        if record == Self::default() && !text.trim_start().starts_with('#') {
+            return Err("it is empty".to_owned());
+        }
+        Ok(record)
+    }
+
+    /// Reads the file; an empty record if there is none.
+    ///
+    /// # Errors
+    /// The outer one if the disk fails, the inner one if the text is invalid.
+    pub fn load(disk: &dyn Disk) -> io::Result<Result<Self, String>> {
+        let bytes = read_if_exists(disk, Dir::Snapshots, Self::FILE)?;
+        Ok(bytes.map_or_else(|| Ok(Self::default()), |bytes| Self::parse(&decode(&bytes))))
+    }
+
+    /// Writes the file. It is synced when this returns.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn save(&self, disk: &dyn Disk) -> io::Result<()> {
+        disk.replace(Dir::Snapshots, Self::FILE, &mut |out| write!(out, "{self}")).map(drop)
+    }
+
+    fn close(&mut self, members: Option<String>) -> Result<(), String> {
+        if let Some(members) = members {
+            if !members.lines().any(|line| line.starts_with("version=")) {
+                return Err("a configuration in it is incomplete".to_owned());
+            }
+            self.configurations.push(Ensemble::parse(&members).map_err(|error| error.to_string())?);
+        }
+        Ok(())
+    }
+}
+
+/// The line before each configuration.
+const MEMBERS: &str = "members";
+
+/// Reads a line like `epoch 5 after 400000123 mark 1f`.
+fn epoch(line: &str) -> Option<EpochStart> {
+    let words: Vec<_> = line.split_whitespace().collect();
+    let ["epoch", epoch, "after", after, "mark", mark] = words[..] else { return None };
+    let after = i64::from_str_radix(after, 16).ok()?;
+    Some(EpochStart { epoch: epoch.parse().ok()?, after: Zxid(after), mark: u64::from_str_radix(mark, 16).ok()? })
+}
+
+/// The file's text.
+impl fmt::Display for EnsembleRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "# The epochs of this server's history, and the members that a quorum needs a majority of.")?;
+        writeln!(f, "# Written by zkd; Apache ZooKeeper ignores this file.")?;
+        for EpochStart { epoch, after, mark } in self.epochs.starts() {
+            writeln!(f, "epoch {epoch} after {:x} mark {mark:x}", after.0)?;
+        }
+        for members in &self.configurations {
+            writeln!(f, "{MEMBERS}\n{members}")?;
+        }
+        f.write_char('\n')
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_written_record_is_read_back() {
+        let members = |text: &str| Ensemble::parse(text).expect("members");
+        let mut record = EnsembleRecord {
+            configurations: vec![members("server.1=a:1:2"), members("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2")],
+            ..EnsembleRecord::default()
+        };
+        record.epochs.begin(EpochStart { epoch: 1, after: Zxid::ZERO, mark: u64::MAX });
+        record.epochs.begin(EpochStart { epoch: 2, after: Zxid::new(1, 17), mark: 0 });
+        assert_eq!(EnsembleRecord::parse(&record.to_string()), Ok(record));
+        assert_eq!(EnsembleRecord::parse(&EnsembleRecord::default().to_string()), Ok(EnsembleRecord::default()));
+    }
+
+    #[test]
+    fn an_invalid_line_is_named() {
+        assert_eq!(EnsembleRecord::parse("epoch 1 after"), Err("\"epoch 1 after\" is no epoch".to_owned()));
+        assert!(EnsembleRecord::parse("members\nversion=0").is_err(), "nobody votes");
+        assert!(EnsembleRecord::parse("members\nserver.1=a:1:2").is_err(), "the rest of the servers is missing");
+        assert_eq!(EnsembleRecord::parse(""), Err("it is empty".to_owned()));
+    }
+}

@@ -1,0 +1,255 @@
+//! The epochs of a server's history: after which txn each one began, and a random mark of the leader that began it.
+//!
+//! Zxids alone cannot tell two histories apart. Servers that have lost their disks begin again with epoch 1 and the same zxids.
+//! A database that is restored from a backup goes on with zxids that other servers have used in the meantime. So each leader
+//! draws a random mark for its epoch and sends it to the zkds that follow it, and every zkd keeps the list on disk. If a member
+//! knows that a txn is committed, it can then check whether a leader's history includes that txn.
+//!
+//! A standalone server that writes on a member's data goes on with the zxids of that member's epoch, as Apache does. It gives the
+//! epoch a mark of a kind that matches no other, not even a missing one.
+
+use std::collections::BTreeMap;
+
+use bytes::BufMut;
+
+use crate::wire::ids::{Epoch, Zxid};
+use crate::wire::jute::{JuteError, JuteWrite, Parsed, fail, int, long};
+
+/// How many epochs are kept. Histories that agree on these agree on older ones as well.
+const EPOCHS_MAX: usize = 500;
+
+/// The upper half of a standalone server's mark. Leaders draw their marks below it.
+const STANDALONE: u64 = 0x7374_616e << 32;
+
+/// How an epoch began.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct EpochStart {
+    /// The epoch.
+    pub epoch: Epoch,
+    /// The last txn before the epoch.
+    pub after: Zxid,
+    /// The random mark of its leader; 0 for an Apache leader, which has none.
+    pub mark: u64,
+}
+
+impl EpochStart {
+    /// The epoch that a leader begins after the txn `after`.
+    #[must_use]
+    pub fn of_leader(epoch: Epoch, after: Zxid, random: &mut fastrand::Rng) -> Self {
+        Self { epoch, after, mark: random.u64(1..STANDALONE) }
+    }
+}
+
+const fn is_standalone(mark: u64) -> bool {
+    mark >> 32 == STANDALONE >> 32
+}
+
+/// The epochs of a history, oldest first.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct EpochHistory {
+    starts: Vec<EpochStart>,
+}
+
+impl EpochHistory {
+    /// The epochs that are kept, oldest first.
+    #[must_use]
+    pub fn starts(&self) -> &[EpochStart] {
+        &self.starts
+    }
+
+    /// Adds a new epoch. It replaces an earlier attempt with the same number, and all epochs after that. Epochs that began after
+    /// a later txn are not in this history either: a learner records them before it has their txns.
+    pub fn begin(&mut self, start: EpochStart) {
+        self.starts.retain(|earlier| earlier.epoch < start.epoch && earlier.after <= start.after);
+        self.starts.push(start);
+        if self.starts.len() > EPOCHS_MAX {
+            self.starts.remove(0);
+        }
+    }
+
+    /// A standalone server goes on in `epoch`, so that its txns differ from those with the same zxids in any ensemble.
+    pub fn fork(&mut self, epoch: Epoch, random: &mut fastrand::Rng) {
+        let after = self.start_of(epoch).map_or_else(|| Zxid::new(epoch, 0), |start| start.after);
+        self.begin(EpochStart { epoch, after, mark: STANDALONE | u64::from(random.u32(..)) });
+    }
+
+    /// Removes the epochs after this one.
+    pub fn truncate(&mut self, last: Epoch) {
+        self.starts.retain(|start| start.epoch <= last);
+    }
+
+    /// Whether both lists have this epoch, and disagree about the txn before it.
+    #[must_use]
+    pub fn begins_elsewhere(&self, epoch: Epoch, other: &Self) -> bool {
+        self.start_of(epoch).zip(other.start_of(epoch)).is_some_and(|(here, there)| here.after != there.after)
+    }
+
+    fn start_of(&self, epoch: Epoch) -> Option<&EpochStart> {
+        self.starts.iter().find(|start| start.epoch == epoch)
+    }
+
+    /// The mark of an epoch; 0 if it has none, or is not in the list.
+    fn mark_of(&self, epoch: Epoch) -> u64 {
+        self.start_of(epoch).map_or(0, |start| start.mark)
+    }
+
+    /// Whether a zkd server has marked this epoch.
+    #[must_use]
+    pub fn is_marked(&self, epoch: Epoch) -> bool {
+        self.mark_of(epoch) != 0
+    }
+
+    /// Whether a standalone server has written the last txns of this epoch. No leader has epoch 0.
+    #[must_use]
+    pub fn is_standalone(&self, epoch: Epoch) -> bool {
+        epoch == 0 || is_standalone(self.mark_of(epoch))
+    }
+
+    /// Whether both lists have an epoch with the same mark, which proves that the histories have one origin.
+    #[must_use]
+    pub fn has_common_epoch(&self, other: &Self) -> bool {
+        self.starts.iter().any(|start| start.mark != 0 && start.mark == other.mark_of(start.epoch))
+    }
+
+    /// Whether `epoch` is known to have different txns in the two histories.
+    #[must_use]
+    pub fn differs_in(&self, epoch: Epoch, other: &Self) -> bool {
+        let (here, there) = (self.mark_of(epoch), other.mark_of(epoch));
+        here != there && (here != 0 && there != 0 || is_standalone(here) || is_standalone(there))
+    }
+
+    /// Whether the history with these epochs lacks `txn`, which is in the history with the epochs `of`. If the lists do not
+    /// tell, the answer is no.
+    #[must_use]
+    pub fn lacks(&self, txn: Zxid, of: &Self) -> bool {
+        let next = self.starts.iter().find(|start| start.epoch > txn.epoch());
+        self.differs_in(txn.epoch(), of) || next.is_some_and(|next| next.after < txn)
+    }
+
+    /// The last txn before each epoch, as far as the list tells it exactly. An epoch without txns has none.
+    #[must_use]
+    pub fn last_txns(&self) -> BTreeMap<Epoch, Zxid> {
+        let mut last_txns = BTreeMap::new();
+        // With an Apache leader, the history can have gone on after the txn in the list.
+        for start in self.starts.iter().filter(|start| start.mark != 0 && !is_standalone(start.mark)) {
+            let last = match start.after {
+                Zxid::ZERO => Some(Zxid::ZERO),
+                after if after.counter() == 0 => last_txns.get(&after.epoch()).copied(),
+                after => Some(after),
+            };
+            last_txns.extend(last.map(|last| (start.epoch, last)));
+        }
+        last_txns
+    }
+
+    /// Decodes what [`EpochHistory::encode`] wrote.
+    ///
+    /// # Errors
+    /// If the bytes end too early, or the epochs are not in order.
+    pub fn decode(input: &[u8]) -> Parsed<'_, Self> {
+        let (mut input, count) = int(input)?;
+        let mut starts: Vec<EpochStart> = Vec::new();
+        for _ in 0..count {
+            let (rest, epoch) = int(input)?;
+            let (rest, after) = long(rest)?;
+            let (rest, mark) = long(rest)?;
+            if starts.last().is_some_and(|last| last.epoch >= epoch) || starts.len() == EPOCHS_MAX {
+                return fail(JuteError::Value(epoch));
+            }
+            starts.push(EpochStart { epoch, after: Zxid(after), mark: mark.cast_unsigned() });
+            input = rest;
+        }
+        Ok((input, Self { starts }))
+    }
+
+    /// Appends the list as it is sent in LEADERINFO.
+    pub fn encode(&self, out: &mut impl BufMut) {
+        out.length(self.starts.len());
+        for start in &self.starts {
+            out.int(start.epoch);
+            out.long(start.after.0);
+            out.long(start.mark.cast_signed());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn history(starts: &[(Epoch, Zxid, u64)]) -> EpochHistory {
+        let mut history = EpochHistory::default();
+        starts.iter().for_each(|(epoch, after, mark)| {
+            history.begin(EpochStart { epoch: *epoch, after: *after, mark: *mark });
+        });
+        history
+    }
+
+    #[test]
+    fn a_history_lacks_txns_that_came_after_the_last_one_before_its_next_epoch() {
+        let own = history(&[(1, Zxid::ZERO, 7)]);
+        let leader = history(&[(1, Zxid::ZERO, 7), (3, Zxid::new(1, 40), 8)]);
+        assert!(!leader.lacks(Zxid::new(1, 40), &own) && leader.lacks(Zxid::new(1, 41), &own));
+        assert!(leader.lacks(Zxid::new(2, 1), &own), "the leader has skipped that epoch");
+        assert!(!leader.lacks(Zxid::new(3, 1), &own), "the leader's own epoch goes on");
+    }
+
+    #[test]
+    fn epochs_with_one_number_and_different_marks_are_different() {
+        let own = history(&[(1, Zxid::ZERO, 7)]);
+        let begun_anew = history(&[(1, Zxid::ZERO, 9), (2, Zxid::new(1, 900), 10)]);
+        assert!(begun_anew.lacks(Zxid::new(1, 3), &own));
+        let led_by_apache = history(&[(1, Zxid::ZERO, 0), (2, Zxid::new(1, 900), 10)]);
+        assert!(!led_by_apache.lacks(Zxid::new(1, 3), &own), "an Apache leader has no mark");
+        assert!(begun_anew.lacks(Zxid::new(0, 3), &history(&[])), "txns of a standalone server");
+    }
+
+    #[test]
+    fn an_epoch_that_a_standalone_server_has_continued_matches_only_itself() {
+        let txn = Zxid::new(2, 5);
+        for ensemble in
+            [history(&[(1, Zxid::ZERO, 7), (2, Zxid::new(1, 9), 8)]), history(&[(2, Zxid::new(1, 9), 0)]), history(&[])]
+        {
+            let mut alone = ensemble.clone();
+            alone.fork(2, &mut fastrand::Rng::with_seed(1));
+            assert!(alone.is_standalone(2) && !ensemble.is_standalone(2));
+            assert!(ensemble.lacks(txn, &alone) && alone.lacks(txn, &ensemble) && !alone.lacks(txn, &alone));
+            assert!(!alone.lacks(Zxid::new(1, 9), &ensemble), "earlier epochs are the same");
+            assert!(!alone.last_txns().contains_key(&2));
+        }
+    }
+
+    #[test]
+    fn the_last_txn_before_an_epoch_is_told_only_if_it_is_certain() {
+        let history = history(&[
+            (1, Zxid::ZERO, 7),
+            (3, Zxid::new(1, 40), 8),
+            (4, Zxid::new(3, 0), 9),
+            (5, Zxid::new(4, 6), 0),
+            (7, Zxid::new(5, 0), 10),
+        ]);
+        let expected = [(1, Zxid::ZERO), (3, Zxid::new(1, 40)), (4, Zxid::new(1, 40))];
+        assert_eq!(history.last_txns(), expected.into());
+    }
+
+    #[test]
+    fn a_second_attempt_replaces_an_epoch() {
+        let mut history = history(&[(1, Zxid::ZERO, 7), (4, Zxid::new(1, 5), 8)]);
+        history.begin(EpochStart { epoch: 4, after: Zxid::new(1, 6), mark: 9 });
+        assert_eq!(history.starts().iter().map(|start| start.mark).collect::<Vec<_>>(), [7, 9]);
+    }
+
+    #[test]
+    fn an_incomplete_or_unordered_list_is_refused() {
+        let history = history(&[(1, Zxid::ZERO, u64::MAX), (4, Zxid::new(1, 5), 8)]);
+        let mut bytes = Vec::new();
+        history.encode(&mut bytes);
+        assert_eq!(EpochHistory::decode(&bytes), Ok((&[][..], history)));
+        assert!(EpochHistory::decode(&bytes[..bytes.len() - 1]).is_err());
+        bytes[3] = 1;
+        bytes.truncate(24);
+        bytes.extend_from_within(4..);
+        bytes[3] = 2;
+        assert!(EpochHistory::decode(&bytes).is_err(), "one epoch twice");
+    }
+}

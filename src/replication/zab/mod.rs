@@ -1,0 +1,41 @@
+//! Fast leader election and Zab: the messages between servers, and the rules by which they agree (election.md, zab.md).
+//!
+//! Each type here knows one rule. [`crate::replication::peer`] combines them into a server. docs/replication.md has the rules, and the
+//! argument that they are safe and live.
+
+mod acks;
+mod auth_packet;
+mod discovery;
+mod election;
+mod ensemble;
+mod ensemble_record;
+mod epoch_history;
+mod history;
+mod membership;
+mod notification;
+mod own_history;
+mod packet;
+mod packet_decoder;
+mod quorums;
+mod reconfig;
+
+pub use acks::Acks;
+pub use auth_packet::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
+pub use discovery::EpochAgreement;
+pub use election::{Election, ElectionRules};
+pub use ensemble::{Ensemble, EnsembleError};
+pub use ensemble_record::EnsembleRecord;
+pub use epoch_history::{EpochHistory, EpochStart};
+pub use history::{History, LearnerLog, LoggedTxn, SyncPlan, plan_sync};
+pub use membership::Membership;
+pub use notification::{
+    Candidate, HELLO_ADDRESS_BYTES_MAX, Hello, HelloError, NO_SERVER, NOTIFICATION_BYTES_MAX, Notification, PeerState,
+    Vote,
+};
+pub use own_history::{HistoryState, OwnHistory, StateSummary};
+pub use packet::{
+    LearnerInfo, LearnerRequest, PROTOCOL_VERSION, Packet, PacketError, Reader, SNAPSHOT_SIGNATURE, scan_packets,
+};
+pub use packet_decoder::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, StreamError};
+pub use quorums::{Oracle, Quorums};
+pub use reconfig::{ReconfigRules, next_members, reconfiguration};

@@ -1,0 +1,618 @@
+//! The packets on the quorum port (zab.md 1). They follow each other without frames.
+
+use bytes::{BufMut, Bytes};
+
+use super::{Ensemble, EpochHistory};
+use crate::database::auth::Identity;
+use crate::wire::ids::{Epoch, SessionId, Sid, Zxid};
+use crate::wire::jute::{JuteError, JuteWrite, Parsed, boolean, buffer, fail, int, long, text, vector};
+use crate::wire::proto::OpCode;
+
+/// The protocol version of Apache servers since 3.4.
+pub const PROTOCOL_VERSION: i32 = 0x1_0000;
+
+/// Ends a snapshot that is sent to a learner, as a jute string: the snapshot is complete (zab.md 4.1).
+pub const SNAPSHOT_SIGNATURE: &[u8; 14] = b"\0\0\0\x0aBenWasHere";
+
+const REQUEST: i32 = 1;
+const PROPOSAL: i32 = 2;
+const ACK: i32 = 3;
+const COMMIT: i32 = 4;
+const PING: i32 = 5;
+const REVALIDATE: i32 = 6;
+const SYNC: i32 = 7;
+const INFORM: i32 = 8;
+const COMMIT_AND_ACTIVATE: i32 = 9;
+const NEW_LEADER: i32 = 10;
+const FOLLOWER_INFO: i32 = 11;
+const UP_TO_DATE: i32 = 12;
+const DIFF: i32 = 13;
+const TRUNC: i32 = 14;
+const SNAP: i32 = 15;
+const OBSERVER_INFO: i32 = 16;
+const LEADER_INFO: i32 = 17;
+const ACK_EPOCH: i32 = 18;
+const INFORM_AND_ACTIVATE: i32 = 19;
+// These are zkd's own, and are sent to zkds only. Other servers would ignore them.
+const HAND_OVER: i32 = 0x7a6b_6401;
+const REFUSE: i32 = 0x7a6b_6402;
+const DUPLICATE_MYID: i32 = 0x7a6b_6403;
+
+/// One packet. Leader and learner use some types with different fields; then there is a variant for each.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Packet {
+    /// REQUEST, learner to leader: a client's write or sync.
+    Request(LearnerRequest),
+    /// PROPOSAL, leader to follower: log this txn, and acknowledge it.
+    Proposal {
+        /// The txn's zxid.
+        zxid: Zxid,
+        /// Its log record.
+        txn: Bytes,
+    },
+    /// ACK, learner to leader: this txn is synced. With the epoch's own zxid it acknowledges NEWLEADER, and then UPTODATE.
+    Ack(Zxid),
+    /// COMMIT, leader to follower: apply this txn.
+    Commit(Zxid),
+    /// PING, leader to learner.
+    Ping(Zxid),
+    /// PING, learner to leader: the answer, with the sessions whose clients the learner has heard of since the last one.
+    Pong {
+        /// The zxid of the leader's PING.
+        zxid: Zxid,
+        /// The sessions, each with its timeout, ms.
+        sessions: Vec<(SessionId, i32)>,
+    },
+    /// REVALIDATE, learner to leader: a client has moved to the learner with this session. Is the session valid?
+    Revalidate {
+        /// The session.
+        session: SessionId,
+        /// Its timeout, ms.
+        timeout_ms: i32,
+    },
+    /// REVALIDATE, leader to learner: the answer.
+    Revalidated {
+        /// The session.
+        session: SessionId,
+        /// Whether it is valid.
+        valid: bool,
+    },
+    /// SYNC, leader to learner: everything that was proposed before the learner's oldest sync request is committed.
+    Sync,
+    /// INFORM, leader to observer: log and apply this txn, which is committed.
+    Inform {
+        /// The txn's zxid.
+        zxid: Zxid,
+        /// Its log record.
+        txn: Bytes,
+    },
+    /// COMMITANDACTIVATE, leader to follower: apply this reconfiguration.
+    CommitAndActivate {
+        /// The txn's zxid.
+        zxid: Zxid,
+        /// The server that leads from now on.
+        designated: i64,
+    },
+    /// NEWLEADER, leader to learner: the history with which the epoch begins is complete. Acknowledge it once it is synced.
+    NewLeader {
+        /// The epoch, with counter 0.
+        zxid: Zxid,
+        /// The text of the leader's configuration.
+        config: Option<Bytes>,
+    },
+    /// FOLLOWERINFO or OBSERVERINFO, learner to leader: the first packet.
+    LearnerInfo(LearnerInfo),
+    /// UPTODATE, leader to learner: serve clients.
+    UpToDate,
+    /// DIFF, leader to learner: the txns that the learner lacks follow, up to this zxid.
+    Diff(Zxid),
+    /// TRUNC, leader to learner: remove the txns after this zxid.
+    Trunc(Zxid),
+    /// SNAP, leader to learner: a snapshot follows, as of this zxid.
+    Snap(Zxid),
+    /// LEADERINFO, leader to learner: accept this epoch.
+    LeaderInfo {
+        /// The epoch, with counter 0.
+        zxid: Zxid,
+        /// [`PROTOCOL_VERSION`].
+        protocol: i32,
+        /// The epochs of the leader's history, the new one included. Zkds send them to each other. Apache servers read four
+        /// bytes and ignore the rest.
+        epochs: Option<EpochHistory>,
+        /// Whether the leader can prepare the writes that ClickHouse adds to the client protocol. Zkds add a mark after the
+        /// epochs.
+        knows_clickhouse: bool,
+        /// The configurations of which the leader requires a quorum. They follow that mark. Empty from Apache servers and from
+        /// earlier releases of zkd.
+        configurations: Vec<Ensemble>,
+    },
+    /// Between zkd servers: a member has txns up to this one in a history that has diverged from the leader's. A learner sends
+    /// it instead of following. A leader that gives way to that member passes it on to its other learners.
+    Refuse(Zxid),
+    /// ACKEPOCH, learner to leader: the epoch is accepted.
+    AckEpoch {
+        /// The last txn in the learner's log.
+        zxid: Zxid,
+        /// The learner's current epoch. -1: it had accepted the new epoch before, and does not count towards its quorum again.
+        epoch: Epoch,
+    },
+    /// INFORMANDACTIVATE, leader to observer: log and apply this reconfiguration, which is committed.
+    InformAndActivate {
+        /// The txn's zxid.
+        zxid: Zxid,
+        /// The server that leads from now on.
+        designated: i64,
+        /// Its log record.
+        txn: Bytes,
+    },
+    /// Leader to zkd learner: this leader stops, and nothing is in flight. Follow that server, or lead if it is you. This saves
+    /// an election and nothing else: the new leader still needs a quorum for its epoch.
+    HandOver(Sid),
+    /// Leader to zkd learner: another server with the same `myid` follows.
+    DuplicateMyid,
+    /// A packet of an unknown type, which is ignored.
+    Unknown(i32),
+}
+
+/// A client's request, as a learner forwards it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LearnerRequest {
+    /// The client's session.
+    pub session: SessionId,
+    /// The request's xid; 0 for sessions that begin or expire.
+    pub cxid: i32,
+    /// The operation.
+    pub op: OpCode,
+    /// The request's record, as the client sent it.
+    pub body: Bytes,
+    /// The client's auth identities; null for a session that begins.
+    pub identities: Option<Vec<Identity>>,
+}
+
+/// What a learner says of itself: FOLLOWERINFO or OBSERVERINFO.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LearnerInfo {
+    /// Whether it is an observer.
+    pub observer: bool,
+    /// Its accepted epoch.
+    pub epoch: Epoch,
+    /// Its `myid`; `None` if it does not send one.
+    pub sid: Option<i64>,
+    /// [`PROTOCOL_VERSION`].
+    pub protocol: i32,
+    /// The version of its configuration.
+    pub config_version: i64,
+    /// Whether the learner is a zkd, for which TRUNC is safe (zab.md 12.1). A zkd adds a mark after the 20 bytes that Apache
+    /// servers read.
+    pub is_zkd: bool,
+}
+
+const ZKD_MARK: &[u8; 4] = b"zkd1";
+const CLICKHOUSE_MARK: &[u8; 4] = b"chk1";
+
+/// Why bytes are no packet.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum PacketError {
+    /// A field is longer than allowed.
+    #[error("a field of {length} bytes, at most {max} are allowed")]
+    TooLong {
+        /// The length of the field.
+        length: i32,
+        /// The greatest length that is allowed.
+        max: usize,
+    },
+    /// A record in the packet is invalid.
+    #[error("packet type {kind}: {error}")]
+    Record {
+        /// The packet's type.
+        kind: i32,
+        /// What is wrong with it.
+        error: JuteError,
+    },
+}
+
+/// The fields of Apache's QuorumPacket, which all packets have.
+struct QuorumPacket<'a> {
+    kind: i32,
+    zxid: Zxid,
+    data: Option<&'a [u8]>,
+    identities: Option<Vec<Identity>>,
+    length: usize,
+}
+
+/// The side of the connection that reads.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Reader {
+    /// The leader.
+    Leader,
+    /// The learner.
+    Learner,
+}
+
+impl Packet {
+    /// Decodes the packet at the beginning of `input`, and returns its length as well. `None`: some of its bytes are missing.
+    /// The packet shares memory with `input`.
+    ///
+    /// # Errors
+    /// If the bytes are no valid packet. Then the connection has to be closed.
+    pub fn decode(input: &Bytes, reader: Reader, field_bytes_max: usize) -> Result<Option<(usize, Self)>, PacketError> {
+        let Some(packet) = quorum_packet(input, field_bytes_max)? else { return Ok(None) };
+        let (length, kind) = (packet.length, packet.kind);
+        match typed_packet(input, packet, reader) {
+            Ok(packet) => Ok(Some((length, packet))),
+            Err(error) => Err(PacketError::Record { kind, error: error.into() }),
+        }
+    }
+
+    /// Appends the packet's bytes.
+    pub fn encode(&self, out: &mut impl BufMut) {
+        match self {
+            Self::Request(request) => put_request(request, out),
+            Self::Proposal { zxid, txn } => Self::encode_proposal(*zxid, txn, out),
+            Self::Ack(zxid) => put(out, ACK, *zxid, None),
+            Self::Commit(zxid) => put(out, COMMIT, *zxid, None),
+            Self::Ping(zxid) => put(out, PING, *zxid, None),
+            Self::Pong { zxid, sessions } => {
+                let mut data = Vec::with_capacity(sessions.len() * 12);
+                for (session, timeout_ms) in sessions {
+                    data.long(session.0);
+                    data.int(*timeout_ms);
+                }
+                put(out, PING, *zxid, Some(&data));
+            }
+            Self::Revalidate { session, timeout_ms } => {
+                let mut data = Vec::with_capacity(12);
+                data.long(session.0);
+                data.int(*timeout_ms);
+                put(out, REVALIDATE, Zxid(-1), Some(&data));
+            }
+            Self::Revalidated { session, valid } => {
+                let mut data = Vec::with_capacity(9);
+                data.long(session.0);
+                data.boolean(*valid);
+                put(out, REVALIDATE, Zxid(-1), Some(&data));
+            }
+            Self::Sync => put(out, SYNC, Zxid::ZERO, None),
+            Self::Inform { zxid, txn } => put(out, INFORM, *zxid, Some(txn)),
+            Self::CommitAndActivate { zxid, designated } => {
+                put(out, COMMIT_AND_ACTIVATE, *zxid, Some(&designated.to_be_bytes()));
+            }
+            Self::NewLeader { zxid, config } => put(out, NEW_LEADER, *zxid, config.as_deref()),
+            Self::LearnerInfo(info) => put_info(info, out),
+            Self::UpToDate => put(out, UP_TO_DATE, Zxid(-1), None),
+            Self::Diff(zxid) => put(out, DIFF, *zxid, None),
+            Self::Trunc(zxid) => put(out, TRUNC, *zxid, None),
+            Self::Snap(zxid) => put(out, SNAP, *zxid, None),
+            Self::LeaderInfo { zxid, protocol, epochs, knows_clickhouse, configurations } => {
+                let mut data = protocol.to_be_bytes().to_vec();
+                if let Some(epochs) = epochs {
+                    epochs.encode(&mut data);
+                    if *knows_clickhouse {
+                        data.extend_from_slice(CLICKHOUSE_MARK);
+                        data.length(configurations.len());
+                        configurations.iter().for_each(|members| data.ustring(&members.text()));
+                    }
+                }
+                put(out, LEADER_INFO, *zxid, Some(&data));
+            }
+            Self::Refuse(zxid) => put(out, REFUSE, *zxid, None),
+            Self::AckEpoch { zxid, epoch } => put(out, ACK_EPOCH, *zxid, Some(&epoch.to_be_bytes())),
+            Self::InformAndActivate { zxid, designated, txn } => {
+                let mut data = Vec::with_capacity(8 + txn.len());
+                data.long(*designated);
+                data.extend_from_slice(txn);
+                put(out, INFORM_AND_ACTIVATE, *zxid, Some(&data));
+            }
+            Self::HandOver(sid) => put(out, HAND_OVER, Zxid(-1), Some(&i64::from(sid.0).to_be_bytes())),
+            Self::DuplicateMyid => put(out, DUPLICATE_MYID, Zxid(-1), None),
+            Self::Unknown(kind) => put(out, *kind, Zxid::ZERO, None),
+        }
+    }
+
+    /// Appends the bytes of a [`Packet::Proposal`], without another reference to the txn.
+    pub fn encode_proposal(zxid: Zxid, txn: &[u8], out: &mut impl BufMut) {
+        put(out, PROPOSAL, zxid, Some(txn));
+    }
+
+    /// The packet's bytes.
+    #[must_use]
+    pub fn to_bytes(&self) -> Bytes {
+        let mut out = Vec::new();
+        self.encode(&mut out);
+        out.into()
+    }
+}
+
+/// Decodes the common fields. `None`: some bytes are missing.
+fn quorum_packet(input: &[u8], field_bytes_max: usize) -> Result<Option<QuorumPacket<'_>>, PacketError> {
+    const HEAD: usize = 12;
+    if input.len() < HEAD + 4 {
+        return Ok(None);
+    }
+    let data_length = length_at(input, HEAD);
+    check_length(data_length, field_bytes_max)?;
+    let behind = HEAD + 4 + usize::try_from(data_length).unwrap_or(0);
+    if input.len() < behind + 4 {
+        return Ok(None);
+    }
+    let count = length_at(input, behind);
+    let mut end = behind + 4;
+    for _ in 0..count.max(0).saturating_mul(2) {
+        if input.len() < end + 4 {
+            return Ok(None);
+        }
+        let length = length_at(input, end);
+        check_length(length, field_bytes_max)?;
+        end += 4 + usize::try_from(length).unwrap_or(0);
+        if end > behind.saturating_add(field_bytes_max.saturating_mul(2)) {
+            return Err(PacketError::TooLong { length, max: field_bytes_max });
+        }
+        if input.len() < end {
+            return Ok(None);
+        }
+    }
+    let record = |error: nom::Err<JuteError>| PacketError::Record { kind: length_at(input, 0), error: error.into() };
+    let (rest, kind) = int(input).map_err(record)?;
+    let (rest, zxid) = long(rest).map_err(record)?;
+    let (rest, data) = buffer(rest).map_err(record)?;
+    let (_, identities) = vector(identity)(rest).map_err(record)?;
+    Ok(Some(QuorumPacket { kind, zxid: Zxid(zxid), data, identities, length: end }))
+}
+
+/// The number in the four bytes at `at`. They must exist.
+fn length_at(input: &[u8], at: usize) -> i32 {
+    input[at..].first_chunk().map_or(-1, |bytes| i32::from_be_bytes(*bytes))
+}
+
+fn check_length(length: i32, max: usize) -> Result<(), PacketError> {
+    match usize::try_from(length) {
+        Ok(count) if count <= max => Ok(()),
+        Err(_) if length == -1 => Ok(()),
+        Ok(_) | Err(_) => Err(PacketError::TooLong { length, max }),
+    }
+}
+
+fn identity(input: &[u8]) -> Parsed<'_, Identity> {
+    let (input, scheme) = text(input)?;
+    let (input, id) = text(input)?;
+    Ok((input, Identity::new(&scheme, &id)))
+}
+
+/// Decodes the data by the packet's type.
+fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Reader) -> Result<Packet, nom::Err<JuteError>> {
+    let QuorumPacket { kind, zxid, identities, .. } = packet;
+    let data = packet.data.unwrap_or_default();
+    let share = |part: &[u8]| if part.is_empty() { Bytes::new() } else { input.slice_ref(part) };
+    Ok(match (kind, reader) {
+        (REQUEST, _) => {
+            let (body, session) = long(data)?;
+            let (body, cxid) = int(body)?;
+            let (body, op) = int(body)?;
+            let (session, op) = (SessionId(session), OpCode(op));
+            Packet::Request(LearnerRequest { session, cxid, op, body: share(body), identities })
+        }
+        (PROPOSAL, _) => Packet::Proposal { zxid, txn: share(data) },
+        (ACK, _) => Packet::Ack(zxid),
+        (COMMIT, _) => Packet::Commit(zxid),
+        (PING, Reader::Learner) => Packet::Ping(zxid),
+        (PING, Reader::Leader) => Packet::Pong { zxid, sessions: sessions(data)? },
+        (REVALIDATE, Reader::Leader) => {
+            let (rest, session) = long(data)?;
+            let (_, timeout_ms) = int(rest)?;
+            Packet::Revalidate { session: SessionId(session), timeout_ms }
+        }
+        (REVALIDATE, Reader::Learner) => {
+            let (rest, session) = long(data)?;
+            let (_, valid) = boolean(rest)?;
+            Packet::Revalidated { session: SessionId(session), valid }
+        }
+        (SYNC, _) => Packet::Sync,
+        (INFORM, _) => Packet::Inform { zxid, txn: share(data) },
+        (COMMIT_AND_ACTIVATE, _) => Packet::CommitAndActivate { zxid, designated: long(data)?.1 },
+        (NEW_LEADER, _) => Packet::NewLeader { zxid, config: packet.data.map(share) },
+        (FOLLOWER_INFO | OBSERVER_INFO, _) => Packet::LearnerInfo(info(kind, zxid, data)?),
+        (UP_TO_DATE, _) => Packet::UpToDate,
+        (DIFF, _) => Packet::Diff(zxid),
+        (TRUNC, _) => Packet::Trunc(zxid),
+        (SNAP, _) => Packet::Snap(zxid),
+        (LEADER_INFO, _) => {
+            let (rest, protocol) = int(data)?;
+            let (rest, epochs) = EpochHistory::decode(rest).map_or((rest, None), |(rest, epochs)| (rest, Some(epochs)));
+            let rest = rest.strip_prefix(CLICKHOUSE_MARK).filter(|_| epochs.is_some());
+            let configurations = rest.and_then(configurations).unwrap_or_default();
+            Packet::LeaderInfo { zxid, protocol, epochs, knows_clickhouse: rest.is_some(), configurations }
+        }
+        (REFUSE, _) => Packet::Refuse(zxid),
+        (ACK_EPOCH, _) => Packet::AckEpoch { zxid, epoch: int(data)?.1 },
+        (INFORM_AND_ACTIVATE, _) => {
+            let (txn, designated) = long(data)?;
+            Packet::InformAndActivate { zxid, designated, txn: share(txn) }
+        }
+        (HAND_OVER, _) => match u8::try_from(long(data)?.1) {
+            Ok(sid) => Packet::HandOver(Sid(sid)),
+            Err(_) => Packet::Unknown(HAND_OVER),
+        },
+        (DUPLICATE_MYID, _) => Packet::DuplicateMyid,
+        (unknown, _) => Packet::Unknown(unknown),
+    })
+}
+
+/// Decodes a list of configurations. `None` if it is missing or invalid.
+fn configurations(data: &[u8]) -> Option<Vec<Ensemble>> {
+    let (_, texts) = vector(text)(data).ok()?;
+    texts?.iter().map(|text| Ensemble::parse(text).ok()).collect()
+}
+
+fn sessions(mut data: &[u8]) -> Result<Vec<(SessionId, i32)>, nom::Err<JuteError>> {
+    let mut sessions = Vec::with_capacity(data.len() / 12);
+    while !data.is_empty() {
+        let (rest, session) = long(data)?;
+        let (rest, timeout_ms) = int(rest)?;
+        sessions.push((SessionId(session), timeout_ms));
+        data = rest;
+    }
+    Ok(sessions)
+}
+
+/// Decodes LearnerInfo. Depending on its version, a learner sends 0, 8, 12 or 20 bytes.
+fn info(kind: i32, zxid: Zxid, data: &[u8]) -> Result<LearnerInfo, nom::Err<JuteError>> {
+    let (rest, sid) = if data.len() >= 8 { long(data).map(|(rest, sid)| (rest, Some(sid)))? } else { (data, None) };
+    let (rest, protocol) = if rest.len() >= 4 { int(rest)? } else { (rest, 0) };
+    let (rest, config_version) = if rest.len() >= 8 { long(rest)? } else { (rest, 0) };
+    if protocol < PROTOCOL_VERSION {
+        // Only servers before 3.4 use the older handshake, and nobody runs them any more.
+        return fail(JuteError::Value(protocol)).map(|(_, never)| never);
+    }
+    let (observer, is_zkd) = (kind == OBSERVER_INFO, rest == ZKD_MARK);
+    Ok(LearnerInfo { observer, epoch: zxid.epoch(), sid, protocol, config_version, is_zkd })
+}
+
+fn put_info(info: &LearnerInfo, out: &mut impl BufMut) {
+    let kind = if info.observer { OBSERVER_INFO } else { FOLLOWER_INFO };
+    let mut data = Vec::with_capacity(24);
+    if let Some(sid) = info.sid {
+        data.long(sid);
+        data.int(info.protocol);
+        data.long(info.config_version);
+        if info.is_zkd {
+            data.extend_from_slice(ZKD_MARK);
+        }
+    }
+    put(out, kind, Zxid::new(info.epoch, 0), Some(&data));
+}
+
+fn put_request(request: &LearnerRequest, out: &mut impl BufMut) {
+    out.int(REQUEST);
+    out.long(-1);
+    out.length(16 + request.body.len());
+    out.long(request.session.0);
+    out.int(request.cxid);
+    out.int(request.op.0);
+    out.put_slice(&request.body);
+    match &request.identities {
+        None => out.int(-1),
+        Some(identities) => {
+            out.length(identities.len());
+            for identity in identities {
+                out.ustring(&identity.scheme);
+                out.ustring(&identity.id);
+            }
+        }
+    }
+}
+
+/// How many packets for a learner these bytes hold, and the last zxid above 0 among them.
+#[must_use]
+pub fn scan_packets(mut bytes: &[u8]) -> (u64, Option<Zxid>) {
+    let (mut count, mut last) = (0, None);
+    // Type, zxid, data and a list of identities, which is always null.
+    while let Some((head, rest)) = bytes.split_first_chunk::<16>() {
+        let zxid = head[4..12].try_into().map_or(0, i64::from_be_bytes);
+        let length = head[12..].try_into().map_or(-1, i32::from_be_bytes);
+        let Some(next) = rest.get(usize::try_from(length).unwrap_or(0) + 4..) else { break };
+        (count, bytes) = (count + 1, next);
+        last = Some(Zxid(zxid)).filter(|zxid| *zxid > Zxid::ZERO).or(last);
+    }
+    (count, last)
+}
+
+fn put(out: &mut impl BufMut, kind: i32, zxid: Zxid, data: Option<&[u8]>) {
+    out.int(kind);
+    out.long(zxid.0);
+    out.buffer(data);
+    out.int(-1);
+}
+
+impl LearnerInfo {
+    /// The information that a zkd sends.
+    #[must_use]
+    pub fn of_zkd(sid: Sid, observer: bool, epoch: Epoch, config_version: i64) -> Self {
+        Self { observer, epoch, sid: Some(sid.0.into()), protocol: PROTOCOL_VERSION, config_version, is_zkd: true }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MAX: usize = 1 << 20;
+
+    #[test]
+    fn a_packet_is_decoded_once_it_is_complete() {
+        let request = Packet::Request(LearnerRequest {
+            session: SessionId(7),
+            cxid: 3,
+            op: OpCode::CREATE,
+            body: Bytes::from_static(b"body"),
+            identities: Some(vec![Identity::new("ip", "127.0.0.1"), Identity::new("digest", "u:p")]),
+        });
+        let bytes = request.to_bytes();
+        for length in 0..bytes.len() {
+            assert_eq!(Packet::decode(&bytes.slice(..length), Reader::Leader, MAX), Ok(None), "{length}");
+        }
+        assert_eq!(Packet::decode(&bytes, Reader::Leader, MAX), Ok(Some((bytes.len(), request))));
+    }
+
+    #[test]
+    fn the_packets_of_a_message_are_counted() {
+        let mut bytes = Vec::new();
+        let inform = Packet::Inform { zxid: Zxid(7), txn: Bytes::from_static(b"txn") };
+        [inform, Packet::Ping(Zxid(9)), Packet::UpToDate].iter().for_each(|packet| packet.encode(&mut bytes));
+        assert_eq!(scan_packets(&bytes), (3, Some(Zxid(9))));
+        assert_eq!(scan_packets(&bytes[..bytes.len() - 1]).0, 2);
+        assert_eq!(scan_packets(b""), (0, None));
+    }
+
+    #[test]
+    fn leader_and_learner_read_ping_and_revalidate_differently() {
+        let pong = Packet::Pong { zxid: Zxid(5), sessions: vec![(SessionId(1), 4000), (SessionId(2), 8000)] };
+        assert_eq!(Packet::decode(&pong.to_bytes(), Reader::Leader, MAX), Ok(Some((44, pong))));
+        let ping = Packet::Ping(Zxid(5));
+        assert_eq!(Packet::decode(&ping.to_bytes(), Reader::Learner, MAX), Ok(Some((20, ping))));
+        let asked = Packet::Revalidate { session: SessionId(9), timeout_ms: 4000 };
+        assert_eq!(Packet::decode(&asked.to_bytes(), Reader::Leader, MAX), Ok(Some((32, asked))));
+        let told = Packet::Revalidated { session: SessionId(9), valid: true };
+        assert_eq!(Packet::decode(&told.to_bytes(), Reader::Learner, MAX), Ok(Some((29, told))));
+    }
+
+    #[test]
+    fn a_false_length_is_an_error_and_reserves_no_memory() {
+        let mut bytes = Packet::Ack(Zxid(1)).to_bytes().to_vec();
+        bytes[12..16].copy_from_slice(&i32::MAX.to_be_bytes());
+        let lying = Packet::decode(&bytes.into(), Reader::Leader, MAX);
+        assert_eq!(lying, Err(PacketError::TooLong { length: i32::MAX, max: MAX }));
+        let mut bytes = Packet::Ack(Zxid(1)).to_bytes().to_vec();
+        bytes[16..20].copy_from_slice(&i32::MAX.to_be_bytes());
+        assert_eq!(Packet::decode(&bytes.into(), Reader::Leader, MAX), Ok(None));
+    }
+
+    #[test]
+    fn leader_info_has_additions_for_zkd_learners() {
+        let (zxid, epochs) = (Zxid::new(3, 0), Some(EpochHistory::default()));
+        let decode = |bytes: &Bytes| Packet::decode(bytes, Reader::Learner, MAX).map(|decoded| decoded.map(|(_, p)| p));
+        let members = |text| Ensemble::parse(text).expect("members");
+        let joint = vec![members("server.1=a:1:2"), members("server.1=a:1:2\nserver.2=b:1:2")];
+        let info = |epochs, knows_clickhouse, configurations| Packet::LeaderInfo {
+            zxid,
+            protocol: PROTOCOL_VERSION,
+            epochs,
+            knows_clickhouse,
+            configurations,
+        };
+        for info in [info(epochs.clone(), false, vec![]), info(epochs.clone(), true, joint.clone())] {
+            assert_eq!(decode(&info.to_bytes()), Ok(Some(info)));
+        }
+        let mut of_earlier_release = Vec::new();
+        put(&mut of_earlier_release, LEADER_INFO, zxid, Some(b"\0\x01\0\0\0\0\0\0chk1"));
+        assert_eq!(decode(&of_earlier_release.into()), Ok(Some(info(epochs, true, vec![]))));
+        let to_apache = info(None, true, joint);
+        assert_eq!(to_apache.to_bytes().len(), 24, "an Apache server gets the four bytes that it knows");
+    }
+
+    #[test]
+    fn learner_info_tells_whether_the_learner_is_a_zkd() {
+        let info = LearnerInfo::of_zkd(Sid(2), false, 5, 0);
+        let bytes = Packet::LearnerInfo(info).to_bytes();
+        assert_eq!(Packet::decode(&bytes, Reader::Leader, MAX), Ok(Some((44, Packet::LearnerInfo(info)))));
+    }
+}

@@ -1,0 +1,173 @@
+//! Turns the bytes of a quorum connection into packets. On the learner's side also into the snapshot that a leader sends.
+
+use bytes::{Buf, BytesMut};
+
+use super::packet::{Packet, PacketError, Reader, SNAPSHOT_SIGNATURE};
+use crate::database::pipeline::DatabaseBuilder;
+use crate::database::storage::snapshot::RECORD_BYTES_MAX;
+use crate::database::storage::snapshot_body::{BodyProgress, SnapshotBodyFault, SnapshotBodyReader};
+use crate::database::tree::TreeOptions;
+use crate::wire::ids::Zxid;
+
+/// Why a connection has to be closed.
+#[derive(Debug, thiserror::Error)]
+pub enum StreamError {
+    /// The bytes are no valid packet.
+    #[error(transparent)]
+    Packet(#[from] PacketError),
+    /// The snapshot is invalid.
+    #[error("the database that the leader sends is bad: {0}")]
+    Database(SnapshotBodyFault),
+    /// A record above [`RECORD_BYTES_MAX`].
+    #[error("the database that the leader sends has a record above {RECORD_BYTES_MAX} bytes")]
+    RecordTooLong,
+    /// The signature after the snapshot is missing.
+    #[error("the database that the leader sends does not end as one")]
+    Signature,
+}
+
+/// Decodes what a leader receives from a learner.
+#[derive(Debug)]
+pub struct FromLearnerDecoder {
+    field_bytes_max: usize,
+}
+
+impl FromLearnerDecoder {
+    /// `field_bytes_max` is `jute.maxbuffer` and its extra size.
+    #[must_use]
+    pub const fn new(field_bytes_max: usize) -> Self {
+        Self { field_bytes_max }
+    }
+
+    /// Takes all complete packets from `buffer`.
+    ///
+    /// # Errors
+    /// See [`StreamError`]: close the connection.
+    pub fn take(&mut self, buffer: &mut BytesMut, packets: &mut Vec<Packet>) -> Result<(), StreamError> {
+        take_packets(buffer, Reader::Leader, self.field_bytes_max, |packet| {
+            packets.push(packet);
+            true
+        })
+    }
+}
+
+/// What a learner receives from its leader.
+#[derive(Debug)]
+pub enum LeaderMessage {
+    /// A packet.
+    Packet(Packet),
+    /// The whole database, after [`Packet::Snap`].
+    Database(Box<DatabaseBuilder>),
+}
+
+/// Decodes what a learner receives from its leader.
+#[derive(Debug)]
+pub struct FromLeaderDecoder {
+    field_bytes_max: usize,
+    options: TreeOptions,
+    /// The snapshot that is being received: from SNAP to its signature.
+    snapshot: Option<Box<PartialSnapshot>>,
+}
+
+#[derive(Debug)]
+struct PartialSnapshot {
+    zxid: Zxid,
+    body: SnapshotBodyReader,
+    load: DatabaseBuilder,
+    is_whole: bool,
+}
+
+impl FromLeaderDecoder {
+    /// `field_bytes_max` is `jute.maxbuffer` and its extra size; `options` make the tree.
+    #[must_use]
+    pub const fn new(field_bytes_max: usize, options: TreeOptions) -> Self {
+        Self { field_bytes_max, options, snapshot: None }
+    }
+
+    /// Takes everything complete from `buffer`.
+    ///
+    /// # Errors
+    /// See [`StreamError`]: close the connection.
+    pub fn take(&mut self, buffer: &mut BytesMut, messages: &mut Vec<LeaderMessage>) -> Result<(), StreamError> {
+        loop {
+            if let Some(snapshot) = &mut self.snapshot {
+                if !snapshot.take(buffer)? {
+                    return Ok(());
+                }
+                if let Some(snapshot) = self.snapshot.take() {
+                    let PartialSnapshot { zxid, mut load, .. } = *snapshot;
+                    load.snapshot_loaded(zxid);
+                    // The leader has applied more txns while it sent the snapshot.
+                    load.is_fuzzy = true;
+                    messages.push(LeaderMessage::Database(Box::new(load)));
+                }
+            }
+            let mut snap = None;
+            take_packets(buffer, Reader::Learner, self.field_bytes_max, |packet| {
+                if let Packet::Snap(zxid) = packet {
+                    snap = Some(zxid);
+                }
+                messages.push(LeaderMessage::Packet(packet));
+                snap.is_none()
+            })?;
+            let Some(zxid) = snap else { return Ok(()) };
+            let load = DatabaseBuilder::new(self.options);
+            self.snapshot =
+                Some(Box::new(PartialSnapshot { zxid, body: SnapshotBodyReader::new(), load, is_whole: false }));
+        }
+    }
+}
+
+impl PartialSnapshot {
+    /// Returns true once the snapshot and its signature are complete.
+    fn take(&mut self, buffer: &mut BytesMut) -> Result<bool, StreamError> {
+        if !self.is_whole {
+            let (used, progress) =
+                self.body.read(buffer, &mut self.load).map_err(|(_, fault)| StreamError::Database(fault))?;
+            let _done = buffer.split_to(used);
+            if progress == BodyProgress::More {
+                return if buffer.len() > RECORD_BYTES_MAX { Err(StreamError::RecordTooLong) } else { Ok(false) };
+            }
+            self.is_whole = true;
+        }
+        if buffer.len() < SNAPSHOT_SIGNATURE.len() {
+            return Ok(false);
+        }
+        if &buffer.split_to(SNAPSHOT_SIGNATURE.len())[..] == SNAPSHOT_SIGNATURE {
+            Ok(true)
+        } else {
+            Err(StreamError::Signature)
+        }
+    }
+}
+
+/// Takes complete packets from `buffer` until `take` returns false.
+fn take_packets(
+    buffer: &mut BytesMut,
+    reader: Reader,
+    field_bytes_max: usize,
+    mut take: impl FnMut(Packet) -> bool,
+) -> Result<(), StreamError> {
+    let mut bytes = buffer.split().freeze();
+    let came = bytes.len();
+    let mut more = true;
+    while more {
+        match Packet::decode(&bytes, reader, field_bytes_max)? {
+            Some((length, packet)) => {
+                bytes.advance(length);
+                more = take(packet);
+            }
+            None => break,
+        }
+    }
+    if came > 0 && bytes.len() == came {
+        // No packet was taken. Without a second owner of these bytes, `try_into_mut` below gives them back without copying, so
+        // a packet that arrives in many pieces is not copied with each piece.
+        *buffer = BytesMut::new();
+    }
+    match bytes.try_into_mut() {
+        Ok(rest) => *buffer = rest,
+        Err(rest) => buffer.extend_from_slice(&rest),
+    }
+    Ok(())
+}

@@ -1,0 +1,302 @@
+//! TLS: the only module that uses the TLS library. It reads keys and certificates, reads them again when their files
+//! change, and turns sockets into [`Stream`]s.
+
+mod certificate_names;
+mod certificate_path;
+mod client_tls;
+mod config;
+mod der;
+mod handshake_errors;
+mod jks;
+mod key_selection;
+mod key_stores;
+mod p521;
+mod quorum_tls;
+mod revocation;
+mod stream;
+mod tls_mode;
+mod verifier;
+
+use std::error::Error;
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, SystemTime};
+
+use parking_lot::{Mutex, RwLock};
+use rustls::pki_types::{ServerName, UnixTime};
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use self::certificate_path::ShownBy;
+pub use self::client_tls::{ClientTls, explain_for_user};
+use self::config::Configs;
+pub(crate) use self::handshake_errors::{explain_for_client, is_refusal};
+pub use self::quorum_tls::QuorumTls;
+use self::revocation::{RevocationChecks, RevocationRules};
+pub use self::stream::Stream;
+pub(crate) use self::stream::{ReadSide, WriteSide};
+pub use self::tls_mode::TlsMode;
+use self::verifier::CertificateVerifier;
+use crate::config::{ClientAuth, ConfiguredFile, TlsSettings};
+
+/// How often the files are checked for changes (SC-10).
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Why TLS cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    /// A file cannot be used.
+    #[error("{}: {}={}: {reason}", .file.place, .file.key, .file.path.display())]
+    File {
+        /// The file, and the setting that names it.
+        file: Box<ConfiguredFile>,
+        /// Why not.
+        reason: String,
+    },
+    /// No setting names a store. Checking the configuration finds this before.
+    #[error("no key store or trust store is set")]
+    Missing,
+    /// There is no trust store, and this system trusts no authority either.
+    #[error("no trust store is set, and this system has no certificates of authorities; set ssl.trustStore.location")]
+    NoAuthorities,
+}
+
+impl TlsError {
+    fn new(file: &ConfiguredFile, reason: String) -> Self {
+        Self::File { file: Box::new(file.clone()), reason }
+    }
+}
+
+/// Keys, trusted certificates and settings for handshakes.
+#[derive(Debug)]
+pub struct Tls {
+    settings: TlsSettings,
+    purpose: Purpose,
+    current: RwLock<Configs>,
+    /// The state of each file when it was last read.
+    seen: Mutex<Vec<Option<FileState>>>,
+    /// `None` if revoked certificates are accepted.
+    revocation: Option<RevocationChecks>,
+}
+
+/// Whose connections these are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Purpose {
+    /// Connections of clients.
+    Clients,
+    /// Connections between servers, in both directions.
+    Servers,
+    /// Connections to the admin server, or to the port for metrics.
+    Http,
+    /// Connections from this host to the server's own port for clients.
+    LocalClient,
+}
+
+impl Purpose {
+    /// How certificates are checked for revocation, if they are. As in Apache, `ssl.quorum.crl` does not count for the HTTP
+    /// ports.
+    fn revocation_rules(self, settings: &TlsSettings) -> Option<RevocationRules> {
+        let off_switch = match self {
+            Self::Clients => "ssl.crl=false and ssl.ocsp=false",
+            Self::Servers => "ssl.quorum.crl=false and ssl.quorum.ocsp=false",
+            Self::Http | Self::LocalClient => return None,
+        };
+        RevocationRules::new(settings, off_switch)
+    }
+}
+
+/// Shows whether a file has changed: its modification time, its length, and its path after following links, which may be
+/// redirected to another file.
+type FileState = (SystemTime, u64, PathBuf);
+
+impl Tls {
+    /// For clients: `ssl.*`.
+    ///
+    /// # Errors
+    /// See [`TlsError`].
+    pub fn for_clients(settings: &TlsSettings) -> Result<Self, TlsError> {
+        Self::load(settings, Purpose::Clients)
+    }
+
+    /// For other servers: `ssl.quorum.*`.
+    ///
+    /// # Errors
+    /// See [`TlsError`].
+    pub fn for_servers(settings: &TlsSettings) -> Result<Self, TlsError> {
+        Self::load(settings, Purpose::Servers)
+    }
+
+    /// For the admin server: `ssl.quorum.*`. `needs_certificates`: callers must show a certificate.
+    ///
+    /// # Errors
+    /// See [`TlsError`].
+    pub fn for_admin(settings: &TlsSettings, needs_certificates: bool) -> Result<Self, TlsError> {
+        let client_auth = if needs_certificates { ClientAuth::Need } else { ClientAuth::None };
+        Self::load(&TlsSettings { client_auth, ..settings.clone() }, Purpose::Http)
+    }
+
+    /// For the port at which Prometheus reads metrics: `metricsProvider.ssl.*`.
+    ///
+    /// # Errors
+    /// See [`TlsError`].
+    pub fn for_metrics(settings: &TlsSettings) -> Result<Self, TlsError> {
+        Self::load(settings, Purpose::Http)
+    }
+
+    /// For a command on the server's host that connects to the server's port for clients: `ssl.*`. It shows the server's own
+    /// certificate, if there is a key store, and also trusts that certificate itself, since the server may show the same one.
+    ///
+    /// # Errors
+    /// See [`TlsError`].
+    pub fn for_local_client(settings: &TlsSettings) -> Result<Self, TlsError> {
+        Self::load(settings, Purpose::LocalClient)
+    }
+
+    fn load(settings: &TlsSettings, purpose: Purpose) -> Result<Self, TlsError> {
+        let seen = Mutex::new(file_states(settings));
+        let current = Configs::load(settings, purpose)?;
+        let rules = purpose.revocation_rules(settings);
+        let revocation = rules.zip(current.verifier.as_ref());
+        let revocation = revocation.map(|(rules, verifier)| RevocationChecks::new(rules, verifier.algorithms()));
+        Ok(Self { settings: settings.clone(), purpose, current: RwLock::new(current), seen, revocation })
+    }
+
+    /// When the certificate expires that is shown in handshakes, in seconds since 1970.
+    #[must_use]
+    pub fn expiry_s(&self) -> Option<i64> {
+        self.current.read().expiry_s
+    }
+
+    /// Reads the files again if they have changed. New handshakes use the new contents. If those are invalid, the old ones
+    /// stay in use.
+    pub fn reload(&self) {
+        let states = file_states(&self.settings);
+        let mut seen = self.seen.lock();
+        if *seen == states {
+            return;
+        }
+        *seen = states;
+        let purpose = match self.purpose {
+            Purpose::Clients => "clients",
+            Purpose::Servers => "other servers",
+            Purpose::Http => "the HTTP ports",
+            Purpose::LocalClient => "commands on this host",
+        };
+        match Configs::load(&self.settings, self.purpose) {
+            Ok(configs) => {
+                *self.current.write() = configs;
+                tracing::info!("new TLS connections of {purpose} use the changed keys and certificates");
+            }
+            Err(error) => tracing::warn!(
+                %error,
+                "cannot use the changed keys or certificates for {purpose}; the old ones stay in use until the file is corrected"
+            ),
+        }
+    }
+
+    /// Starts a thread that calls [`Tls::reload`] on all of these every second, for as long as the process runs.
+    ///
+    /// # Errors
+    /// When the system refuses to start a thread.
+    pub fn reload_on_change(all: Vec<Arc<Self>>) -> io::Result<()> {
+        if all.is_empty() {
+            return Ok(());
+        }
+        let work = move || {
+            loop {
+                thread::sleep(RELOAD_INTERVAL);
+                all.iter().for_each(|tls| tls.reload());
+            }
+        };
+        thread::Builder::new().name("certificates".to_owned()).spawn(work).map(drop)
+    }
+
+    /// The subject of the certificate that the other side has shown, if these settings trust it. The handshake may have
+    /// been made with other settings.
+    pub async fn trusted_subject(&self, stream: &Stream) -> Option<String> {
+        let certificate = stream.certificate()?;
+        if let Err(reason) = self.check_path(stream, ShownBy::Client).await {
+            tracing::debug!(%reason, "the certificate of an HTTP client is no login");
+            return None;
+        }
+        certificate_names::subject(certificate)
+    }
+
+    /// Checks that the other side's certificates are trusted, and that their authorities have not revoked them.
+    async fn check_path(&self, stream: &Stream, shown_by: ShownBy) -> io::Result<()> {
+        let verifier = self.current.read().verifier.clone();
+        check_path(verifier.as_deref(), self.revocation.as_ref(), stream, shown_by).await
+    }
+
+    /// Refuses a connection whose certificate was revoked, if the settings ask for this check.
+    async fn unless_revoked(&self, stream: Stream, shown_by: ShownBy) -> io::Result<Stream> {
+        if self.revocation.is_some() && stream.certificate().is_some() {
+            self.check_path(&stream, shown_by).await?;
+        }
+        Ok(stream)
+    }
+
+    /// Makes the handshake on a connection that was accepted.
+    async fn accept(&self, socket: TcpStream) -> io::Result<Stream> {
+        let config = Arc::clone(&self.current.read().accept);
+        match TlsAcceptor::from(config).accept(socket).into_fallible().await {
+            Ok(stream) => self.unless_revoked(Stream::Tls(Box::new(stream.into())), ShownBy::Client).await,
+            Err((error, socket)) => {
+                // The alert tells the other side why the handshake has failed. It would be lost if the socket were closed
+                // while it has unread data.
+                stream::shut_down_and_drain(socket).await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Makes the handshake on a connection that this process has made.
+    ///
+    /// # Errors
+    /// When the handshake fails, or these settings are not for outgoing connections.
+    pub async fn connect(&self, socket: TcpStream) -> io::Result<Stream> {
+        let config = self.current.read().connect.clone();
+        let config = config.ok_or_else(|| io::Error::other("these keys are not for outgoing connections"))?;
+        // The verifier ignores this name. Host names are checked after the handshake: a server may have several, and its
+        // address counts as well.
+        let name = ServerName::IpAddress(socket.peer_addr()?.ip().into());
+        let stream = TlsConnector::from(config).connect(name, socket).await?;
+        self.unless_revoked(Stream::Tls(Box::new(stream.into())), ShownBy::Server).await
+    }
+}
+
+/// Checks that the other side's certificates are trusted, and that their authorities have not revoked them, if `revocation` is
+/// there.
+async fn check_path(
+    verifier: Option<&CertificateVerifier>,
+    revocation: Option<&RevocationChecks>,
+    stream: &Stream,
+    shown_by: ShownBy,
+) -> io::Result<()> {
+    let refuse = |reason| io::Error::new(io::ErrorKind::PermissionDenied, reason);
+    let path = verifier.and_then(|verifier| verifier.path(stream.certificates(), UnixTime::now(), shown_by));
+    let path = path.ok_or_else(|| refuse("its certificate is not trusted".into()))?;
+    match revocation {
+        Some(checks) => checks.check(&path).await.map_err(|error| refuse(Box::<dyn Error + Send + Sync>::from(error))),
+        None => Ok(()),
+    }
+}
+
+fn file_states(settings: &TlsSettings) -> Vec<Option<FileState>> {
+    let stores = [&settings.key_store, &settings.trust_store];
+    let files = stores.into_iter().flat_map(|store| {
+        [store.location.clone(), store.key_file_beside(), store.password_file.clone()].into_iter().flatten()
+    });
+    let state = |file: ConfiguredFile| {
+        let path = fs::canonicalize(&file.path).ok()?;
+        let data = fs::metadata(&path).ok()?;
+        Some((data.modified().ok()?, data.len(), path))
+    };
+    files.map(state).collect()
+}
+
+#[cfg(test)]
+mod tests;

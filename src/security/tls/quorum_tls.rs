@@ -1,0 +1,114 @@
+//! TLS between servers, and whose certificate a server accepts.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use tokio::net::{TcpStream, lookup_host};
+
+use super::certificate_names::is_for_host;
+use super::handshake_errors::{explain, wrong_host};
+use super::tls_mode::with_timeout;
+use super::{Stream, Tls, TlsMode};
+use crate::config::ClientAuth;
+
+/// TLS between servers. The default is plaintext.
+#[derive(Clone, Debug, Default)]
+pub struct QuorumTls {
+    /// For connections that other servers make.
+    accept: TlsMode,
+    /// For connections that this server makes; `None` is plaintext.
+    connect: Option<Arc<Tls>>,
+    /// Whether the certificate of a server that this one connects to must be for that server's host.
+    checks_host: bool,
+    /// Whether the certificate of a server that has connected must be for a host of the ensemble.
+    checks_client_host: bool,
+}
+
+impl QuorumTls {
+    /// `connects`: `sslQuorum`; `port_unification`: `portUnification`; `fips`: `fips-mode`, which switches off the check of
+    /// host names (SC-13).
+    #[must_use]
+    pub fn new(tls: Arc<Tls>, connects: bool, port_unification: bool, fips: bool) -> Self {
+        let checks_host = tls.settings.verify_hosts && !fips;
+        let checks_client_host = checks_host && tls.settings.verify_client_hosts.unwrap_or(true);
+        let connect = connects.then(|| Arc::clone(&tls));
+        let accept = if port_unification { TlsMode::Either(tls) } else { TlsMode::Secure(tls) };
+        Self { accept, connect, checks_host, checks_client_host }
+    }
+
+    /// Whether every server that connects must show a trusted certificate.
+    pub(crate) fn needs_certificates(&self) -> bool {
+        matches!(&self.accept, TlsMode::Secure(tls) if tls.settings.client_auth == ClientAuth::Need)
+    }
+
+    /// Opens a connection that another server has made. Its certificate must be for the address that it connects from, or for a
+    /// host of the ensemble that has this address.
+    ///
+    /// # Errors
+    /// When the handshake fails or takes too long, or the certificate is for another host.
+    pub(crate) async fn accept(&self, socket: TcpStream, member_hosts: Vec<String>) -> io::Result<Stream> {
+        if matches!(self.accept, TlsMode::Plain) {
+            return Ok(Stream::Plain(socket));
+        }
+        let from = socket.peer_addr()?;
+        let opened = async {
+            let stream = self.accept.open(socket).await?;
+            if let Some(certificate) = stream.certificate().filter(|_| self.checks_client_host) {
+                let ip = from.ip().to_canonical();
+                if !is_for_host(certificate, &ip.to_string()) {
+                    let hosts = member_hosts.into_iter().filter(|host| is_for_host(certificate, host));
+                    if !has_any(ip, hosts).await {
+                        return Err(wrong_host(ip));
+                    }
+                }
+            }
+            Ok(stream)
+        };
+        opened.await.inspect_err(|error| {
+            tracing::warn!(%from, reason = explain(error), "refused a server: its TLS handshake has failed");
+        })
+    }
+
+    /// Makes the TLS handshake with a server that this one has connected to. `addresses`, `host:port` each, are the
+    /// configured ones of that server: the certificate must be for one of their hosts, or for the address of the
+    /// connection.
+    ///
+    /// # Errors
+    /// When the handshake fails or takes too long, or the certificate is for another host.
+    pub(crate) async fn connect(&self, socket: TcpStream, addresses: &[String]) -> io::Result<Stream> {
+        let Some(tls) = &self.connect else { return Ok(Stream::Plain(socket)) };
+        let to = socket.peer_addr()?;
+        let opened = async {
+            let stream = with_timeout(tls.connect(socket)).await?;
+            if let Some(certificate) = stream.certificate().filter(|_| self.checks_host) {
+                let ip = to.ip().to_canonical();
+                let mut hosts = addresses.iter().filter_map(|address| address.rsplit_once(':')).map(|(host, _)| host);
+                if !is_for_host(certificate, &ip.to_string()) && !hosts.any(|host| is_for_host(certificate, host)) {
+                    return Err(wrong_host(ip));
+                }
+            }
+            Ok(stream)
+        };
+        opened.await.inspect_err(|error| {
+            tracing::warn!(
+                %to,
+                reason = explain(error),
+                "cannot connect to another server: the TLS handshake has failed; trying again"
+            );
+        })
+    }
+}
+
+/// Whether one of these hosts has this address.
+async fn has_any(ip: IpAddr, hosts: impl Iterator<Item = String>) -> bool {
+    for host in hosts {
+        let host = host.trim_matches(['[', ']']);
+        if let Ok(mut found) = lookup_host((host, 0)).await
+            && found.any(|address| address.ip().to_canonical() == ip)
+        {
+            return true;
+        }
+    }
+    false
+}

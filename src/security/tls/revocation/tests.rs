@@ -1,0 +1,160 @@
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+use rustls::crypto::aws_lc_rs;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+
+use super::answer_cache::Expires;
+use super::*;
+use crate::security::tls::key_stores::read_pem;
+
+/// 2030-01-01, when all of the files are valid.
+const NOW_S: i64 = 1_893_456_000;
+
+fn file(name: &str) -> Vec<u8> {
+    fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls/revocation").join(name))
+        .expect("a file of the tests")
+}
+
+fn certificate(name: &str) -> Vec<u8> {
+    let text = String::from_utf8(file(name)).expect("PEM");
+    read_pem(&text).into_iter().next().expect("has one").1
+}
+
+fn algorithms() -> WebPkiSupportedAlgorithms {
+    aws_lc_rs::default_provider().signature_verification_algorithms
+}
+
+fn list(name: &str, issuer: &str) -> Result<RevocationList, String> {
+    RevocationList::read(&file(name), &certificate(issuer), &algorithms(), NOW_S, None)
+}
+
+#[test]
+fn a_list_says_which_certificates_were_revoked() {
+    let list = list("list.crl", "ca.pem").expect("valid");
+    for (name, expected) in [("good.pem", None), ("revoked.pem", Some(1_577_836_800))] {
+        let der = certificate(name);
+        let (_, parts) = X509Certificate::from_der(&der).expect("valid");
+        let [(address, point)] = distribution_points(&parts)[..] else { panic!("{name} names one list") };
+        assert_eq!(address, "http://127.0.0.1/list.crl");
+        assert_eq!(list.revocation_s(&parts, point), Ok(expected), "{name}");
+    }
+}
+
+#[test]
+fn lists_that_prove_nothing_are_refused() {
+    let reason = |name, issuer| list(name, issuer).err().expect("refused");
+    assert!(reason("expired.crl", "ca.pem").contains("has expired at 2020-01-02T00:00:00Z"));
+    assert!(reason("forged.crl", "ca.pem").contains("signature"));
+    assert!(reason("list.crl", "good.pem").contains("another issuer"));
+    assert!(reason("good.pem", "ca.pem").contains("not a revocation list"));
+}
+
+/// What the answer in this file says about a certificate.
+fn status(name: &str, answer: &[u8]) -> Result<Option<i64>, String> {
+    let der = certificate(&format!("{name}.pem"));
+    let (_, parts) = X509Certificate::from_der(&der).expect("valid");
+    let question = StatusQuestion::new(&parts, &certificate("ca.pem")).expect("valid");
+    question.read_answer(answer, &algorithms(), NOW_S).map(|status| status.revocation_s)
+}
+
+#[test]
+fn questions_for_responders_are_those_of_openssl() {
+    let der = certificate("good.pem");
+    let (_, parts) = X509Certificate::from_der(&der).expect("valid");
+    assert_eq!(responder(&parts), Some("http://127.0.0.1/ocsp"));
+    let question = StatusQuestion::new(&parts, &certificate("ca.pem")).expect("valid");
+    assert_eq!(question.encode(), Some(file("good.question")));
+}
+
+#[test]
+fn answers_count_if_the_issuer_or_its_responder_has_signed_them() {
+    assert_eq!(status("good", &file("good.answer")), Ok(None));
+    assert_eq!(status("good", &file("by-ca.answer")), Ok(None));
+    assert_eq!(status("revoked", &file("revoked.answer")), Ok(Some(1_577_836_800)));
+    let reason = |name, answer: &[u8]| status(name, answer).expect_err("refused");
+    assert!(reason("unknown", &file("unknown.answer")).contains("does not know"));
+    assert!(reason("revoked", &file("impostor.answer")).contains("not signed by"));
+    assert!(reason("revoked", &file("good.answer")).contains("about other certificates"));
+    let mut changed = file("good.answer");
+    let serial = changed.windows(2).position(|two| two == [0x80, 0x01]).expect("the serial number");
+    changed[serial + 1] = 0x02;
+    assert!(reason("revoked", &changed).contains("not signed by"));
+    for length in 0..changed.len() {
+        assert!(status("good", &file("good.answer")[..length]).is_err(), "the first {length} bytes");
+    }
+}
+
+/// Answers one request with these bytes. Returns its address.
+async fn answer_once(answer: &'static str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");
+    let address = format!("http://{}/list", listener.local_addr().expect("has one"));
+    tokio::spawn(async move {
+        let (mut socket, _) = listener.accept().await.expect("accepts");
+        let _count = socket.read(&mut [0; 4096]).await.expect("reads");
+        socket.write_all(answer.as_bytes()).await.expect("writes");
+    });
+    address
+}
+
+#[tokio::test]
+async fn only_direct_and_small_answers_over_http_are_read() {
+    let ask = async |address: &str| match fetch(address, Question::File { unless: None }, 5).await {
+        Ok(Answer::New { body, .. }) => Ok(body),
+        Ok(Answer::Unchanged) => Err("unchanged".to_owned()),
+        Err(reason) => Err(reason),
+    };
+    let good = answer_once("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello").await;
+    assert_eq!(ask(&good).await.as_deref(), Ok(&b"hello"[..]));
+    let until_closed = answer_once("HTTP/1.0 200 OK\r\n\r\nhello").await;
+    assert_eq!(ask(&until_closed).await.as_deref(), Ok(&b"hello"[..]));
+    for (answer, reason) in [
+        ("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nhello!", "at most 5 bytes"),
+        ("HTTP/1.1 302 Found\r\nLocation: /\r\nContent-Length: 0\r\n\r\n", "no redirects"),
+        ("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n", "404"),
+        ("hello\r\n\r\n", "HTTP"),
+    ] {
+        let refused = ask(&answer_once(answer).await).await.expect_err(answer);
+        assert!(refused.contains(reason), "{refused}");
+    }
+    for address in ["https://127.0.0.1/", "ldap://127.0.0.1/", "file:///list", "list"] {
+        assert!(ask(address).await.expect_err(address).contains("http://"), "{address}");
+    }
+}
+
+struct Valid(bool);
+
+impl Expires for Valid {
+    fn is_valid_at(&self, _now_s: i64) -> bool {
+        self.0
+    }
+}
+
+#[tokio::test]
+async fn an_address_is_asked_once_for_all_who_wait() {
+    let cache = AnswerCache::new(10, Duration::MAX);
+    let count = Arc::new(AtomicUsize::new(0));
+    let get = || {
+        let count = Arc::clone(&count);
+        cache.get("a", b"", move |_| async move {
+            tokio::task::yield_now().await;
+            count.fetch_add(1, SeqCst);
+            Ok(Arc::new(Valid(true)))
+        })
+    };
+    let (first, second) = tokio::join!(get(), get());
+    assert!(first.is_ok() && second.is_ok() && get().await.is_ok());
+    assert_eq!(count.load(SeqCst), 1);
+}
+
+#[tokio::test]
+async fn an_old_answer_counts_until_it_expires_if_the_address_fails() {
+    let cache = AnswerCache::new(10, Duration::ZERO);
+    for (question, valid) in [(b"1", true), (b"2", false)] {
+        let _first = cache.get("a", question, move |_| async move { Ok(Arc::new(Valid(valid))) }).await;
+        let second = cache.get("a", question, |_| async { Err("unreachable".to_owned()) }).await;
+        assert_eq!(second.map(drop), if valid { Ok(()) } else { Err("unreachable".to_owned()) });
+    }
+}

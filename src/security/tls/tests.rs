@@ -1,0 +1,237 @@
+use std::future::Future;
+use std::path::Path;
+
+use rustls::crypto::aws_lc_rs;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+
+use super::config::java_name;
+use super::*;
+use crate::config::{CIPHER_SUITES, Secret, SettingSource, StoreConfig, TlsVersion};
+
+fn run(test: impl Future<Output = ()>) {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(test);
+}
+
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls").join(name)
+}
+
+fn store(path: PathBuf) -> StoreConfig {
+    let location = ConfiguredFile { path, key: "ssl.x.location".to_owned(), place: SettingSource::CommandLine };
+    StoreConfig { location: Some(location), password: Secret("secret".to_owned()), ..StoreConfig::default() }
+}
+
+fn settings(keys: &str, trust: &str) -> TlsSettings {
+    TlsSettings { key_store: store(fixture(keys)), trust_store: store(fixture(trust)), ..TlsSettings::default() }
+}
+
+fn servers(settings: &TlsSettings) -> Arc<Tls> {
+    Arc::new(Tls::for_servers(settings).expect("good files"))
+}
+
+/// Connects two servers over loopback; returns the results of the accepting and the connecting side.
+async fn handshake(server: &QuorumTls, client: &QuorumTls, hosts: &[&str]) -> (io::Result<Stream>, io::Result<Stream>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");
+    let address = listener.local_addr().expect("has one");
+    let addresses: Vec<_> = hosts.iter().map(|host| format!("{host}:1")).collect();
+    let members = hosts.iter().map(|host| (*host).to_owned()).collect();
+    let accepted = async {
+        let (socket, _) = listener.accept().await?;
+        let mut stream = server.accept(socket, members).await?;
+        stream.write_all(b"hello").await?;
+        stream.flush().await?;
+        Ok(stream)
+    };
+    let connected = async {
+        let socket = TcpStream::connect(address).await?;
+        let mut stream = client.connect(socket, &addresses).await?;
+        let mut word = [0; 5];
+        stream.read_exact(&mut word).await?;
+        assert_eq!(&word, b"hello");
+        Ok(stream)
+    };
+    tokio::join!(accepted, connected)
+}
+
+#[test]
+fn servers_show_each_other_their_certificates() {
+    run(async {
+        let tls = servers(&settings("server.jks", "trust.p12"));
+        let quorum_tls = QuorumTls::new(tls, true, false, false);
+        let (accepted, connected) = handshake(&quorum_tls, &quorum_tls, &["localhost"]).await;
+        let (accepted, connected) = (accepted.expect("accepts"), connected.expect("dials"));
+        assert_eq!(accepted.subject().as_deref(), Some("O=zkd,CN=server"));
+        assert_eq!(connected.subject(), accepted.subject());
+    });
+}
+
+#[test]
+fn certificates_of_unknown_authorities_are_refused() {
+    run(async {
+        let known = QuorumTls::new(servers(&settings("server.pem", "ca.pem")), true, false, false);
+        // Both show the same certificate, and `stranger` does not trust its authority.
+        let stranger = QuorumTls::new(servers(&settings("server.pem", "odd.pem")), true, false, false);
+        let (accepted, _) = handshake(&stranger, &known, &["localhost"]).await;
+        assert!(accepted.unwrap_err().to_string().contains("UnknownIssuer"));
+        let (_, connected) = handshake(&known, &stranger, &["localhost"]).await;
+        assert!(connected.unwrap_err().to_string().contains("UnknownIssuer"));
+    });
+}
+
+#[test]
+fn certificates_that_java_accepts_are_accepted() {
+    run(async {
+        for (keys, trust) in [
+            ("v1.pem", "v1-ca.pem"),
+            ("policy.pem", "ca.pem"),
+            ("sha512.pem", "ca.pem"),
+            ("p521.pem", "p521.pem"),
+            ("rsa5120.pem", "rsa5120.pem"),
+            ("several.p12", "ca.pem"),
+            ("several.jks", "ca.pem"),
+        ] {
+            for version in [TlsVersion::V1_2, TlsVersion::V1_3] {
+                let settings = TlsSettings { enabled_protocols: Some(vec![version]), ..settings(keys, trust) };
+                let quorum_tls = QuorumTls::new(servers(&settings), true, false, true);
+                let (accepted, connected) = handshake(&quorum_tls, &quorum_tls, &[]).await;
+                assert!(accepted.is_ok() && connected.is_ok(), "{keys}, {version:?}: {accepted:?}, {connected:?}");
+            }
+        }
+    });
+}
+
+#[test]
+fn certificates_that_java_refuses_are_refused() {
+    run(async {
+        for (keys, trust, reason) in [
+            ("v1.pem", "ca.pem", "UnknownIssuer"),
+            // It is signed with a certificate that is not an authority's.
+            ("forged.pem", "v1-ca.pem", "InvalidPurpose"),
+            // Its authority requires a policy.
+            ("no-policy.pem", "ca.pem", "InvalidPurpose"),
+        ] {
+            let honest = QuorumTls::new(servers(&settings("server.pem", trust)), true, false, true);
+            let other = QuorumTls::new(servers(&settings(keys, "ca.pem")), true, false, true);
+            let (accepted, _) = handshake(&honest, &other, &[]).await;
+            let error = accepted.expect_err(keys).to_string();
+            assert!(error.contains(reason), "{keys}: {error}");
+            let (_, connected) = handshake(&other, &honest, &[]).await;
+            let error = connected.expect_err(keys).to_string();
+            assert!(error.contains(reason), "{keys}: {error}");
+        }
+    });
+}
+
+#[test]
+fn a_certificate_in_the_trust_store_is_trusted_whoever_has_signed_it() {
+    run(async {
+        let directory = tempfile::tempdir().expect("a directory");
+        let pinned = directory.path().join("pinned.pem");
+        let text = fs::read_to_string(fixture("server.pem")).expect("readable");
+        let first = text.find("-----BEGIN CERTIFICATE").expect("has one");
+        let second = text.rfind("-----BEGIN CERTIFICATE").expect("has two");
+        fs::write(&pinned, &text[first..second]).expect("writable");
+        let settings = TlsSettings { trust_store: store(pinned), ..settings("server.pem", "ca.pem") };
+        let quorum_tls = QuorumTls::new(servers(&settings), true, false, false);
+        let (accepted, connected) = handshake(&quorum_tls, &quorum_tls, &["localhost"]).await;
+        assert!(accepted.is_ok() && connected.is_ok());
+    });
+}
+
+#[test]
+fn host_names_are_checked_unless_fips_mode_or_a_setting_forbids_it() {
+    run(async {
+        // Its certificate is for `localhost`, and not for 127.0.0.1.
+        let named = settings("localhost.pem", "ca.pem");
+        let quorum_tls = |settings: &TlsSettings, fips| QuorumTls::new(servers(settings), true, false, fips);
+        let checks = quorum_tls(&named, false);
+        let (accepted, connected) = handshake(&checks, &checks, &["localhost"]).await;
+        assert!(accepted.is_ok() && connected.is_ok(), "by the name, which resolves to this address");
+        let not_at_all = TlsSettings { verify_hosts: false, ..named.clone() };
+        let not_clients = TlsSettings { verify_client_hosts: Some(false), ..named.clone() };
+        for lenient in [quorum_tls(&named, true), quorum_tls(&not_at_all, false)] {
+            let (accepted, connected) = handshake(&lenient, &lenient, &["elsewhere"]).await;
+            assert!(accepted.is_ok() && connected.is_ok());
+        }
+        let (accepted, _) = handshake(&checks, &quorum_tls(&named, true), &["elsewhere"]).await;
+        assert!(accepted.unwrap_err().to_string().contains("not for 127.0.0.1"));
+        let (_, connected) = handshake(&quorum_tls(&not_clients, false), &checks, &["elsewhere"]).await;
+        assert!(connected.unwrap_err().to_string().contains("not for 127.0.0.1"));
+    });
+}
+
+#[test]
+fn a_unified_port_tells_tls_from_plaintext() {
+    run(async {
+        let tls = servers(&settings("server.p12", "trust.jks"));
+        let either = QuorumTls::new(Arc::clone(&tls), false, true, true);
+        let strict = QuorumTls::new(Arc::clone(&tls), true, false, true);
+        let secure = QuorumTls::new(tls, true, true, true);
+        let (accepted, connected) = handshake(&either, &secure, &[]).await;
+        assert!(accepted.expect("accepts").is_secure() && connected.expect("dials").is_secure());
+        for (quorum_tls, sent) in [(&either, Some(b"plain")), (&strict, None)] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");
+            let address = listener.local_addr().expect("has one");
+            let client = async {
+                let mut socket = TcpStream::connect(address).await.expect("connects");
+                socket.write_all(b"plain").await.expect("writes");
+                socket
+            };
+            let server = async { quorum_tls.accept(listener.accept().await.expect("accepts").0, Vec::new()).await };
+            let (_client, accepted) = tokio::join!(client, server);
+            match sent {
+                Some(sent) => {
+                    let mut word = [0; 5];
+                    let mut stream = accepted.expect("accepts");
+                    stream.read_exact(&mut word).await.expect("reads");
+                    assert!(!stream.is_secure() && &word == sent);
+                }
+                None => assert!(accepted.is_err()),
+            }
+        }
+    });
+}
+
+#[test]
+fn changed_files_are_used_if_they_are_valid() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let keys = directory.path().join("keys.pem");
+    let copy = |name: &str| fs::copy(fixture(name), &keys).map(drop).expect("copies");
+    copy("server.pem");
+    let settings = TlsSettings { key_store: store(keys.clone()), ..settings("server.pem", "ca.pem") };
+    let tls = servers(&settings);
+    let first = Arc::as_ptr(&tls.current.read().accept);
+    tls.reload();
+    assert_eq!(Arc::as_ptr(&tls.current.read().accept), first, "nothing has changed");
+    fs::write(&keys, "half a file").expect("writes");
+    tls.reload();
+    assert_eq!(Arc::as_ptr(&tls.current.read().accept), first, "the new file is invalid");
+    let held = Arc::clone(&tls.current.read().accept);
+    copy("server-encrypted.pem");
+    tls.reload();
+    assert!(!Arc::ptr_eq(&held, &tls.current.read().accept), "the new file is valid");
+}
+
+#[test]
+fn every_configurable_cipher_suite_is_supported() {
+    let names: Vec<_> =
+        aws_lc_rs::default_provider().cipher_suites.iter().map(|suite| java_name(suite.suite())).collect();
+    for name in CIPHER_SUITES {
+        assert!(names.iter().any(|known| known == name), "{name}");
+    }
+    assert_eq!(names.len(), CIPHER_SUITES.len());
+}
+
+#[test]
+fn a_key_of_another_certificate_is_an_error_that_names_the_file() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("mixed.pem");
+    let key = fs::read_to_string(fixture("server.pem")).expect("readable");
+    let key = &key[..key.find("-----BEGIN CERTIFICATE").expect("has one")];
+    let certificate = fs::read_to_string(fixture("ca.pem")).expect("readable");
+    fs::write(&path, format!("{key}{certificate}")).expect("writable");
+    let settings = TlsSettings { key_store: store(path), ..settings("server.pem", "ca.pem") };
+    let error = Tls::for_servers(&settings).unwrap_err().to_string();
+    assert!(error.contains("mixed.pem: its private key does not belong to its certificate"), "{error}");
+}

@@ -1,0 +1,110 @@
+//! The four-letter words, and which of them are allowed.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::view::ServerView;
+use super::{connections, environment, member_info, monitor, sessions, status, watches};
+use crate::database::pipeline::ClientPortKind;
+use crate::net::{FourLetterWords, WordAnswer};
+use crate::replication::peer::Mode;
+
+type Answer = fn(&ServerView, ClientPortKind) -> String;
+
+/// All words except `stmk`, which has an argument.
+const WORDS: [(&[u8; 4], Answer); 18] = [
+    (b"conf", |view, _| status::conf(view)),
+    (b"cons", connections::cons),
+    (b"crst", connections::crst),
+    (b"dirs", |view, _| status::dirs(view)),
+    (b"dump", |view, _| sessions::dump(view)),
+    (b"envi", |view, _| environment::envi(view)),
+    (b"gtmk", |view, _| view.trace_mask.load(Relaxed).to_string()),
+    (b"hash", |view, _| status::hash(view)),
+    (b"info", |view, _| member_info::info(view)),
+    (b"isro", |view, _| isro(view)),
+    (b"mntr", |view, _| monitor::mntr(view)),
+    (b"ruok", |_, _| "imok".to_owned()),
+    (b"srst", |view, _| monitor::srst(view)),
+    (b"srvr", |view, _| status::srvr(view)),
+    (b"stat", status::stat),
+    (b"wchc", |view, _| watches::wchc(view)),
+    (b"wchp", |view, _| watches::wchp(view)),
+    (b"wchs", |view, _| watches::wchs(view)),
+];
+
+/// The words that a server also answers while it does not serve clients (FL-02).
+const ALWAYS: [&[u8; 4]; 5] = [b"ruok", b"info", b"isro", b"envi", b"gtmk"];
+
+/// The answer to all other words while the server does not serve clients.
+pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
+
+fn isro(view: &ServerView) -> String {
+    match view.mode() {
+        Mode::Looking => "null".to_owned(),
+        Mode::ReadOnly => "ro".to_owned(),
+        Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer => "rw".to_owned(),
+    }
+}
+
+/// The bytes that telnet sends when the user interrupts it. They get no answer.
+const TELNET_CLOSE: [u8; 4] = [0xff, 0xf4, 0xff, 0xfd];
+
+/// Replaces control characters, which a terminal could execute. Clients can put them into paths that they watch.
+pub(super) fn printable(text: String) -> String {
+    let is_harmful = |c: char| c.is_control() && !['\n', '\t'].contains(&c);
+    if text.contains(is_harmful) { text.replace(is_harmful, "?") } else { text }
+}
+
+/// Answers four-letter words.
+#[derive(Clone)]
+pub struct FourLetterCommands {
+    view: Arc<ServerView>,
+}
+
+impl FourLetterCommands {
+    /// Answers with the data of `view`.
+    #[must_use]
+    pub fn new(view: ServerView) -> Self {
+        Self { view: Arc::new(view) }
+    }
+
+    /// Whether `4lw.commands.whitelist` has a word; `srvr` is always allowed (FL-01), and so is `info`, which tells
+    /// little more.
+    fn is_allowed(&self, word: &str) -> bool {
+        ["srvr", "info"].contains(&word) || self.view.info.words.iter().any(|allowed| allowed == "*" || allowed == word)
+    }
+}
+
+impl FourLetterWords for FourLetterCommands {
+    fn answer(&self, word: [u8; 4], rest: &[u8], port: ClientPortKind) -> WordAnswer {
+        if word == TELNET_CLOSE {
+            return WordAnswer::Text(String::new());
+        }
+        let known = WORDS.iter().find(|(name, _)| **name == word);
+        if known.is_none() && &word != b"stmk" {
+            return WordAnswer::NotAWord;
+        }
+        let name = String::from_utf8_lossy(&word);
+        if !self.is_allowed(&name) {
+            let refusal = format!("{name} is not executed because it is not in the whitelist.\n");
+            return WordAnswer::Text(refusal);
+        }
+        if known.is_some() && !ALWAYS.contains(&&word) && self.view.mode() == Mode::Looking {
+            let end = if &word == b"hash" { "" } else { "\n" };
+            return WordAnswer::Text(format!("{NOT_SERVING}{end}"));
+        }
+        match (known, rest.first_chunk::<8>()) {
+            (Some(&(_, answer)), _) => {
+                let view = Arc::clone(&self.view);
+                WordAnswer::Deferred(Box::new(move || printable(answer(&view, port))))
+            }
+            (None, Some(mask)) => {
+                let mask = i64::from_be_bytes(*mask);
+                self.view.trace_mask.store(mask, Relaxed);
+                WordAnswer::Text(mask.to_string())
+            }
+            (None, None) => WordAnswer::Incomplete,
+        }
+    }
+}

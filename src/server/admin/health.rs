@@ -1,0 +1,83 @@
+//! The checks for `/livez` (should the server be restarted?) and `/readyz` (should it get clients?).
+
+use std::fmt::Write;
+
+use super::view::ServerView;
+use crate::replication::peer::Mode;
+
+/// The results of all checks of one probe.
+#[derive(Debug)]
+pub(super) struct Checks {
+    name: &'static str,
+    results: Vec<(&'static str, Result<(), String>)>,
+}
+
+impl Checks {
+    /// Should the server be restarted? `view` is `None` while the server loads its data; then it should not.
+    pub(super) fn live(view: Option<&ServerView>) -> Self {
+        let result = view.and_then(|view| view.metrics.pulse.hangs(view.clock.now().steady_ms)).map_or(Ok(()), Err);
+        Self { name: "livez", results: vec![("progress", result)] }
+    }
+
+    /// Should it get clients?
+    pub(super) fn ready(view: Option<&ServerView>) -> Self {
+        let Some(view) = view else {
+            return Self { name: "readyz", results: vec![("data", Err("the server loads its data".to_owned()))] };
+        };
+        let quorum = match view.mode() {
+            Mode::Looking => Err("the server is looking for a leader".to_owned()),
+            Mode::ReadOnly => Err("there is no quorum: only reads are answered".to_owned()),
+            Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer => Ok(()),
+        };
+        let disk = if view.metrics.pulse.disk_is_full() {
+            Err("writes wait for space on the disk".to_owned())
+        } else {
+            Ok(())
+        };
+        let mut results = Self::live(Some(view)).results;
+        results.extend([("data", Ok(())), ("quorum", quorum), ("disk", disk)]);
+        Self { name: "readyz", results }
+    }
+
+    pub(super) fn passed(&self) -> bool {
+        self.results.iter().all(|(_, result)| result.is_ok())
+    }
+
+    /// `ok`, or one line for each check, as the servers of Kubernetes print them.
+    pub(super) fn text(&self, verbose: bool) -> String {
+        if self.passed() && !verbose {
+            return "ok".to_owned();
+        }
+        let mut text = String::new();
+        for (check, result) in &self.results {
+            let _ = match result {
+                Ok(()) => writeln!(text, "[+]{check} ok"),
+                Err(why) => writeln!(text, "[-]{check} failed: {why}"),
+            };
+        }
+        let _ = writeln!(text, "{} check {}", self.name, if self.passed() { "passed" } else { "failed" });
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::member_view;
+    use super::*;
+
+    #[test]
+    fn a_member_that_loads_or_looks_for_a_leader_lives_and_is_not_ready() {
+        let looking = member_view(Mode::Looking, None);
+        looking.metrics.pulse.beat(looking.clock.now().steady_ms, 0, 0);
+        let text = "[+]progress ok\n[+]data ok\n[-]quorum failed: the server is looking for a leader\n[+]disk ok\n\
+                    readyz check failed\n";
+        assert_eq!(
+            (Checks::live(Some(&looking)).text(false), Checks::ready(Some(&looking)).text(false)),
+            ("ok".into(), text.into())
+        );
+        assert!(Checks::live(None).passed() && !Checks::ready(None).passed());
+        let follower = member_view(Mode::Follower, None);
+        follower.metrics.pulse.beat(follower.clock.now().steady_ms, 0, 0);
+        assert_eq!(Checks::ready(Some(&follower)).text(true).lines().last(), Some("readyz check passed"));
+    }
+}

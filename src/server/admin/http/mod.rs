@@ -1,0 +1,96 @@
+//! Reports over HTTP: the commands of the admin server (ops-surface.md 3), and metrics for Prometheus.
+
+mod backups;
+mod commands;
+mod connection_slots;
+mod console;
+mod content;
+mod downloads;
+mod port;
+mod probes;
+mod server;
+mod shed;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::body::Incoming;
+use hyper::{Method, Request, Response, StatusCode};
+
+pub use backups::{BackupError, BackupService, StoredSnapshot, StoredTxns, TakenSnapshot};
+pub use content::FilePart;
+pub use server::{AdminRules, AdminServer};
+
+use self::content::Content;
+use self::port::{Caller, HttpHandler, HttpPort, not_allowed, not_found, reply};
+use super::monitor::scrape;
+use super::view::ServerView;
+use crate::security::TlsMode;
+
+/// The server cannot listen on an HTTP port.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot listen for HTTP on {address}: {source}")]
+pub struct HttpError {
+    /// The configured address, `host:port`.
+    pub address: String,
+    /// The system's error.
+    #[source]
+    pub source: io::Error,
+}
+
+/// How long a client of the metrics port may be silent, as in Apache.
+const METRICS_IDLE: Duration = Duration::from_secs(30);
+
+/// The port from which Prometheus reads metrics.
+#[derive(Debug)]
+pub struct MetricsServer {
+    port: HttpPort,
+}
+
+impl MetricsServer {
+    /// Opens the port at `address`, `host:port`. `tls_mode` says whether it accepts HTTP, HTTPS or both.
+    ///
+    /// # Errors
+    /// If the port cannot be opened.
+    pub fn open(address: String, tls_mode: TlsMode) -> Result<Self, HttpError> {
+        match HttpPort::open(&address, tls_mode, METRICS_IDLE) {
+            Ok(port) => Ok(Self { port }),
+            Err(source) => Err(HttpError { address, source }),
+        }
+    }
+
+    /// Starts to answer requests, with the data of `view`.
+    ///
+    /// # Errors
+    /// The system cannot start a thread.
+    pub fn serve(self, view: ServerView) -> io::Result<()> {
+        let address = self.port.address()?;
+        self.port.serve("metrics-http", Arc::new(Metrics { view }))?;
+        tracing::info!(%address, "metrics for Prometheus at /metrics");
+        Ok(())
+    }
+}
+
+struct Metrics {
+    view: ServerView,
+}
+
+impl HttpHandler for Metrics {
+    async fn answer(&self, request: Request<Incoming>, _: Caller) -> Response<Content> {
+        const KIND: &str = "text/plain; version=0.0.4; charset=utf-8";
+        if request.method() == Method::TRACE {
+            return reply(StatusCode::FORBIDDEN, None, "");
+        }
+        if request.uri().path() != "/metrics" {
+            return not_found();
+        }
+        if ![Method::GET, Method::HEAD, Method::POST].contains(request.method()) {
+            return not_allowed("GET, HEAD, POST");
+        }
+        let query = request.uri().query().unwrap_or_default();
+        let wanted = form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| key == "name[]");
+        let wanted: Vec<_> = wanted.map(|(_, name)| name.into_owned()).collect();
+        reply(StatusCode::OK, Some(KIND), scrape(&self.view, &wanted))
+    }
+}

@@ -1,0 +1,287 @@
+//! A port that answers HTTP/1.1 requests, with its own thread.
+//!
+//! Callers cannot use up the server's resources: the number of connections and the size of headers are limited, bodies are read
+//! only for commands that have one, and a connection is closed after the idle timeout. All commands run on this one thread, one
+//! after the other.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::thread;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue, STRICT_TRANSPORT_SECURITY};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{HeaderMap, Request, Response, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use rustix::process::setpriority_process;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Runtime;
+use tokio::time::{Sleep, sleep, timeout};
+
+use super::connection_slots::{BusySlot, ConnectionSlot, ConnectionSlots};
+use super::content::Content;
+use crate::net::{DescriptorReserve, PortKind};
+use crate::security::{Stream, TlsMode};
+use crate::sockets::listen::listen_on;
+
+/// How many connections can wait to be accepted.
+const BACKLOG: i32 = 128;
+/// The maximum size of a request without its body, bytes.
+const HEAD_BYTES_MAX: usize = 16 * 1024;
+/// The threads that read files for downloads.
+const BLOCKING_THREADS: usize = 4;
+/// The priority of these threads. On a busy machine they get about a tenth of the processor time of other threads.
+const NICENESS: i32 = 10;
+/// How long to wait after an accept error: mostly, the process has no file descriptor left.
+const EXHAUSTED_WAIT: Duration = Duration::from_millis(50);
+
+/// Tells browsers to use only HTTPS for a day, as Apache's Jetty does.
+const USE_ONLY_HTTPS: HeaderValue = HeaderValue::from_static("max-age=86400; includeSubDomains");
+
+/// The sender of a request.
+#[derive(Clone, Debug)]
+pub(super) struct Caller {
+    /// The address of the connection.
+    pub(super) from: SocketAddr,
+    /// Whether the caller is on this machine.
+    pub(super) is_local: bool,
+    /// The subject of the caller's certificate, if it is trusted.
+    pub(super) subject: Option<String>,
+    /// The address for `Authorization: ip`. `None` if a proxy has sent an invalid one.
+    pub(super) ip: Option<IpAddr>,
+}
+
+impl Caller {
+    /// Takes the caller's address from the header `X-Forwarded-For`, if a reverse proxy has set it. Only the last address in
+    /// the last such header is from the proxy itself. The caller can have invented all others.
+    pub(super) fn behind_proxy(self, headers: &HeaderMap) -> Self {
+        let Some(header) = headers.get_all("x-forwarded-for").iter().next_back() else { return self };
+        let last = header.to_str().ok().and_then(|header| header.rsplit(',').next());
+        let ip = last.and_then(|address| address.trim().parse::<IpAddr>().ok()).map(|ip| ip.to_canonical());
+        Self { is_local: self.is_local && ip.is_some_and(|ip| ip.is_loopback()), ip, ..self }
+    }
+}
+
+/// Answers HTTP requests.
+pub(super) trait HttpHandler: Send + Sync + 'static {
+    /// Is called for each new connection. Returns the subject of its certificate, if that is trusted.
+    fn on_connect(&self, _stream: &Stream) -> impl Future<Output = Option<String>> + Send {
+        async { None }
+    }
+
+    /// Answers one request.
+    fn answer(&self, request: Request<Incoming>, caller: Caller) -> impl Future<Output = Response<Content>> + Send;
+}
+
+/// An open port that does not answer requests yet.
+#[derive(Debug)]
+pub(super) struct HttpPort {
+    runtime: Runtime,
+    listener: TcpListener,
+    tls_mode: TlsMode,
+    idle: Duration,
+}
+
+impl HttpPort {
+    /// Opens the port at `address`, `host:port`. `tls_mode` says whether it accepts HTTP, HTTPS or both.
+    ///
+    /// # Errors
+    /// The port cannot be opened.
+    pub(super) fn open(address: &str, tls_mode: TlsMode, idle: Duration) -> io::Result<Self> {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.enable_all().max_blocking_threads(BLOCKING_THREADS).on_thread_start(lower_priority);
+        let runtime = builder.build()?;
+        let listener = runtime.block_on(listen_on(address, BACKLOG))?;
+        Ok(Self { runtime, listener, tls_mode, idle })
+    }
+
+    /// The address of the port.
+    pub(super) fn address(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
+    }
+
+    /// Starts to answer requests, in a thread called `name`.
+    ///
+    /// # Errors
+    /// The system cannot start a thread.
+    pub(super) fn serve(self, name: &str, handler: Arc<impl HttpHandler>) -> io::Result<()> {
+        let Self { runtime, listener, tls_mode, idle } = self;
+        let serve = move || runtime.block_on(accept(&listener, &Arc::new(tls_mode), idle, &handler));
+        thread::Builder::new().name(name.to_owned()).spawn(serve).map(drop)
+    }
+}
+
+fn lower_priority() {
+    if let Err(error) = setpriority_process(None, NICENESS) {
+        tracing::debug!(%error, "cannot lower the priority of a thread of an HTTP port");
+    }
+}
+
+async fn accept(listener: &TcpListener, tls_mode: &Arc<TlsMode>, idle: Duration, handler: &Arc<impl HttpHandler>) {
+    let slots = Arc::<ConnectionSlots>::default();
+    let mut descriptors = DescriptorReserve::new(PortKind::Http);
+    loop {
+        match listener.accept().await {
+            Ok((socket, _)) if !descriptors.admits(&socket) => {}
+            Ok((socket, from)) => {
+                let from = SocketAddr::new(from.ip().to_canonical(), from.port());
+                let slot = slots.take().await;
+                let (tls_mode, handler) = (Arc::clone(tls_mode), Arc::clone(handler));
+                tokio::spawn(async move {
+                    tokio::select! {
+                        () = serve_connection(&tls_mode, socket, from, idle, &slot, &handler) => {}
+                        () = slot.must_close() => tracing::debug!(%from, "closed an idle HTTP connection for a new one"),
+                    }
+                });
+            }
+            Err(error) => {
+                if !descriptors.log_if_shortage(&error) {
+                    tracing::debug!(%error, "cannot accept an HTTP connection");
+                }
+                sleep(EXHAUSTED_WAIT).await;
+            }
+        }
+    }
+}
+
+/// Answers all requests of one connection.
+async fn serve_connection(
+    tls_mode: &TlsMode,
+    socket: TcpStream,
+    from: SocketAddr,
+    idle: Duration,
+    slot: &Arc<ConnectionSlot>,
+    handler: &Arc<impl HttpHandler>,
+) {
+    let is_local = is_local(&socket, from);
+    let stream = match accept_tls(tls_mode, socket, idle).await {
+        Ok(stream) => stream,
+        Err(error) => return tracing::debug!(%from, %error, "an HTTP connection failed before its first request"),
+    };
+    let (caller, is_secure) = (
+        Caller { from, is_local, subject: handler.on_connect(&stream).await, ip: Some(from.ip()) },
+        stream.is_secure(),
+    );
+    let answer = service_fn(|request| {
+        let (handler, caller, busy) = (Arc::clone(handler), caller.clone(), slot.mark_busy());
+        async move {
+            let mut response = handler.answer(request, caller).await;
+            if is_secure {
+                response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, USE_ONLY_HTTPS);
+            }
+            Ok::<_, std::convert::Infallible>(response.map(|content| Answer { content, _busy: busy }))
+        }
+    });
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(idle)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(IdleTimeoutStream { stream, idle, waiting: None }), answer);
+    if let Err(error) = connection.await {
+        tracing::debug!(%from, %error, "an HTTP connection failed");
+    }
+}
+
+/// Makes the TLS handshake if there is one. The idle timeout also limits this time.
+async fn accept_tls(tls_mode: &TlsMode, socket: TcpStream, idle: Duration) -> io::Result<Stream> {
+    timeout(idle, tls_mode.open(socket)).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+}
+
+/// Whether both ends of a connection are on this machine.
+fn is_local(socket: &TcpStream, from: SocketAddr) -> bool {
+    from.ip().is_loopback() || socket.local_addr().is_ok_and(|own| own.ip().to_canonical() == from.ip())
+}
+
+/// A connection that fails if the client does not read the answer for the length of the idle timeout.
+struct IdleTimeoutStream {
+    stream: Stream,
+    idle: Duration,
+    waiting: Option<Pin<Box<Sleep>>>,
+}
+
+impl IdleTimeoutStream {
+    fn limit_wait<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        if written.is_ready() {
+            self.waiting = None;
+            return written;
+        }
+        let waiting = self.waiting.get_or_insert_with(|| Box::pin(sleep(self.idle)));
+        waiting.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+    }
+}
+
+impl AsyncRead for IdleTimeoutStream {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for IdleTimeoutStream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        self.limit_wait(cx, written)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let written = Pin::new(&mut self.stream).poll_flush(cx);
+        self.limit_wait(cx, written)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let written = Pin::new(&mut self.stream).poll_shutdown(cx);
+        self.limit_wait(cx, written)
+    }
+}
+
+/// The body of an answer. Until all of it was sent, the connection counts as busy and keeps its slot.
+struct Answer {
+    content: Content,
+    _busy: BusySlot,
+}
+
+impl Body for Answer {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        Pin::new(&mut self.content).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.content.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.content.size_hint()
+    }
+}
+
+/// An answer with an optional content type.
+pub(super) fn reply(status: StatusCode, kind: Option<&'static str>, bytes: impl Into<Bytes>) -> Response<Content> {
+    let bytes = bytes.into();
+    let mut response = Response::new(Content::Bytes((!bytes.is_empty()).then_some(bytes)));
+    *response.status_mut() = status;
+    if let Some(kind) = kind {
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    }
+    response
+}
+
+/// The answer for an unknown path.
+pub(super) fn not_found() -> Response<Content> {
+    reply(StatusCode::NOT_FOUND, Some("text/plain;charset=utf-8"), "Not Found\n")
+}
+
+/// The answer for a wrong method. `methods` lists the allowed ones.
+pub(super) fn not_allowed(methods: &'static str) -> Response<Content> {
+    let mut response = reply(StatusCode::METHOD_NOT_ALLOWED, None, "");
+    response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
+    response
+}

@@ -1,0 +1,239 @@
+//! `srvr`, `stat`, `conf`, `dirs`, `hash`, and their JSON forms.
+
+use std::fmt::Write;
+use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::UNIX_EPOCH;
+
+use super::VERSION;
+use super::connections::{self, short_line};
+use super::json::{Fields, Json, field};
+use super::monitor::{outstanding, uptime_ms};
+use super::view::{EnsembleInfo, ServerView, directory_bytes};
+use crate::config::ServerAddress;
+use crate::database::pipeline::ClientPortKind;
+use crate::database::storage::snapshot_files::SnapshotFile;
+use crate::metrics::{format_java_rounded, round_to_4_decimals};
+use crate::replication::peer::{Mode, PeerCounters};
+use crate::replication::zab::Ensemble;
+use crate::wire::ids::Zxid;
+use crate::wire::txn::TxnDigest;
+
+pub(super) fn srvr(view: &ServerView) -> String {
+    let mut out = format!("Zookeeper version: {VERSION}\n");
+    put_read_only(view, &mut out);
+    put_status(view, &mut out);
+    out
+}
+
+pub(super) fn stat(view: &ServerView, port: ClientPortKind) -> String {
+    let mut out = format!("Zookeeper version: {VERSION}\n");
+    put_read_only(view, &mut out);
+    out.push_str("Clients:\n");
+    for connection in view.connections.at(port) {
+        let _ = writeln!(out, "{})", short_line(&connection.info()));
+    }
+    out.push('\n');
+    put_status(view, &mut out);
+    out
+}
+
+fn put_read_only(view: &ServerView, out: &mut String) {
+    if view.mode() == Mode::ReadOnly {
+        out.push_str("READ-ONLY mode; serving only read-only clients\n");
+    }
+}
+
+fn put_status(view: &ServerView, out: &mut String) {
+    let (statistics, latency) = (&view.statistics, view.statistics.latency());
+    let (zxid, znodes) = {
+        let database = view.database.read();
+        (database.last_zxid(), database.tree().len())
+    };
+    let mean = format_java_rounded(latency.mean_ms);
+    let _ = writeln!(out, "Latency min/avg/max: {}/{mean}/{}", latency.min_ms, latency.max_ms);
+    let _ = writeln!(out, "Received: {}", statistics.packets_received());
+    let _ = writeln!(out, "Sent: {}", statistics.packets_sent());
+    let _ = writeln!(out, "Connections: {}", view.connections.len());
+    let _ = writeln!(out, "Outstanding: {}", outstanding(view));
+    let _ = writeln!(out, "Zxid: {zxid}");
+    let mode = view.mode();
+    let _ = writeln!(out, "Mode: {}", mode.name());
+    // Apache counts the root twice, because it has two names: the empty path and /.
+    let _ = writeln!(out, "Node count: {}", znodes + 1);
+    if mode == Mode::Leader {
+        let [last, min, max] = proposal_bytes(&view.owner.report());
+        let _ = writeln!(out, "Proposal sizes last/min/max: {last}/{min}/{max}");
+    }
+}
+
+/// `server_stats`.
+pub(super) fn server_stats(view: &ServerView) -> Fields {
+    let mode = view.mode();
+    let (zxid, znodes) = {
+        let database = view.database.read();
+        (database.last_zxid(), database.tree().len())
+    };
+    let (last, min, max) = view.statistics.response_bytes();
+    let mut fields = vec![
+        field("version", VERSION),
+        field("read_only", mode == Mode::ReadOnly),
+        field("server_stats", statistics(view, mode, zxid)),
+        field("client_response", buffer_sizes([last, min, max])),
+    ];
+    if mode == Mode::Leader {
+        fields.push(field("proposal_stats", buffer_sizes(proposal_bytes(&view.owner.report()))));
+    }
+    fields.push(field("node_count", znodes + 1));
+    fields
+}
+
+/// `stats`.
+pub(super) fn stats(view: &ServerView) -> Fields {
+    let mut fields = server_stats(view);
+    fields.extend(connections::fields(view, false));
+    fields
+}
+
+fn statistics(view: &ServerView, mode: Mode, zxid: Zxid) -> Fields {
+    let (statistics, latency) = (&view.statistics, view.statistics.latency());
+    let (last, min, max) = statistics.response_bytes();
+    vec![
+        field("packets_sent", statistics.packets_sent()),
+        field("packets_received", statistics.packets_received()),
+        field("fsync_threshold_exceed_count", statistics.slow_flushes.load(Relaxed)),
+        field("client_response_stats", buffer_sizes([last, min, max])),
+        field("data_dir_size", directory_bytes(&view.info.snapshot_dir)),
+        field("log_dir_size", directory_bytes(&view.info.log_dir)),
+        field("provider_null", false),
+        field("last_processed_zxid", zxid.0),
+        field("outstanding_requests", outstanding(view)),
+        field("server_state", mode.name()),
+        field("avg_latency", Json::Real(round_to_4_decimals(latency.mean_ms))),
+        field("max_latency", latency.max_ms),
+        field("min_latency", latency.min_ms),
+        field("num_alive_client_connections", view.connections.len()),
+        field("uptime", uptime_ms(view)),
+        field("auth_failed_count", statistics.auth_failed.load(Relaxed)),
+        field("non_mtlsremote_conn_count", view.connections.plain_remote.load(Relaxed)),
+        field("non_mtlslocal_conn_count", view.connections.plain_local.load(Relaxed)),
+    ]
+}
+
+fn buffer_sizes([last, min, max]: [i64; 3]) -> Fields {
+    vec![field("last_buffer_size", last), field("min_buffer_size", min), field("max_buffer_size", max)]
+}
+
+/// `configuration`. Unlike `conf`, it does not show the ensemble.
+pub(super) fn configuration(view: &ServerView) -> Fields {
+    let info = &view.info;
+    let (min_ms, max_ms) = info.session_timeouts_ms;
+    vec![
+        field("client_port", view.client_port.load(Relaxed)),
+        field("data_dir", info.snapshot_dir.display().to_string()),
+        field("data_log_dir", info.log_dir.display().to_string()),
+        field("tick_time", info.tick_ms),
+        field("max_client_cnxns", info.connections_per_address_max),
+        field("min_session_timeout", min_ms),
+        field("max_session_timeout", max_ms),
+        field("server_id", i64::from(info.ensemble.as_ref().map_or(0, |ensemble| ensemble.me.0))),
+        field("client_port_listen_backlog", info.backlog),
+    ]
+}
+
+/// The sizes of the last, the smallest and the largest proposal, bytes; -1 before the first proposal.
+pub(super) fn proposal_bytes(report: &PeerCounters) -> [i64; 3] {
+    let known = report.proposal_bytes.map(|(last, min, max)| [last, min, max].map(|bytes| bytes as i64));
+    known.unwrap_or([-1; 3])
+}
+
+pub(super) fn conf(view: &ServerView) -> String {
+    let info = &view.info;
+    let (min_ms, max_ms) = info.session_timeouts_ms;
+    let (snapshots, logs) = (directory_bytes(&info.snapshot_dir), directory_bytes(&info.log_dir));
+    let me = info.ensemble.as_ref().map_or(0, |ensemble| ensemble.me.0);
+    let mut out = format!(
+        "clientPort={}\nsecureClientPort={}\ndataDir={}\ndataDirSize={snapshots}\ndataLogDir={}\ndataLogSize={logs}\n\
+         tickTime={}\nmaxClientCnxns={}\nminSessionTimeout={min_ms}\nmaxSessionTimeout={max_ms}\n\
+         clientPortListenBacklog={}\nserverId={me}\n",
+        view.client_port.load(Relaxed),
+        info.secure_client_port,
+        info.snapshot_dir.display(),
+        info.log_dir.display(),
+        info.tick_ms,
+        info.connections_per_address_max,
+        info.backlog,
+    );
+    let role_status = view.role_status.read();
+    if let (Some(ensemble), Some(membership)) = (&info.ensemble, &role_status.membership) {
+        put_ensemble(ensemble, membership.committed(), &mut out);
+        if role_status.mode != Mode::ReadOnly {
+            let _ = write!(out, "membership: \n{}", membership.committed());
+        }
+    }
+    out
+}
+
+/// Adds the lines that only members of an ensemble have.
+fn put_ensemble(info: &EnsembleInfo, members: &Ensemble, out: &mut String) {
+    let own = members.server(info.me);
+    let ports = |port: fn(&ServerAddress) -> u16| {
+        let ports = own.iter().flat_map(|own| &own.addresses).map(|address| port(address).to_string());
+        ports.collect::<Vec<_>>().join("|")
+    };
+    let observes = u8::from(members.is_observer(info.me));
+    let _ = write!(
+        out,
+        "initLimit={}\nsyncLimit={}\nelectionAlg=3\nelectionPort={}\nquorumPort={}\npeerType={observes}\n",
+        info.init_limit,
+        info.sync_limit,
+        ports(|own| own.election_port),
+        ports(|own| own.quorum_port),
+    );
+}
+
+pub(super) fn dirs(view: &ServerView) -> String {
+    let (snapshots, logs) = (directory_bytes(&view.info.snapshot_dir), directory_bytes(&view.info.log_dir));
+    format!("datadir_size: {snapshots}\nlogdir_size: {logs}\n")
+}
+
+/// `dirs`, as JSON.
+pub(super) fn directories(view: &ServerView) -> Fields {
+    let (snapshots, logs) = (directory_bytes(&view.info.snapshot_dir), directory_bytes(&view.info.log_dir));
+    vec![field("datadir_size", snapshots), field("logdir_size", logs)]
+}
+
+/// `last_snapshot`: zxid and time, in seconds, of the newest snapshot file.
+pub(super) fn last_snapshot(view: &ServerView) -> Fields {
+    let newest = newest_snapshot(&view.info.snapshot_dir);
+    let zxid = newest.map_or(-1, |(zxid, _)| zxid.0);
+    vec![field("zxid", format!("{zxid:x}")), field("timestamp", newest.map_or(-1, |(_, seconds)| seconds))]
+}
+
+fn newest_snapshot(dir: &Path) -> Option<(Zxid, i64)> {
+    let files = std::fs::read_dir(dir).ok()?.flatten();
+    let snapshots = files.filter_map(|entry| Some((SnapshotFile::parse(entry.file_name().to_str()?)?.zxid, entry)));
+    let (zxid, entry) = snapshots.max_by_key(|(zxid, _)| *zxid)?;
+    let written = entry.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
+    Some((zxid, i64::try_from(written.as_secs()).ok()?))
+}
+
+/// `hash`, as JSON: the recent digests of the tree.
+pub(super) fn digests(view: &ServerView) -> Fields {
+    let database = view.database.read();
+    let object = |sample: crate::database::pipeline::DigestSample| {
+        Json::Object(vec![
+            field("zxid", sample.zxid.0),
+            field("digest", sample.digest as i64),
+            field("digest_version", i64::from(TxnDigest::VERSION)),
+        ])
+    };
+    vec![field("digests", database.digests().samples().map(object).collect::<Json>())]
+}
+
+pub(super) fn hash(view: &ServerView) -> String {
+    let database = view.database.read();
+    let line =
+        |sample: crate::database::pipeline::DigestSample| format!("{:x}: {}\n", sample.zxid.0, sample.digest as i64);
+    database.digests().samples().map(line).collect()
+}

@@ -1,0 +1,259 @@
+//! The command `top`: the clients with most requests, the largest znodes, and the slowest requests.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, HashMap};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::connections::socket_address;
+use super::json::{Fields, Json, field};
+use super::view::ServerView;
+use crate::database::pipeline::{ClientConnection, ConnectionInfo, SlowRequest, Stage};
+use crate::wire::ids::{ConnectionId, SessionId};
+
+/// The most rows of each list.
+const ROWS_MAX: usize = 20;
+/// While the tree is searched, writes can go on after each batch of so many znodes.
+const ZNODES_AT_ONCE: usize = 20_000;
+/// The result of a search of the tree is used again for this time, ms.
+const TREE_AGE_MAX_MS: u64 = 60_000;
+/// The rates of clients are computed from two calls of `top`, if there is at most this time between them, ms.
+const CLIENTS_AGE_MAX_MS: u64 = 60_000;
+/// If there is less time between two calls, the second one returns the rates of the first, ms.
+const CLIENTS_AGE_MIN_MS: u64 = 900;
+
+/// Data that `top` keeps from one call to the next.
+#[derive(Debug, Default)]
+pub struct TopState {
+    clients: Mutex<Option<ClientCounts>>,
+    tree: Mutex<Option<(u64, Arc<LargeZnodes>)>>,
+}
+
+#[derive(Debug)]
+struct ClientCounts {
+    at_ms: u64,
+    requests: HashMap<ConnectionId, (u64, u64)>,
+    busiest: Vec<Json>,
+}
+
+#[derive(Debug, Default)]
+struct LargeZnodes {
+    largest: Vec<(u64, String)>,
+    children: Vec<(u64, String)>,
+}
+
+pub(super) fn top(view: &ServerView) -> Fields {
+    let now_ms = view.clock.now().steady_ms;
+    let connections = view.connections.all();
+    let busy = view.statistics.activity.busy_paths(ROWS_MAX, now_ms);
+    let paths = |rows: Vec<(String, f64, f64)>| {
+        let row = |(path, requests, bytes): (String, f64, f64)| {
+            object(vec![
+                field("path", path),
+                field("requests", requests.round() as u64),
+                field("bytes", bytes.round() as u64),
+            ])
+        };
+        rows.into_iter().map(row).collect::<Json>()
+    };
+    let tree = large_znodes(view, now_ms);
+    let sizes = |name: &str, rows: &[(u64, String)]| {
+        rows.iter().map(|(size, path)| object(vec![field("path", &**path), field(name, *size)])).collect::<Json>()
+    };
+    vec![
+        field("clients", busiest_clients(view, &connections, now_ms)),
+        field("paths", paths(busy.paths)),
+        field("prefixes", paths(busy.prefixes)),
+        field("slow", slow_requests(view)),
+        field("largest", sizes("bytes", &tree.largest)),
+        field("children", sizes("children", &tree.children)),
+        field("watches", most_watches(view)),
+        field("ephemerals", most_ephemerals(view, &connections)),
+        field("connections", most_connections(&connections)),
+    ]
+}
+
+const fn object(fields: Fields) -> Json {
+    Json::Object(fields)
+}
+
+/// The address, the session and the user of a client.
+fn client(view: &ServerView, connection: &ClientConnection, info: &ConnectionInfo) -> Fields {
+    let identities = connection.lock().identities().to_vec();
+    let database = view.database.read();
+    let users =
+        identities.iter().filter(|identity| &*identity.scheme != "ip").map(|identity| database.auth().user(identity));
+    let mut fields = vec![field("address", socket_address(info.address))];
+    if let Some(session) = info.session {
+        fields.push(field("session", format!("{session:?}")));
+    }
+    if let Some(user) = users.into_iter().find(|user| !user.is_empty()) {
+        fields.push(field("user", user));
+    }
+    fields
+}
+
+fn busiest_clients(view: &ServerView, connections: &[Arc<ClientConnection>], now_ms: u64) -> Json {
+    let mut state = view.top.clients.lock();
+    if let Some(known) = &*state
+        && now_ms.saturating_sub(known.at_ms) < CLIENTS_AGE_MIN_MS
+    {
+        return known.busiest.iter().cloned().collect();
+    }
+    let before = state.take().filter(|before| now_ms.saturating_sub(before.at_ms) < CLIENTS_AGE_MAX_MS);
+    let wall_ms = view.clock.now().wall_ms;
+    let mut requests = HashMap::with_capacity(connections.len());
+    let mut busiest = BinaryHeap::with_capacity(ROWS_MAX + 1);
+    for (at, connection) in connections.iter().enumerate() {
+        let info = connection.info();
+        let counts = (info.statistics.received, info.statistics.sum_latency_ms);
+        requests.insert(connection.id, counts);
+        let known = before.as_ref().and_then(|before| Some((before.requests.get(&connection.id)?, before.at_ms)));
+        // A client that was not there at the last call: use its mean since it connected.
+        let (since, ms) = match known {
+            Some((since, at_ms)) => (*since, now_ms - at_ms),
+            None => ((0, 0), u64::try_from(wall_ms - info.established_ms).unwrap_or_default().max(1000)),
+        };
+        let (count, latency_ms) = (counts.0.saturating_sub(since.0), counts.1.saturating_sub(since.1));
+        let Some(mean_ms) = latency_ms.checked_div(count) else { continue };
+        busiest.push(Reverse((count * 1000 / ms.max(1), mean_ms, at)));
+        if busiest.len() > ROWS_MAX {
+            busiest.pop();
+        }
+    }
+    let row = |Reverse((rate, latency_ms, at)): &Reverse<(u64, u64, usize)>| {
+        let connection = &connections[*at];
+        let mut fields = client(view, connection, &connection.info());
+        fields.extend([field("requests", *rate), field("latency_ms", *latency_ms)]);
+        object(fields)
+    };
+    let busiest: Vec<_> = busiest.into_sorted_vec().iter().map(row).collect();
+    *state = Some(ClientCounts { at_ms: now_ms, requests, busiest: busiest.clone() });
+    busiest.into_iter().collect()
+}
+
+fn slow_requests(view: &ServerView) -> Json {
+    let now = view.clock.now();
+    let wall_ms = |at_ms: u64| now.wall_ms - i64::try_from(now.steady_ms.saturating_sub(at_ms)).unwrap_or_default();
+    let requests = view.statistics.activity.slow().into_iter().take(ROWS_MAX);
+    requests.map(|request| slow_request(wall_ms(request.at_ms), request)).collect()
+}
+
+fn slow_request(wall_ms: i64, request: SlowRequest) -> Json {
+    let stage = match request.stage {
+        Stage::Queue => "waiting behind other requests",
+        Stage::Log => "flushing the transaction log",
+        Stage::Quorum => "waiting for other servers",
+    };
+    let mut fields = vec![
+        field("time_ms", wall_ms),
+        field("operation", format!("{:?}", request.op)),
+        field("address", socket_address(request.client)),
+        field("session", format!("{:?}", request.session)),
+        field("ms", request.took_ms),
+        field("stage", stage),
+    ];
+    fields.extend(request.path.map(|path| field("path", path)));
+    object(fields)
+}
+
+/// Searches the tree for the largest znodes and the longest lists of children.
+fn large_znodes(view: &ServerView, now_ms: u64) -> Arc<LargeZnodes> {
+    let mut known = view.top.tree.lock();
+    if let Some((at_ms, znodes)) = &*known
+        && now_ms.saturating_sub(*at_ms) < TREE_AGE_MAX_MS
+    {
+        return Arc::clone(znodes);
+    }
+    let (mut largest, mut children) = (Largest::default(), Largest::default());
+    let mut next = Some(0);
+    while let Some(from) = next {
+        next = view.database.read().tree().scan(from, ZNODES_AT_ONCE, |znode| {
+            largest.add(znode.data().map_or(0, <[u8]>::len) as u64, || znode.path());
+            children.add(znode.num_children().into(), || znode.path());
+        });
+    }
+    let znodes = Arc::new(LargeZnodes { largest: largest.sorted(), children: children.sorted() });
+    *known = Some((now_ms, Arc::clone(&znodes)));
+    znodes
+}
+
+/// Keeps the largest of many sizes, with their paths.
+#[derive(Default)]
+struct Largest(BinaryHeap<Reverse<(u64, String)>>);
+
+impl Largest {
+    fn add(&mut self, size: u64, path: impl FnOnce() -> String) {
+        let is_full = self.0.len() == ROWS_MAX;
+        if size == 0 || is_full && self.0.peek().is_some_and(|Reverse((least, _))| size <= *least) {
+            return;
+        }
+        if is_full {
+            self.0.pop();
+        }
+        self.0.push(Reverse((size, path())));
+    }
+
+    fn sorted(self) -> Vec<(u64, String)> {
+        self.0.into_sorted_vec().into_iter().map(|Reverse(entry)| entry).collect()
+    }
+}
+
+fn most_watches(view: &ServerView) -> Json {
+    let database = view.database.read();
+    let most = database.with_watches(|watches| watches.most(ROWS_MAX));
+    let rows: Vec<_> =
+        most.into_iter().filter_map(|(watcher, count)| Some((database.watcher(watcher)?, count))).collect();
+    drop(database);
+    let row = |(connection, count): (Arc<ClientConnection>, usize)| {
+        let mut fields = client(view, &connection, &connection.info());
+        fields.push(field("count", count));
+        object(fields)
+    };
+    rows.into_iter().map(row).collect()
+}
+
+fn most_ephemerals(view: &ServerView, connections: &[Arc<ClientConnection>]) -> Json {
+    let most = view.database.read().tree().most_ephemerals(ROWS_MAX);
+    let wanted: HashMap<SessionId, usize> = most.iter().copied().collect();
+    let infos = connections.iter().map(|connection| connection.info());
+    let here: HashMap<_, _> =
+        infos.filter_map(|info| Some((info.session.filter(|id| wanted.contains_key(id))?, info.address))).collect();
+    let row = |(session, count): (SessionId, usize)| {
+        let mut fields = vec![field("session", format!("{session:?}")), field("count", count)];
+        // A client that is connected to another server has no address here.
+        fields.extend(here.get(&session).map(|address| field("address", socket_address(*address))));
+        object(fields)
+    };
+    most.into_iter().map(row).collect()
+}
+
+/// Connections by address: a client that leaks sessions has many.
+fn most_connections(connections: &[Arc<ClientConnection>]) -> Json {
+    let mut by_address = BTreeMap::new();
+    for connection in connections {
+        *by_address.entry(connection.address().ip()).or_insert(0usize) += 1;
+    }
+    let mut most: Vec<_> = by_address.into_iter().collect();
+    most.sort_by_key(|(_, count)| Reverse(*count));
+    let row = |(address, count): (std::net::IpAddr, usize)| {
+        object(vec![field("address", address.to_string()), field("count", count)])
+    };
+    most.into_iter().take(ROWS_MAX).map(row).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_largest_are_kept() {
+        let mut largest = Largest::default();
+        for size in (0..1000).map(|n| n * 7919 % 1000) {
+            largest.add(size, || format!("/{size}"));
+        }
+        let sorted = largest.sorted();
+        assert_eq!((sorted.len(), &*sorted[0].1, sorted[19].0), (ROWS_MAX, "/999", 980));
+    }
+}

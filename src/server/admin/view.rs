@@ -1,0 +1,140 @@
+//! The data from which reports are made.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, AtomicI64};
+
+use parking_lot::RwLock;
+
+use super::history::History;
+use super::top::TopState;
+use crate::config::ClientAddress;
+use crate::database::pipeline::{ServerStatistics, SharedDatabase};
+use crate::metrics::Metrics;
+use crate::net::{Clock, Connections, Throttles};
+use crate::replication::peer::{ExpirySets, Mode, PeerCounters, RoleStatus};
+use crate::security::Tls;
+use crate::wire::ids::Sid;
+
+/// Configuration and start time, which do not change while the server runs.
+#[derive(Clone, Debug)]
+pub struct ServerInfo {
+    /// `clientPort` and `clientPortAddress`, if the configuration has them.
+    pub client_address: Option<ClientAddress>,
+    /// `clientPortListenBacklog`.
+    pub backlog: i32,
+    /// `secureClientPort`; -1 if there is none.
+    pub secure_client_port: i32,
+    /// `dataDir/version-2`.
+    pub snapshot_dir: PathBuf,
+    /// `dataLogDir/version-2`.
+    pub log_dir: PathBuf,
+    /// `tickTime`, ms.
+    pub tick_ms: u64,
+    /// `maxClientCnxns`.
+    pub connections_per_address_max: usize,
+    /// Shortest and longest session timeout, ms.
+    pub session_timeouts_ms: (i32, i32),
+    /// When the server started, steady clock, ms.
+    pub started_ms: u64,
+    /// `4lw.commands.whitelist`.
+    pub words: Vec<String>,
+    /// `metricsProvider.*`, if Prometheus is the provider.
+    pub prometheus: Option<PrometheusInfo>,
+    /// `nio.sessionlessCnxnTimeout`, ms.
+    pub sessionless_ms: u64,
+    /// The text of the configuration file without secrets.
+    pub configuration: String,
+    /// The settings that are Java system properties in Apache, without secrets.
+    pub properties: Vec<(String, String)>,
+    /// The settings of an ensemble; `None` for a standalone server.
+    pub ensemble: Option<EnsembleInfo>,
+}
+
+/// Settings of the metrics for Prometheus.
+#[derive(Clone, Copy, Debug)]
+pub struct PrometheusInfo {
+    /// `metricsProvider.exportJvmInfo`: whether there are metrics of the process.
+    pub process: bool,
+}
+
+/// The settings of an ensemble that do not change while the server runs. The members may change.
+#[derive(Clone, Debug)]
+pub struct EnsembleInfo {
+    /// `myid`.
+    pub me: Sid,
+    /// `initLimit`, ticks.
+    pub init_limit: u32,
+    /// `syncLimit`, ticks.
+    pub sync_limit: u32,
+    /// Whether observers can connect to followers.
+    pub observer_masters: bool,
+}
+
+/// The latest role of the server. The owner task replaces it after each change.
+pub type SharedRoleStatus = Arc<RwLock<Arc<RoleStatus>>>;
+
+/// Queries that only the owner task can answer.
+pub trait OwnerQueries: Send + Sync {
+    /// The counters of the server's state machine.
+    fn report(&self) -> PeerCounters;
+    /// The sessions by expiry time.
+    fn expiry_sets(&self) -> ExpirySets;
+    /// Resets the counts that `srst` resets.
+    fn reset(&self);
+}
+
+/// Access to everything that reports show of a running server.
+#[derive(Clone)]
+pub struct ServerView {
+    /// Configuration and start time.
+    pub info: ServerInfo,
+    /// `clientPort`, which a reconfiguration can change; -1 if there is none.
+    pub client_port: Arc<AtomicI32>,
+    /// The server's role.
+    pub role_status: SharedRoleStatus,
+    /// The tree and the watches.
+    pub database: SharedDatabase,
+    /// The client connections.
+    pub connections: Arc<Connections>,
+    /// Counts of requests and replies.
+    pub statistics: Arc<ServerStatistics>,
+    /// Limits on new connections and on requests.
+    pub throttles: Arc<Throttles>,
+    /// The mask that `stmk` sets and `gtmk` returns. In Apache, it selects log lines; in zkd, it has no effect.
+    pub trace_mask: Arc<AtomicI64>,
+    /// All other metrics.
+    pub metrics: Arc<Metrics>,
+    /// What `top` keeps from one call to the next.
+    pub top: Arc<TopState>,
+    /// The last hour.
+    pub history: Arc<History>,
+    /// The certificates that the server shows.
+    pub certificates: Vec<Arc<Tls>>,
+    /// The clock of the server.
+    pub clock: Arc<dyn Clock>,
+    /// Queries to the owner task.
+    pub owner: Arc<dyn OwnerQueries>,
+}
+
+/// Apache's trace mask after a start.
+pub const TRACE_MASK: i64 = 306;
+
+impl ServerView {
+    /// The role of the server.
+    #[must_use]
+    pub fn mode(&self) -> Mode {
+        self.role_status.read().mode
+    }
+}
+
+/// The total size of all files in a directory, bytes.
+pub(super) fn directory_bytes(dir: &Path) -> u64 {
+    let Ok(entries) = std::fs::read_dir(dir) else { return 0 };
+    entries
+        .flatten()
+        .filter_map(|entry| entry.metadata().ok())
+        .filter(|data| data.is_file())
+        .map(|data| data.len())
+        .sum()
+}

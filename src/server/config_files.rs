@@ -1,0 +1,64 @@
+//! Reads the files of a server's configuration. `config` parses them.
+
+use std::path::Path;
+
+use anyhow::Context;
+
+use super::{hidden_settings, misread_directories};
+use crate::config::{self, Config};
+
+/// Reads the configuration file and `myid`, and the other files that belong to them if they exist: the dynamic configuration, a
+/// proposed one, and the passwords. Fails if the data are under another spelling of `dataDir` or `dataLogDir`.
+pub(crate) fn load(file: Option<&Path>, overrides: &[(String, String)]) -> anyhow::Result<Config> {
+    let overrides = &[&hidden_settings::from_environment(), overrides].concat();
+    let name = file.map_or_else(|| "embedded defaults".to_owned(), |file| file.display().to_string());
+    let bytes = file.map(read_bytes).transpose()?.unwrap_or_default();
+    let mut config = match file {
+        Some(_) => Config::parse(&name, &config::decode(&bytes), overrides)?,
+        None => Config::parse_embedded(overrides)?,
+    };
+    // Before `myid` is missed: it is in the other directory, too.
+    misread_directories::check(&mut config, &name, &bytes, overrides)?;
+    if let Some(dynamic) = config.dynamic_file.clone() {
+        config.merge_dynamic(&dynamic.display().to_string(), &read(&dynamic)?)?;
+        let next = format!("{name}.dynamic.next");
+        if config.reconfig && Path::new(&next).is_file() {
+            config.merge_proposed(&next, &read(Path::new(&next))?)?;
+        }
+    }
+    if let Some(jaas) = config.sasl.file.clone() {
+        let text = read(&jaas).context("java.security.auth.login.config")?;
+        config.merge_jaas(&jaas.display().to_string(), &text)?;
+    }
+    let my_id = my_id(&config)?;
+    let original = format!("{name}.bak");
+    // Only a reconfiguration can add a server that its own lines do not name.
+    if let Some(id) = my_id.filter(|id| config.reconfig && config.dynamic_file.is_some() && config.is_not_a_member(*id))
+        && Path::new(&original).is_file()
+    {
+        config.find_own_server_line(&name, &read(Path::new(&original))?, id).with_context(|| original.clone())?;
+    }
+    config.set_my_id(&name, my_id)?;
+    if let Some(file) = file {
+        config.set_file(std::path::absolute(file).context("find the current directory")?, overrides);
+    }
+    Ok(config)
+}
+
+pub(crate) fn read(file: &Path) -> anyhow::Result<String> {
+    Ok(config::decode(&read_bytes(file)?))
+}
+
+fn read_bytes(file: &Path) -> anyhow::Result<Vec<u8>> {
+    std::fs::read(file).with_context(|| format!("read {}", file.display()))
+}
+
+/// The content of `myid`; `None` without that file.
+fn my_id(config: &Config) -> anyhow::Result<Option<u8>> {
+    let file = config.data_dir.join("myid");
+    if !file.is_file() {
+        return Ok(None);
+    }
+    let my_id = config::parse_myid(&read(&file)?).with_context(|| format!("read {}", file.display()))?;
+    Ok(Some(my_id))
+}

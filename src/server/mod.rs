@@ -1,0 +1,10 @@
+//! A running server: its process, configuration files and log, its event loop (`node`), and its interfaces for operators (`admin`).
+
+pub mod admin;
+pub(crate) mod config_files;
+pub(crate) mod hidden_settings;
+pub(crate) mod logging;
+mod misread_directories;
+pub mod node;
+pub(crate) mod process;
+pub mod recent_events;

@@ -1,0 +1,189 @@
+//! The admin commands for backups: a caller gets a snapshot of this server, or replaces its database.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::clock::millis;
+use super::owner::OwnerHandle;
+use super::server_data::ServerData;
+use super::settings::Settings;
+use super::snapshot_writer::SnapshotWriter;
+use super::stored_backups::StoredBackups;
+use crate::database::pipeline::DatabaseBuilder;
+use crate::database::storage::compression::Compression;
+use crate::database::storage::snapshot::read_snapshot;
+use crate::database::storage::snapshot_files::SnapshotFile;
+use crate::database::tree::TreeOptions;
+use crate::disk::BackgroundSpeed;
+use crate::metrics::BasicSummary;
+use crate::replication::peer::{Input, SnapshotStart};
+use crate::server::admin::{BackupError, BackupService, ServerView, StoredSnapshot, StoredTxns, TakenSnapshot};
+use crate::wire::ids::{Epoch, Zxid};
+use crate::wire::txn::TxnDigest;
+
+/// How long `snapshot` waits for another snapshot to finish.
+const BUSY_MAX: Duration = Duration::from_secs(60);
+/// How often the state of the peer is checked while a command waits for it.
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Carries out these commands on a running server.
+pub(super) struct ServerBackups {
+    snapshots: SnapshotWriter,
+    owner: OwnerHandle,
+    snapshot_dir: PathBuf,
+    tree: TreeOptions,
+    is_standalone: bool,
+    /// Held during a restore: there is one at a time.
+    restoring: Mutex<()>,
+    stored: StoredBackups,
+    history_changed: Arc<Notify>,
+}
+
+impl BackupService for ServerBackups {
+    fn take(&self, speed: BackgroundSpeed) -> Result<TakenSnapshot, BackupError> {
+        if speed != BackgroundSpeed::Normal {
+            self.let_other_snapshot_finish();
+        }
+        let start = self.begin()?;
+        let written = self.snapshots.write_and_log(&start, speed);
+        self.owner.send(Input::SnapshotWritten(start.walk, written.map(|(durable, _)| durable)));
+        let Some((_, bytes)) = written else { return Err(failed("the snapshot cannot be written")) };
+        let name = SnapshotFile::new(start.zxid, self.snapshots.compression).name;
+        let file = File::open(self.snapshot_dir.join(name)).map_err(failed)?;
+        Ok(TakenSnapshot { file, bytes, zxid: start.zxid })
+    }
+
+    fn restore(&self, source: Box<dyn Read + Send>) -> Result<Zxid, BackupError> {
+        if !self.is_standalone {
+            return Err(BackupError::InEnsemble);
+        }
+        let began = Instant::now();
+        let new_database = self.read(source)?;
+        tracing::warn!(
+            zxid = %new_database.last_zxid(),
+            "replacing the database of this server, as the admin command restore asks"
+        );
+        let _one_at_a_time = self.restoring.lock();
+        // Whether a restore is under way, and how many there have been.
+        let restores = || self.owner.inspect(|peer| (peer.restoring(), peer.restored()));
+        let Some((_, before)) = restores() else { return Err(is_stopping()) };
+        self.owner.send(Input::Restore(Box::new(new_database)));
+        loop {
+            match restores() {
+                None => return Err(is_stopping()),
+                Some((true, _)) => thread::sleep(CHECK_INTERVAL),
+                Some((false, restored)) if restored == before => {
+                    return Err(BackupError::NotNow("the server takes no database now: it stops".to_owned()));
+                }
+                Some((false, _)) => break,
+            }
+        }
+        self.snapshots.metrics.sample(BasicSummary::restore_time, millis(began.elapsed()));
+        Ok(self.snapshots.database.read().last_zxid())
+    }
+
+    fn stored_snapshot(&self, zxid: Option<Zxid>) -> Result<StoredSnapshot, BackupError> {
+        self.stored.snapshot(zxid)
+    }
+
+    fn txns_after(&self, after: Zxid) -> Result<Option<StoredTxns>, BackupError> {
+        self.stored.txns_after(after)
+    }
+
+    fn history_changed(&self) -> Arc<Notify> {
+        Arc::clone(&self.history_changed)
+    }
+}
+
+impl ServerBackups {
+    pub(super) fn new(settings: &Settings, data: &ServerData, view: &ServerView, owner: &OwnerHandle) -> Self {
+        Self {
+            snapshots: data.snapshots.clone(),
+            owner: owner.clone(),
+            snapshot_dir: view.info.snapshot_dir.clone(),
+            tree: data.tree,
+            is_standalone: settings.ensemble.is_none(),
+            restoring: Mutex::new(()),
+            stored: StoredBackups::new(
+                Arc::clone(&data.disk),
+                Arc::clone(&data.log_index),
+                owner.clone(),
+                Arc::clone(&view.metrics),
+                settings.recovery.body_bytes_max,
+            ),
+            history_changed: Arc::default(),
+        }
+    }
+
+    /// Waits for a limited time without asking for a snapshot: that would make the running one go at full speed.
+    fn let_other_snapshot_finish(&self) {
+        let deadline = Instant::now() + BUSY_MAX;
+        while self.snapshots.database.read().tree().is_walked() && Instant::now() < deadline {
+            thread::sleep(CHECK_INTERVAL);
+        }
+    }
+
+    /// Begins a snapshot. It waits while another one is being written.
+    fn begin(&self) -> Result<SnapshotStart, BackupError> {
+        let deadline = Instant::now() + BUSY_MAX;
+        loop {
+            match self.owner.inspect(|peer| (peer.begin_snapshot(), peer.writes_snapshots())) {
+                None => return Err(is_stopping()),
+                Some((Some(start), _)) => return Ok(start),
+                Some((None, false)) => {
+                    let why = "this server has no snapshot to give: it does not serve with a quorum, or keeps nothing on disk";
+                    return Err(BackupError::NotNow(why.to_owned()));
+                }
+                Some((None, true)) if Instant::now() > deadline => {
+                    let why = format!("another snapshot is still being written after {} s", BUSY_MAX.as_secs());
+                    return Err(BackupError::NotNow(why));
+                }
+                Some((None, true)) => thread::sleep(CHECK_INTERVAL),
+            }
+        }
+    }
+
+    /// Reads a snapshot, compressed or not. Apache accepts only uncompressed ones.
+    fn read(&self, source: Box<dyn Read + Send>) -> Result<DatabaseBuilder, BackupError> {
+        let mut builder = DatabaseBuilder::new(self.tree);
+        let source = Compression::detect(source).map_err(unusable)?;
+        let trailer = read_snapshot(source, Compression::Plain, "what was sent", &mut builder).map_err(unusable)?;
+        let zxid = trailer.last_zxid.or_else(|| trailer.end_zxid()).unwrap_or(Zxid::ZERO);
+        if zxid.0 < 0 || zxid.epoch() == Epoch::MAX {
+            return Err(unusable(format!("its last zxid is {zxid}, and there is no epoch after it")));
+        }
+        builder.snapshot_loaded(zxid);
+        let expected = trailer.digest.filter(|digest| digest.version == TxnDigest::VERSION && digest.zxid > Zxid::ZERO);
+        // Apache may apply txns while it writes a snapshot. Here no log follows that would correct the tree, so the digests may
+        // differ.
+        if let (Some(expected), Some(found)) = (expected, builder.digest())
+            && expected.tree != found
+        {
+            tracing::warn!(
+                said = expected.tree,
+                found,
+                "the restored snapshot has another digest than its tree; check the data"
+            );
+        }
+        Ok(builder)
+    }
+}
+
+fn unusable(error: impl ToString) -> BackupError {
+    BackupError::Unusable(error.to_string())
+}
+
+fn is_stopping() -> BackupError {
+    BackupError::NotNow("the server stops".to_owned())
+}
+
+fn failed(error: impl ToString) -> BackupError {
+    BackupError::Failed(error.to_string())
+}

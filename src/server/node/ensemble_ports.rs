@@ -1,0 +1,147 @@
+//! What only a member of an ensemble has: its election port, its quorum port, and what a reconfiguration changes on this
+//! server.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicI32;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use super::member_files::MemberFiles;
+use super::owner::OwnerHandle;
+use super::server_data::ServerData;
+use super::server_error::ServerError;
+use super::settings::{EnsembleSettings, Settings};
+use super::threads::Threads;
+use super::tls_keys::TlsKeys;
+use crate::config::ClientAddress;
+use crate::net::{
+    ClientPort, ElectionPort, ElectionPortConfig, EnsembleAddresses, PeerInputSink, QuorumPort, QuorumPortConfig,
+};
+use crate::replication::peer::Output;
+use crate::replication::zab::Membership;
+use crate::wire::ids::Sid;
+
+/// How long a stopping server may take to send learners its last packets.
+const LAST_PACKETS_MAX: Duration = Duration::from_millis(200);
+
+/// The ports to other servers, before this server has a client port.
+pub(super) struct EnsemblePorts {
+    election: ElectionPort,
+    quorum: QuorumPort,
+    settings: EnsembleSettings,
+}
+
+impl EnsemblePorts {
+    /// Opens the election port. The quorum port is opened later, when the peer leads or becomes an observer master. Returns
+    /// `None` for a standalone server.
+    pub(super) fn open(
+        settings: &Settings,
+        tls_keys: &TlsKeys,
+        data: &ServerData,
+        owner: &OwnerHandle,
+        threads: &Threads,
+    ) -> Result<Option<Self>, ServerError> {
+        let quorum_tls = tls_keys.quorum_tls(&settings.tls);
+        let Some(settings) = &settings.ensemble else { return Ok(None) };
+        let membership = settings.rules.membership.clone();
+        let addresses = EnsembleAddresses::new(settings.me, settings.listen_on_all, settings.master_port, membership);
+        let addresses = Arc::new(addresses.with_own_server(settings.own_server_line.clone()));
+        let inputs: Arc<dyn PeerInputSink> = Arc::new(owner.clone());
+        let config = ElectionPortConfig { quorum_tls: quorum_tls.clone(), ..settings.election.clone() };
+        let open = ElectionPort::open(config, Arc::clone(&addresses), Arc::clone(&inputs));
+        let election = threads.owner.block_on(open).map_err(ServerError::Election)?;
+        let config = QuorumPortConfig { tree: data.tree, quorum_tls, ..settings.quorum.clone() };
+        let quorum = QuorumPort::new(
+            config,
+            addresses,
+            Arc::clone(&data.database),
+            inputs,
+            Arc::clone(&data.snapshots.metrics),
+            threads.owner.clone(),
+        );
+        Ok(Some(Self { election, quorum, settings: settings.clone() }))
+    }
+
+    /// Adds the client port. `number` holds its port number for reports.
+    pub(super) fn with_client_port(
+        self,
+        settings: &Settings,
+        port: &ClientPort,
+        number: &Arc<AtomicI32>,
+    ) -> EnsembleOutputs {
+        let Self { election, quorum, settings: ensemble } = self;
+        let EnsembleSettings { me, rules, member_file, names_members, .. } = ensemble;
+        let address = settings.client_listen_address();
+        let client_port = OwnClientPort { port: port.clone(), number: Arc::clone(number), address };
+        let files = member_file.map(|file| MemberFiles::new(file, me, rules.membership, names_members));
+        EnsembleOutputs { me, election, quorum, client_port, files }
+    }
+}
+
+/// Carries out the outputs that concern other servers or the membership.
+pub(super) struct EnsembleOutputs {
+    me: Sid,
+    election: ElectionPort,
+    quorum: QuorumPort,
+    client_port: OwnClientPort,
+    /// `None` without `reconfigEnabled`: then no file is written.
+    files: Option<MemberFiles>,
+}
+
+impl EnsembleOutputs {
+    pub(super) fn carry_out(&mut self, output: Output) {
+        match output {
+            Output::Notify(sid, notification) => self.election.notify(sid, &notification),
+            Output::MembershipChanged(membership) => self.change_members(*membership),
+            Output::Listen(port) => self.quorum.listen(port),
+            Output::ToLearner(link, bytes) => self.quorum.send_to_learner(link, bytes),
+            Output::SnapshotToLearner(link, start) => self.quorum.send_snapshot_to_learner(link, start),
+            Output::CloseLearner(link) => self.quorum.close_learner(link),
+            Output::DuplicateMyid { sid, serves, waits } => self.quorum.warn_of_duplicate_myid(sid, serves, waits),
+            Output::Dial(link, sid, port) => self.quorum.connect(link, sid, port),
+            Output::ToLeader(link, bytes) => self.quorum.send_to_leader(link, bytes),
+            Output::CloseLeader(link) => self.quorum.close_leader(link),
+            _ => {}
+        }
+    }
+
+    fn change_members(&mut self, membership: Membership) {
+        if let Some(files) = &mut self.files {
+            files.update(&membership);
+        }
+        let own = membership.committed().server(self.me).cloned();
+        self.election.set_members(membership);
+        self.quorum.update_listen_addresses();
+        // If the new server line names no client port, the server keeps the one it has.
+        if let Some(client) = own.and_then(|own| own.client) {
+            self.client_port.change_address(&client);
+        }
+    }
+
+    /// Sends learners their last packets and closes their connections.
+    pub(super) async fn stop(&mut self) {
+        self.quorum.flush_and_close(LAST_PACKETS_MAX).await;
+    }
+}
+
+/// The client port of this server. A reconfiguration can move it to another address.
+struct OwnClientPort {
+    port: ClientPort,
+    /// The port number that reports show.
+    number: Arc<AtomicI32>,
+    /// `None` if the server has no client port.
+    address: Option<String>,
+}
+
+impl OwnClientPort {
+    /// Existing connections stay open, as with Apache.
+    fn change_address(&mut self, address: &ClientAddress) {
+        let place = address.listen();
+        if self.address.as_ref() != Some(&place) {
+            tracing::info!(address = place, "a reconfiguration moves the client port; open connections stay open");
+            self.port.change_address(place.clone());
+            self.number.store(address.port.into(), Relaxed);
+            self.address = Some(place);
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! The ports of the admin server and of the Prometheus metrics.
+//!
+//! A server opens them before it reads its data, so that a port in use is reported at once. Until it runs, it answers
+//! only probes there.
+
+use std::io;
+use std::sync::Arc;
+
+use super::backups::ServerBackups;
+use super::server_error::ServerError;
+use super::settings::{MetricsSettings, Settings};
+use super::tls_keys::TlsKeys;
+use crate::security::TlsMode;
+use crate::server::admin::{AdminRules, AdminServer, HttpError, MetricsServer, ServerView};
+
+pub(super) struct HttpPorts {
+    admin: Option<AdminServer>,
+    metrics: Vec<MetricsServer>,
+}
+
+impl HttpPorts {
+    /// Opens the ports that the configuration asks for. If `admin.serverPort` is in use, a member of an ensemble starts
+    /// without an admin server; a standalone server does not start, as with Apache.
+    pub(super) fn open(settings: &Settings, tls_keys: &TlsKeys) -> Result<Self, ServerError> {
+        let metrics = settings.metrics.as_ref().map(|metrics| open_metrics(metrics, tls_keys)).transpose();
+        let metrics = metrics.map_err(ServerError::Metrics)?.unwrap_or_default();
+        let open = |rules: AdminRules| {
+            let tls_mode = match &tls_keys.admin {
+                None => TlsMode::Plain,
+                Some(tls) if rules.force_https => TlsMode::Secure(Arc::clone(tls)),
+                Some(tls) => TlsMode::Either(Arc::clone(tls)),
+            };
+            AdminServer::open(rules, tls_mode, tls_keys.clients.clone())
+        };
+        let admin = match settings.admin.clone().map(open).transpose() {
+            Err(error) if settings.ensemble.is_some() => {
+                tracing::warn!(
+                    "no admin server: {error}; the server goes on without it; to have one, set another admin.serverPort"
+                );
+                None
+            }
+            admin => admin.map_err(ServerError::Admin)?,
+        };
+        Ok(Self { admin, metrics })
+    }
+
+    /// Starts to answer requests.
+    pub(super) fn serve(self, view: ServerView, backups: ServerBackups) -> io::Result<()> {
+        for metrics in self.metrics {
+            metrics.serve(view.clone())?;
+        }
+        if let Some(admin) = self.admin {
+            admin.serve(view, Arc::new(backups));
+        }
+        Ok(())
+    }
+}
+
+/// Opens one port for HTTP and one for HTTPS, or a single port for both if their addresses are equal.
+fn open_metrics(settings: &MetricsSettings, tls_keys: &TlsKeys) -> Result<Vec<MetricsServer>, HttpError> {
+    let is_shared = settings.http_address == settings.https_address;
+    let http = settings.http_address.clone().filter(|_| !is_shared).map(|address| (address, TlsMode::Plain));
+    let https = settings.https_address.clone().zip(tls_keys.metrics.clone());
+    let https =
+        https.map(|(address, tls)| (address, if is_shared { TlsMode::Either(tls) } else { TlsMode::Secure(tls) }));
+    http.into_iter().chain(https).map(|(address, tls_mode)| MetricsServer::open(address, tls_mode)).collect()
+}

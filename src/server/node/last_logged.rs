@@ -1,0 +1,74 @@
+//! Keeps the file `lastLoggedZxid` up to date. It tells the next start how far this server has logged, so that the start
+//! notices missing logs. The log thread never waits for it.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::thread;
+
+use parking_lot::Mutex;
+
+use crate::database::storage::last_logged::{LAST_LOGGED_FILE, write_last_logged};
+use crate::disk::RealDisk;
+use crate::wire::ids::Zxid;
+
+#[derive(Debug)]
+pub(super) struct LastLoggedFile {
+    disk: Arc<RealDisk>,
+    data_log_dir: String,
+    /// `forceSync`. Without it a power cut can remove txns that were reported as durable; the next start must not count them as
+    /// missing.
+    force_sync: bool,
+    /// The last txn on stable storage.
+    durable: AtomicI64,
+    /// Held while the file is written and while the log is truncated: the file must not name txns that were truncated.
+    writing: Mutex<()>,
+}
+
+impl LastLoggedFile {
+    pub(super) fn new(disk: Arc<RealDisk>, data_log_dir: &Path, force_sync: bool) -> Arc<Self> {
+        let data_log_dir = data_log_dir.display().to_string();
+        Arc::new(Self { disk, data_log_dir, force_sync, durable: AtomicI64::new(0), writing: Mutex::new(()) })
+    }
+
+    /// Notes that the log thread has written every txn up to `zxid`.
+    pub(super) fn note_logged(&self, zxid: Zxid) {
+        if self.force_sync {
+            self.note_durable(zxid);
+        }
+    }
+
+    /// Notes that every txn up to `zxid` is on stable storage. The file itself is written later.
+    pub(super) fn note_durable(&self, zxid: Zxid) {
+        self.durable.fetch_max(zxid.0, Relaxed);
+    }
+
+    /// Writes the file. If that fails, the server goes on: only its next start knows less.
+    pub(super) fn write(&self) {
+        let _one_at_a_time = self.writing.lock();
+        if let Err(error) = write_last_logged(&*self.disk, Zxid(self.durable.load(Relaxed)), &self.data_log_dir) {
+            tracing::warn!(
+                "cannot write {LAST_LOGGED_FILE}: {error}; until it is written, a start may not notice that logs are missing"
+            );
+        }
+    }
+
+    /// Writes the file on a thread of its own.
+    pub(super) fn write_on_thread(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        if let Err(error) = thread::Builder::new().name("last-logged".to_owned()).spawn(move || this.write()) {
+            tracing::warn!(
+                %error,
+                "the system has no thread to write {LAST_LOGGED_FILE}; until it is written, a start may not notice \
+                 that logs are missing"
+            );
+        }
+    }
+
+    /// Forgets which txns are on stable storage, and truncates the log while nobody writes the file.
+    pub(super) fn while_truncating<T>(&self, truncate: impl FnOnce() -> T) -> T {
+        let _one_at_a_time = self.writing.lock();
+        self.durable.store(0, Relaxed);
+        truncate()
+    }
+}

@@ -1,0 +1,236 @@
+//! The txn log of a running server: the thread that appends to it, and the changes to its files while that thread is stopped.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::mpsc;
+
+use super::clock::millis;
+use super::last_logged::LastLoggedFile;
+use super::owner::OwnerHandle;
+use super::server_data::ServerData;
+use super::settings::Settings;
+use crate::database::storage::log_range::read_txns_between;
+use crate::database::storage::recovery::RecoveryOptions;
+use crate::database::storage::snapshot_files::list_snapshots;
+use crate::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
+use crate::database::storage::{Dir, Disk};
+use crate::database::tree::TreeOptions;
+use crate::disk::{LogOptions, LogReport, LogWriter, RealDisk, WaitedTxns, load_database};
+use crate::metrics::{AdvancedSummary, BasicSummary};
+use crate::replication::peer::{DatabaseLoader, Input, ReloadedDatabase};
+use crate::server::admin::ServerView;
+use crate::wire::ids::{LinkId, Zxid};
+
+/// A flush that takes longer may be the reason why a request is slow.
+const SLOW_FLUSH: Duration = Duration::from_millis(100);
+/// If about so many bytes of txns wait for the disk, the server stops reading the packets of other servers. This bounds its
+/// memory. A follower with a slow disk then falls behind, until its leader closes the connection. A leader with a slow disk
+/// receives no more acknowledgements: its clients wait, and it gives up its role when its followers seem silent for too long.
+const BEHIND_BYTES: usize = 128 << 20;
+/// A learner can get at least this many bytes of txns from the log, even if the newest snapshot is small: reading them costs
+/// less than writing a snapshot.
+const SYNC_BYTES_MIN: u64 = 4 << 20;
+/// A learner gets at most this many bytes of txns from the log: all of them are in memory at once, and the leader closes the
+/// connection of a learner that has too much to receive.
+const SYNC_BYTES_MAX: u64 = 128 << 20;
+
+/// Receives what the log thread reports.
+type LogReports = Arc<dyn Fn(LogReport) + Send + Sync>;
+
+pub(super) struct LogFiles {
+    pub(super) disk: Arc<RealDisk>,
+    pub(super) last_logged: Arc<LastLoggedFile>,
+    options: LogOptions,
+    recovery: RecoveryOptions,
+    tree: TreeOptions,
+    /// How many txns the server keeps in memory for learners.
+    history_txns: usize,
+    /// `snapshotSizeFactor`: a learner gets txns from the log up to this part of the newest snapshot's size.
+    sync_factor: f64,
+    reports: LogReports,
+    /// `None` while the thread is stopped.
+    writer: Option<LogWriter>,
+}
+
+impl LogFiles {
+    /// Starts the log thread.
+    ///
+    /// # Errors
+    /// If the system has no thread or no file descriptor left.
+    pub(super) fn open(settings: &Settings, data: &ServerData, reports: LogReports) -> io::Result<Self> {
+        let mut log = Self {
+            disk: Arc::clone(&data.disk),
+            last_logged: Arc::clone(&data.last_logged),
+            options: settings.log,
+            recovery: settings.recovery,
+            tree: data.tree,
+            history_txns: settings.history_txns(),
+            sync_factor: settings.ensemble.as_ref().map_or(0.0, |ensemble| ensemble.log_sync_factor),
+            reports,
+            writer: None,
+        };
+        log.start_writer()?;
+        Ok(log)
+    }
+
+    fn start_writer(&mut self) -> io::Result<()> {
+        let reports = Arc::clone(&self.reports);
+        let reports = Box::new(move |report| reports(report));
+        self.writer = Some(LogWriter::start(self.disk.log_dir().to_owned(), self.options, reports)?);
+        Ok(())
+    }
+
+    /// Writes everything that waits, and stops the log thread.
+    pub(super) fn stop_writer(&mut self) {
+        if let Some(writer) = self.writer.take() {
+            writer.stop();
+        }
+    }
+
+    /// Appends txns. If the log thread has failed, it has reported why, and the server stops.
+    pub(super) fn append(&self, txns: Vec<(Zxid, Bytes)>) {
+        let _reported = self.writer.as_ref().map(|writer| writer.append(txns));
+    }
+
+    /// Begins a new log file with the next txn.
+    pub(super) fn roll(&self) {
+        let _reported = self.writer.as_ref().map(LogWriter::roll);
+    }
+
+    /// Bytes of txns that are not durable yet.
+    pub(super) fn waiting_bytes(&self) -> usize {
+        self.writer.as_ref().map_or(0, LogWriter::waiting_bytes)
+    }
+
+    /// Whether so much waits for the disk that the server should not read more from other servers.
+    pub(super) fn is_behind(&self) -> bool {
+        self.writer.as_ref().is_some_and(|writer| writer.waiting_bytes() > BEHIND_BYTES)
+    }
+
+    /// Removes the log and the snapshots above `zxid`, after a snapshot of the leader has replaced the database there.
+    pub(super) fn discard_above(&mut self, zxid: Zxid) -> io::Result<()> {
+        self.stop_writer();
+        let plan = plan_cleanup_after_snapshot(&*self.disk, zxid, self.recovery.body_bytes_max)?;
+        tracing::info!(
+            %zxid, ?plan,
+            "removing logs and snapshots above this zxid: a snapshot of the leader has replaced the database"
+        );
+        self.last_logged.while_truncating(|| carry_out(&*self.disk, &plan))?;
+        self.last_logged.note_durable(zxid);
+        self.last_logged.write_on_thread();
+        self.start_writer()
+    }
+
+    /// Removes the txns after `zxid` and loads the remaining database. Returns `None` if the files cannot restore the database
+    /// at `zxid`.
+    pub(super) fn truncate(&mut self, zxid: Zxid) -> anyhow::Result<Option<ReloadedDatabase>> {
+        self.stop_writer();
+        let reloaded = match plan_truncation(&*self.disk, zxid, self.recovery.body_bytes_max)? {
+            Some(plan) => {
+                tracing::info!(%zxid, ?plan, "removing txns above this zxid, which the leader does not have");
+                self.last_logged.while_truncating(|| carry_out(&*self.disk, &plan))?;
+                let mut loader = DatabaseLoader::new(self.tree, self.history_txns);
+                let recovered = load_database(&*self.disk, &self.recovery, &mut loader)?;
+                self.last_logged.note_durable(recovered.last_zxid);
+                self.last_logged.write_on_thread();
+                Some(loader.into_reloaded(recovered.durable))
+            }
+            None => None,
+        };
+        self.start_writer()?;
+        Ok(reloaded)
+    }
+
+    /// Reads the txns between two zxids for a learner, on another thread, and gives them to the owner.
+    pub(super) fn read_on_thread(&self, link: LinkId, from: Zxid, until: Zxid, owner: &OwnerHandle) {
+        let (disk, factor, body_bytes_max) = (Arc::clone(&self.disk), self.sync_factor, self.recovery.body_bytes_max);
+        let thread_owner = owner.clone();
+        let work = move || {
+            let txns = sync_bytes_max(&*disk, factor)
+                .map_err(|error| error.to_string())
+                .and_then(|max| {
+                    read_txns_between(&*disk, from, until, max, body_bytes_max).map_err(|error| error.to_string())
+                })
+                .unwrap_or_else(|error| {
+                    tracing::warn!(error, "cannot read the log for a learner; it gets the whole database");
+                    None
+                });
+            thread_owner.send(Input::LogRead(link, txns));
+        };
+        if let Err(error) = thread::Builder::new().name("log-reader".to_owned()).spawn(work) {
+            tracing::error!(
+                %error,
+                "the system has no thread to read the log for a learner; it gets the whole database"
+            );
+            owner.send(Input::LogRead(link, None));
+        }
+    }
+}
+
+/// The most bytes of txns that a learner gets from the log: `factor` times the size of the newest snapshot, within bounds.
+fn sync_bytes_max(disk: &dyn Disk, factor: f64) -> io::Result<u64> {
+    let Some(newest) = list_snapshots(disk)?.into_iter().next() else { return Ok(SYNC_BYTES_MIN) };
+    let size = disk.size(Dir::Snapshots, &newest.name)?;
+    Ok(((size as f64 * factor) as u64).clamp(SYNC_BYTES_MIN, SYNC_BYTES_MAX))
+}
+
+/// Handles the reports of the log thread: passes them to the owner, counts them, and stops the server if the log has failed.
+pub(super) fn log_reports(
+    settings: &Settings,
+    view: &ServerView,
+    data: &ServerData,
+    owner: &OwnerHandle,
+    failures: &mpsc::Sender<String>,
+) -> LogReports {
+    let slow_ms = settings.log.fsync_warning_ms;
+    let (metrics, statistics) = (Arc::clone(&view.metrics), Arc::clone(&view.statistics));
+    let (last_logged, index) = (Arc::clone(&data.last_logged), Arc::clone(&data.log_index));
+    let (owner, failures) = (owner.clone(), failures.clone());
+    Arc::new(move |report| match report {
+        LogReport::Durable { durable, txns, bytes, took, begins_file, waited, position, .. } => {
+            if let Some(position) = position {
+                index.note_written(position);
+            }
+            metrics.logged_bytes.fetch_add(bytes as u64, Relaxed);
+            last_logged.note_logged(durable.zxid());
+            if begins_file {
+                last_logged.write_on_thread();
+            }
+            metrics.sample(BasicSummary::fsynctime, millis(took));
+            statistics.slow_flushes.fetch_add(u64::from(millis(took) > slow_ms), Relaxed);
+            if took > SLOW_FLUSH {
+                statistics.activity.note_slow_flush(metrics.pulse.now_ms(), millis(took));
+            }
+            metrics.sample(BasicSummary::sync_processor_batch_size, txns as u64);
+            for WaitedTxns { txns, time } in waited {
+                for (metric, time) in [
+                    (AdvancedSummary::sync_processor_queue_time_ms, time),
+                    (AdvancedSummary::sync_processor_queue_and_flush_time_ms, time + took),
+                ] {
+                    metrics.advanced(metric).add_times(millis(time), txns as u64);
+                }
+            }
+            owner.send(Input::Durable(durable));
+        }
+        LogReport::SizeLimit(_) => owner.send(Input::LogFileFull),
+        LogReport::Full(reason) => {
+            tracing::error!(reason, "the disk is full: writes are refused until there is space again");
+            metrics.pulse.set_disk_full(true);
+            owner.send(Input::DiskFull(true));
+        }
+        LogReport::SpaceAgain => {
+            tracing::warn!("there is space on the disk again: writes go on");
+            metrics.pulse.set_disk_full(false);
+            owner.send(Input::DiskFull(false));
+        }
+        LogReport::Failed(reason) => {
+            let _already_failed =
+                failures.try_send(format!("the transaction log failed, so that nothing can be made durable: {reason}"));
+        }
+    })
+}

@@ -1,0 +1,79 @@
+//! Reads the file that `oraclePath` names, and tells the owner what it says. A thread of its own does that, because the file may be
+//! on a network or belong to a device.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use super::owner::OwnerHandle;
+use super::settings::Settings;
+use crate::config::decode;
+use crate::net::Clock;
+use crate::replication::peer::{Input, OracleAnswer};
+
+const READ_EVERY: Duration = Duration::from_millis(100);
+/// How long a yes counts, from the moment before the file was read, ms.
+const VALID_MS: u64 = 1000;
+
+/// Starts the thread, if there is an oracle. It lives as long as the process.
+pub(super) fn watch_oracle(settings: &Settings, clock: &Arc<dyn Clock>, owner: &OwnerHandle) -> io::Result<()> {
+    let Some(file) = settings.ensemble.as_ref().and_then(|ensemble| ensemble.oracle.clone()) else { return Ok(()) };
+    let (clock, owner) = (Arc::clone(clock), owner.clone());
+    // Even while the file hangs, this server follows a leader that serves alone.
+    owner.send(Input::Oracle(OracleAnswer::No));
+    let watch = move || {
+        let mut has_warned = false;
+        loop {
+            let until_ms = clock.now().steady_ms + VALID_MS;
+            let read = read_answer(&file);
+            if let (Err(error), false) = (&read, has_warned) {
+                tracing::warn!(file = %file.display(), %error, "cannot read the oracle, so this server does not serve alone");
+            }
+            has_warned = read.is_err();
+            match read {
+                Ok(Some(true)) => owner.send(Input::Oracle(OracleAnswer::Yes { until_ms })),
+                Ok(Some(false)) | Err(_) => owner.send(Input::Oracle(OracleAnswer::No)),
+                // `echo 1 > FILE` empties the file for a moment. If it stays empty, the last yes expires.
+                Ok(None) => {}
+            }
+            thread::sleep(READ_EVERY);
+        }
+    };
+    thread::Builder::new().name("oracle".to_owned()).spawn(watch).map(drop)
+}
+
+/// The first character is the answer. `None` if the file is empty.
+fn read_answer(file: &Path) -> io::Result<Option<bool>> {
+    let mut bytes = [0; 16];
+    let length = File::open(file)?.read(&mut bytes)?;
+    match decode(&bytes[..length]).chars().next() {
+        None => Ok(None),
+        Some('0') => Ok(Some(false)),
+        Some('1') => Ok(Some(true)),
+        Some(other) => Err(io::Error::other(format!("it begins with {other:?} instead of 0 or 1"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_character_is_the_answer_in_any_encoding() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("oracle");
+        assert_eq!(read_answer(&file).unwrap_err().kind(), io::ErrorKind::NotFound);
+        let answer = |bytes: &[u8]| {
+            std::fs::write(&file, bytes).unwrap();
+            read_answer(&file).map_err(|error| error.to_string())
+        };
+        for yes in [&b"1"[..], b"1\r\n", b"\xef\xbb\xbf1\n", b"\xff\xfe1\0\r\0\n\0"] {
+            assert_eq!(answer(yes), Ok(Some(true)), "{yes:?}");
+        }
+        assert_eq!((answer(b"01"), answer(b"")), (Ok(Some(false)), Ok(None)));
+        assert_eq!(answer(b"yes"), Err("it begins with 'y' instead of 0 or 1".to_owned()));
+    }
+}

@@ -1,0 +1,320 @@
+//! The owner: the one task that calls the peer. It gives the peer one input after the other and carries out the outputs.
+//!
+//! It shares its thread with the connections to other servers. If one thread is enough for the clients, their connections run
+//! there as well: then the owner gets the requests of all connections in one turn, and no other thread has to be woken for the
+//! answers.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc::channel;
+use std::task::Waker;
+use std::time::Instant;
+
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::task::yield_now;
+
+use super::clock::millis;
+use super::memory::return_free_memory;
+use super::output_executor::OutputExecutor;
+use super::restart_files::CommittedZxidFile;
+use super::ticker::Ticker;
+use super::work_times::WorkTimer;
+use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
+use crate::metrics::BasicSummary;
+use crate::net::{ClientEventSink, Clock, FlowPermit, PeerInputSink};
+use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, QuorumPeer, StateMachine};
+use crate::server::admin::OwnerQueries;
+use crate::wire::ids::{ConnectionId, Now, Zxid};
+
+/// Messages that the owner takes from its queue at once.
+const INPUTS_MAX: usize = 1024;
+/// How often the owner lets other tasks of its thread run before it handles its inputs, while they add new ones.
+const YIELDS_MAX: usize = 4;
+/// After about this time the owner handles its inputs in any case, ms.
+const YIELD_MS_MAX: u64 = 2;
+/// The owner wakes up at least this often, ms.
+const IDLE_MS: u64 = 1000;
+
+/// How often the owner closes connections that have opened no session in time, ms. Apache rounds their time limit up to ten
+/// seconds.
+const SESSIONLESS_CHECK_MS: u64 = 1000;
+
+/// Reads or changes the peer between two inputs, for another thread.
+type PeerQuery = Box<dyn FnOnce(&mut QuorumPeer) + Send>;
+
+enum Message {
+    Input(Input),
+    /// An input with a permit. The permit is dropped when the input is handled and the log is not far behind.
+    WithPermit(Input, FlowPermit),
+    Query(PeerQuery),
+    /// Finish the requests in flight, then stop.
+    Stop,
+}
+
+/// Sends messages to the owner.
+#[derive(Clone, Debug)]
+pub struct OwnerHandle {
+    sender: UnboundedSender<Message>,
+}
+
+impl OwnerHandle {
+    /// Returns a handle and the queue that the owner reads.
+    #[must_use]
+    pub fn new() -> (Self, OwnerInbox) {
+        let (sender, receiver) = unbounded_channel();
+        (Self { sender }, OwnerInbox { receiver })
+    }
+
+    /// Sends the peer an input. After the owner has stopped, this does nothing.
+    pub fn send(&self, input: Input) {
+        let _ended = self.sender.send(Message::Input(input));
+    }
+
+    /// Calls `query` with the peer and returns the result, or `None` after the owner has stopped. It waits for the owner, so it
+    /// must not be called on the owner's thread.
+    pub fn inspect<T: Send + 'static>(&self, query: impl FnOnce(&mut QuorumPeer) -> T + Send + 'static) -> Option<T> {
+        let (sender, receiver) = channel();
+        let query = Box::new(move |peer: &mut QuorumPeer| {
+            let _gone = sender.send(query(peer));
+        });
+        self.sender.send(Message::Query(query)).ok()?;
+        receiver.recv().ok()
+    }
+
+    /// Returns the function that the ticker calls at the peer's deadlines.
+    pub(super) fn tick(&self) -> impl Fn() + Send + 'static {
+        let owner = self.clone();
+        move || owner.send(Input::Tick)
+    }
+
+    /// Tells the owner to finish the requests in flight and to stop.
+    pub fn stop(&self) {
+        let _ended = self.sender.send(Message::Stop);
+    }
+}
+
+impl ClientEventSink for OwnerHandle {
+    fn connect(&self, connection: Arc<ClientConnection>, request: SessionRequest) {
+        self.send(Input::Connect(connection, request));
+    }
+
+    fn write(&self, requests: Vec<WriteRequest>) {
+        self.send(Input::Writes(requests));
+    }
+
+    fn connection_closed(&self, connection: ConnectionId) {
+        self.send(Input::Disconnected(connection));
+    }
+}
+
+impl PeerInputSink for OwnerHandle {
+    fn send(&self, input: Input) {
+        self.send(input);
+    }
+
+    fn send_with_permit(&self, input: Input, permit: FlowPermit) {
+        let _ended = self.sender.send(Message::WithPermit(input, permit));
+    }
+}
+
+impl OwnerQueries for OwnerHandle {
+    fn report(&self) -> PeerCounters {
+        self.inspect(|peer| peer.report()).unwrap_or_default()
+    }
+
+    fn expiry_sets(&self) -> ExpirySets {
+        self.inspect(|peer| peer.expiry_sets()).unwrap_or_default()
+    }
+
+    fn reset(&self) {
+        self.inspect(QuorumPeer::reset_report);
+    }
+}
+
+/// The queue of the owner's messages.
+#[derive(Debug)]
+pub struct OwnerInbox {
+    receiver: UnboundedReceiver<Message>,
+}
+
+impl OwnerInbox {
+    /// Waits for the next messages. Returns `None` if no sender is left.
+    async fn next(&mut self, clock: &dyn Clock) -> Option<Inputs> {
+        let mut inputs = Inputs::default();
+        inputs.add(self.receiver.recv().await?);
+        let began_ms = clock.now().steady_ms;
+        // Other tasks of this thread may have requests to add, or answers to send. They run first: the log then gets larger
+        // batches.
+        for _ in 0..YIELDS_MAX {
+            yield_now().await;
+            if !inputs.take_waiting(&mut self.receiver) || clock.now().steady_ms > began_ms + YIELD_MS_MAX {
+                break;
+            }
+        }
+        Some(inputs)
+    }
+}
+
+/// The owner's loop: take inputs, let the peer handle them, carry out its outputs.
+pub(super) struct OwnerLoop {
+    peer: QuorumPeer,
+    executor: OutputExecutor,
+    committed_zxid: CommittedZxidFile,
+    clock: Arc<dyn Clock>,
+    ticker: Ticker,
+    /// Up to where backups were told that they can read the log.
+    announced: Zxid,
+    /// How many requests were prepared since outputs were carried out last.
+    prepared: u64,
+}
+
+impl OwnerLoop {
+    /// Starts the ticker. The loop itself begins with [`OwnerLoop::run`].
+    ///
+    /// # Errors
+    /// If the system refuses the ticker's thread.
+    pub(super) fn new(
+        peer: QuorumPeer,
+        executor: OutputExecutor,
+        committed_zxid: CommittedZxidFile,
+        clock: Arc<dyn Clock>,
+    ) -> io::Result<Self> {
+        let ticker = Ticker::start(Arc::clone(&clock), executor.owner.tick())?;
+        Ok(Self { peer, executor, committed_zxid, clock, ticker, announced: Zxid::ZERO, prepared: 0 })
+    }
+
+    /// Runs until the server is told to stop and no request is in flight.
+    pub(super) async fn run(mut self, mut inbox: OwnerInbox) {
+        let (mut wake, mut permits) = (Vec::new(), Vec::new());
+        let (mut stopping, mut sessionless_check_ms) = (false, 0);
+        loop {
+            self.carry_out();
+            wake.drain(..).for_each(Waker::wake);
+            self.announce_history();
+            self.executor.clients.throttles.wake_stalled();
+            if !self.executor.log.is_behind() {
+                permits.clear();
+            }
+            if stopping && self.peer.is_idle(self.clock.now()) {
+                break;
+            }
+            let write_at = self.committed_zxid.update(self.peer.known_committed(), self.clock.now().steady_ms);
+            self.ticker.tick_at(write_at.map_or_else(|| self.due_ms(), |at| at.min(self.due_ms())));
+            let Some(inputs) = inbox.next(&*self.clock).await else { break };
+            stopping |= inputs.stop;
+            let now = self.clock.now();
+            self.show_life(now.steady_ms);
+            for input in inputs.list {
+                self.handle(now, input, &mut wake);
+            }
+            if self.peer.next_deadline().is_some_and(|at| at <= now.steady_ms) {
+                self.handle(now, Input::Tick, &mut wake);
+            }
+            if !permits.is_empty() {
+                self.peer.handle(now, Input::PeerInputPaused, &mut wake);
+            }
+            permits.extend(inputs.permits);
+            if now.steady_ms >= sessionless_check_ms {
+                sessionless_check_ms = now.steady_ms + SESSIONLESS_CHECK_MS;
+                let clients = &self.executor.clients;
+                clients.connections.expire_sessionless(&clients.limits, now.steady_ms);
+                return_free_memory();
+            }
+            for query in inputs.queries {
+                query(&mut self.peer);
+            }
+        }
+        self.committed_zxid.finish(self.peer.known_committed());
+        self.executor.stop().await;
+    }
+
+    /// Tells probes that this task runs, and whether the log thread gets on.
+    fn show_life(&self, now_ms: u64) {
+        let metrics = &self.executor.snapshots.metrics;
+        let flushed = metrics.basic(BasicSummary::sync_processor_batch_size).sum();
+        metrics.pulse.beat(now_ms, self.executor.log.waiting_bytes(), flushed);
+    }
+
+    /// Wakes backups that wait for the next txn, if there is one.
+    fn announce_history(&mut self) {
+        let upto = self.peer.committed_on_disk();
+        if upto != self.announced {
+            self.announced = upto;
+            self.executor.history_changed.notify_waiters();
+        }
+    }
+
+    /// Lets the peer handle an input, and measures how long it works on writes.
+    fn handle(&mut self, now: Now, input: Input, wake: &mut Vec<Waker>) {
+        let metrics = &self.executor.snapshots.metrics;
+        let timer = WorkTimer::start(metrics);
+        self.peer.handle(now, input, wake);
+        let waiting = self.executor.clients.statistics.outstanding.load(Relaxed);
+        let has_observers = || {
+            let role_status = self.executor.role_status.read();
+            role_status.mode == Mode::Follower && !role_status.learners.is_empty()
+        };
+        self.prepared += timer.stop(metrics, waiting.max(0).unsigned_abs(), has_observers);
+    }
+
+    fn carry_out(&mut self) {
+        let began = (self.prepared > 0).then(Instant::now);
+        while let Some(output) = self.peer.poll_output() {
+            self.executor.carry_out(output);
+        }
+        if let Some(began) = began {
+            let each_ms = millis(began.elapsed()) / self.prepared;
+            let metric = self.executor.snapshots.metrics.basic(BasicSummary::proposal_process_time);
+            metric.add_times(each_ms, std::mem::take(&mut self.prepared));
+        }
+    }
+
+    fn due_ms(&self) -> u64 {
+        let idle = self.clock.now().steady_ms + IDLE_MS;
+        self.peer.next_deadline().map_or(idle, |at| at.min(idle))
+    }
+}
+
+#[derive(Default)]
+struct Inputs {
+    list: Vec<Input>,
+    queries: Vec<PeerQuery>,
+    permits: Vec<FlowPermit>,
+    stop: bool,
+}
+
+impl Inputs {
+    /// Takes the waiting messages. Returns whether there were any.
+    fn take_waiting(&mut self, receiver: &mut UnboundedReceiver<Message>) -> bool {
+        for count in 0..INPUTS_MAX {
+            match receiver.try_recv() {
+                Ok(message) => self.add(message),
+                Err(_) => return count > 0,
+            }
+        }
+        true
+    }
+
+    /// Adds a message. Consecutive writes become one input.
+    fn add(&mut self, message: Message) {
+        match message {
+            Message::Input(Input::Writes(more)) => match self.list.last_mut() {
+                Some(Input::Writes(writes)) => writes.extend(more),
+                _ => self.list.push(Input::Writes(more)),
+            },
+            // After each batch of inputs the loop checks the deadline itself.
+            Message::Input(Input::Tick) => {}
+            Message::Input(input) => self.list.push(input),
+            Message::WithPermit(input, permit) => {
+                self.list.push(input);
+                self.permits.push(permit);
+            }
+            Message::Query(query) => self.queries.push(query),
+            Message::Stop => {
+                self.stop = true;
+                self.list.push(Input::Stop);
+            }
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! The part of the configuration that the peer, a server as a value, decides by.
+
+use std::sync::Arc;
+
+use super::settings::Settings;
+use crate::database::pipeline::{PrepareRules, SharedDatabase};
+use crate::metrics::Metrics;
+use crate::replication::peer::PeerRules;
+use crate::wire::ids::Sid;
+
+/// A standalone server issues session ids as server 1 (CL-08).
+const STANDALONE_SID: Sid = Sid(1);
+
+pub(super) fn peer_rules(
+    settings: &Settings,
+    database: &SharedDatabase,
+    metrics: &Arc<Metrics>,
+    seed: u64,
+) -> PeerRules {
+    let database = database.read();
+    PeerRules {
+        sid: settings.ensemble.as_ref().map_or(STANDALONE_SID, |ensemble| ensemble.me),
+        tick_ms: settings.tick_ms,
+        session_timeouts: settings.session_timeouts,
+        prepare: PrepareRules {
+            auth: Arc::clone(database.auth()),
+            extended_types: settings.extended_types,
+            enforce_quota: settings.enforce_quota,
+            namespaces: Arc::clone(database.namespaces()),
+            reconfig_enabled: settings.reconfig_enabled,
+            digest: settings.digest,
+            close_session_txn: settings.close_session_txn,
+            record_bytes_max: settings.recovery.body_bytes_max,
+            epoch_rolls_over: settings.ensemble.is_none(),
+        },
+        metrics: Arc::clone(metrics),
+        snapshots: settings.snapshots,
+        reaper: settings.reaper,
+        seed,
+        ensemble: settings.ensemble.as_ref().map(|ensemble| ensemble.rules.clone()),
+    }
+}

@@ -1,0 +1,208 @@
+//! A running server: how it starts, runs and stops.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use super::autopurge::start_purging;
+use super::backups::ServerBackups;
+use super::clock::SystemClock;
+use super::ensemble_ports::EnsemblePorts;
+use super::http_ports::HttpPorts;
+use super::log_files::{LogFiles, log_reports};
+use super::oracle_file::watch_oracle;
+use super::output_executor::OutputExecutor;
+use super::owner::{OwnerHandle, OwnerLoop};
+use super::peer_rules::peer_rules;
+use super::role_times::RoleTimes;
+use super::server_data::ServerData;
+use super::server_error::ServerError;
+use super::server_view::{client_context, server_view};
+use super::settings::Settings;
+use super::threads::Threads;
+use super::tls_keys::TlsKeys;
+use crate::database::pipeline::audit_server;
+use crate::disk::{Directories, OpenError, RealDisk};
+use crate::metrics::Metrics;
+use crate::net::{ClientContext, ClientPort, ClientPortConfig, Clock, ListenError, check_port_free, listen};
+use crate::replication::peer::{QuorumPeer, RecoveredState};
+use crate::server::admin::{BackupService, ServerView, start_history};
+
+/// How long connections may take to send their last answers when the server stops.
+const CLOSE_CONNECTIONS_MAX: Duration = Duration::from_millis(500);
+
+/// A running server.
+pub struct Server {
+    view: ServerView,
+    owner: OwnerHandle,
+    client_port: ClientPort,
+    /// Ends when the owner task has stopped.
+    owner_task: JoinHandle<()>,
+    /// Receives the reason when the server cannot go on.
+    failures: mpsc::Receiver<String>,
+    /// The user who runs the server, if there is an audit log.
+    audit_user: Option<String>,
+}
+
+impl Server {
+    /// Starts a server. If a port is in use, the server stops before it reads or changes any data. Clients can connect when
+    /// the database is recovered and the log is open.
+    ///
+    /// # Errors
+    /// See [`ServerError`].
+    pub fn start(settings: &Settings) -> Result<Self, ServerError> {
+        let began = Instant::now();
+        let (metrics, clock) = (Arc::<Metrics>::default(), Arc::<SystemClock>::default());
+        let started_ms = clock.now().steady_ms;
+
+        let tls_keys = TlsKeys::load(settings)?;
+        let http_ports = HttpPorts::open(settings, &tls_keys)?;
+        let disk = lock_data_directories(settings)?;
+        let threads = Threads::start(settings.client_threads)?;
+        check_client_ports_free(settings, &threads)?;
+        let (data, recovered) = ServerData::recover(settings, disk, &metrics, random_seed(&*clock))?;
+        let peer = new_peer(settings, &data, recovered, &metrics, &*clock);
+
+        // From here on, requests and packets may come in. They wait in `inbox` until the owner task runs.
+        let (owner, inbox) = OwnerHandle::new();
+        let (failure_sender, failures) = mpsc::channel(1);
+        let ensemble_ports = EnsemblePorts::open(settings, &tls_keys, &data, &owner, &threads)?;
+        let view = server_view(settings, started_ms, &data.database, metrics, clock, &owner, tls_keys.all());
+        watch_oracle(settings, &view.clock, &owner)?;
+        let log_reports = log_reports(settings, &view, &data, &owner, &failure_sender);
+        let log = LogFiles::open(settings, &data, log_reports)?;
+        let clients = client_context(settings, &view, &owner);
+        let (client_port, listening) = listen_for_clients(settings, &tls_keys, &clients, &threads)?;
+        tls_keys.reload_on_change(&settings.tls)?;
+        settings.kerberos.reload_on_change()?;
+
+        let backups = ServerBackups::new(settings, &data, &view, &owner);
+        let executor = OutputExecutor {
+            log,
+            snapshots: data.snapshots.clone(),
+            owner: owner.clone(),
+            failures: failure_sender,
+            role_status: Arc::clone(&view.role_status),
+            role_times: RoleTimes::new(Arc::clone(&view.metrics)),
+            clients,
+            ensemble: ensemble_ports.map(|ports| ports.with_client_port(settings, &client_port, &view.client_port)),
+            unwritten_record: None,
+            history_changed: backups.history_changed(),
+        };
+        let owner_loop = OwnerLoop::new(peer, executor, data.committed_zxid, Arc::clone(&view.clock))?;
+        view.metrics.pulse.beat(view.clock.now().steady_ms, 0, 0);
+        let owner_task = threads.owner.spawn(owner_loop.run(inbox));
+        start_purging(settings, &data.disk)?;
+        start_history(view.clone())?;
+        http_ports.serve(view.clone(), backups)?;
+        log_started(settings, listening, began.elapsed());
+        Ok(Self { view, owner, client_port, owner_task, failures, audit_user: settings.audit.clone() })
+    }
+
+    /// What reports show of this server.
+    #[must_use]
+    pub const fn view(&self) -> &ServerView {
+        &self.view
+    }
+
+    /// Runs until `asked_to_stop` ends; then answers the requests in flight and stops.
+    ///
+    /// # Errors
+    /// [`ServerError::Failed`] if the server cannot go on, because a file cannot be written for example.
+    pub async fn run(mut self, asked_to_stop: impl Future<Output = ()>) -> Result<(), ServerError> {
+        tokio::select! {
+            failure = self.failures.recv() => {
+                return Err(ServerError::Failed(failure.unwrap_or_else(|| "its thread is gone".to_owned())));
+            }
+            () = asked_to_stop => {}
+        }
+        self.stop().await;
+        Ok(())
+    }
+
+    async fn stop(self) {
+        if let Some(user) = &self.audit_user {
+            audit_server(user, "serverStop", "invoked");
+        }
+        self.client_port.stop_all();
+        self.owner.stop();
+        if self.owner_task.await.is_err() {
+            tracing::error!("the owner task has failed while the server stopped");
+        }
+        self.view.connections.close_all();
+        let deadline = Instant::now() + CLOSE_CONNECTIONS_MAX;
+        while !self.view.connections.is_empty() && Instant::now() < deadline {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        tracing::info!("stopped");
+    }
+}
+
+fn lock_data_directories(settings: &Settings) -> Result<Arc<RealDisk>, OpenError> {
+    let directories = Directories {
+        data_dir: settings.data_dir.clone(),
+        data_log_dir: settings.data_log_dir.clone(),
+        autocreate: settings.autocreate,
+    };
+    RealDisk::lock(&directories).map(Arc::new)
+}
+
+/// Fails if another process listens on a client port. Apache's servers do not lock their directories: if one runs here, its
+/// port is the only sign of it, and its files must stay as they are (storage.md 7).
+fn check_client_ports_free(settings: &Settings, threads: &Threads) -> Result<(), ListenError> {
+    let addresses = [settings.client_listen_address(), settings.secure_listen_address()];
+    addresses.into_iter().flatten().try_for_each(|address| check_port_free(&address, &threads.owner))
+}
+
+/// Creates the peer, which decides everything that happens to the recovered data.
+fn new_peer(
+    settings: &Settings,
+    data: &ServerData,
+    recovered: RecoveredState,
+    metrics: &Arc<Metrics>,
+    clock: &dyn Clock,
+) -> QuorumPeer {
+    // Another seed than the one of the database: session ids depend on it, and clients must not learn from them how the
+    // database hashes names.
+    let rules = peer_rules(settings, &data.database, metrics, random_seed(clock));
+    QuorumPeer::new(rules, recovered, clock.now())
+}
+
+/// Opens the client ports. Returns them, and the addresses of `clientPort` and `secureClientPort`.
+fn listen_for_clients(
+    settings: &Settings,
+    tls_keys: &TlsKeys,
+    clients: &Arc<ClientContext>,
+    threads: &Threads,
+) -> Result<(ClientPort, [Option<SocketAddr>; 2]), ListenError> {
+    let ports = ClientPortConfig {
+        plain: settings.client_listen_address(),
+        secure: settings.secure_listen_address(),
+        tls: tls_keys.clients.clone(),
+        port_unification: settings.tls.client_unification,
+    };
+    listen(clients, ports, settings.backlog, &threads.accepting, &threads.clients)
+}
+
+fn log_started(settings: &Settings, [address, secure]: [Option<SocketAddr>; 2], took: Duration) {
+    let ms = took.as_millis();
+    match (address, secure) {
+        (Some(address), Some(secure)) => tracing::info!(%address, %secure, ms, "listening for clients"),
+        (Some(address), None) => tracing::info!(%address, ms, "listening for clients"),
+        (None, Some(secure)) => tracing::info!(%secure, ms, "listening for clients"),
+        (None, None) => tracing::info!(ms, "started, without a client port"),
+    }
+    if let Some(user) = &settings.audit {
+        audit_server(user, "serverStart", "success");
+    }
+}
+
+/// A seed for hash tables, session ids and the times of snapshots. Each call returns another one: its randomness comes from
+/// the system.
+fn random_seed(clock: &dyn Clock) -> u64 {
+    use std::hash::{BuildHasher, RandomState};
+    RandomState::new().hash_one(clock.now().wall_ms)
+}

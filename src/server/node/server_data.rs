@@ -1,0 +1,156 @@
+//! Recovering a server's data: the first thing that a start does with the files on disk.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use parking_lot::RwLock;
+
+use super::clock::millis;
+use super::last_logged::LastLoggedFile;
+use super::log_index::LogIndex;
+use super::recovery_advice::recovery_advice;
+use super::restart_files::{CommittedZxidFile, read_restart_files};
+use super::server_error::ServerError;
+use super::settings::{Settings, absolute};
+use super::snapshot_writer::SnapshotWriter;
+use crate::database::pipeline::{Database, SharedDatabase};
+use crate::database::storage::epochs::{Epochs, is_epoch_of_restore, open_epochs, standalone_epochs};
+use crate::database::storage::misnamed_files::{describe, misnamed_files};
+use crate::database::storage::recovery::{DatabaseOrigin, Recovered, remove_initialize_marker};
+use crate::database::tree::TreeOptions;
+use crate::disk::{RealDisk, load_database_timed};
+use crate::metrics::{BasicSummary, Metrics};
+use crate::replication::peer::{DatabaseLoader, RecoveredState};
+use crate::replication::zab::{EnsembleRecord, LoggedTxn};
+use crate::wire::ids::Zxid;
+
+/// How many files with a wrong name are logged at most.
+const MISNAMED_FILES_MAX: usize = 10;
+/// Larger snapshots with a wrong name are not read at start, in bytes. Smaller ones take a few tenths of a second.
+const MISNAMED_BYTES_MAX: u64 = 64 << 20;
+
+/// The database in memory, and what writes its files while the server runs.
+pub(super) struct ServerData {
+    pub(super) disk: Arc<RealDisk>,
+    pub(super) tree: TreeOptions,
+    pub(super) database: SharedDatabase,
+    pub(super) snapshots: SnapshotWriter,
+    pub(super) last_logged: Arc<LastLoggedFile>,
+    pub(super) log_index: Arc<LogIndex>,
+    pub(super) committed_zxid: CommittedZxidFile,
+}
+
+impl ServerData {
+    /// Recovers the database from its snapshots and logs. If there was no snapshot, it writes one at once.
+    pub(super) fn recover(
+        settings: &Settings,
+        disk: Arc<RealDisk>,
+        metrics: &Arc<Metrics>,
+        hash_seed: u64,
+    ) -> Result<(Self, RecoveredState), ServerError> {
+        disk.remove_unfinished_files()?;
+        warn_of_misnamed_files(&disk);
+        let tree = TreeOptions { hash_seed, ttl_encoding: settings.ttl_encoding, digest: settings.digest };
+        let (mut database, history, recovered) = load(settings, &disk, tree, metrics)?;
+        database.set_metrics(metrics);
+        database.expect_frames(settings.limits.frame_bytes_max);
+        if let Some(user) = &settings.audit {
+            database.audit_as(user);
+        }
+        let database = Arc::new(RwLock::new(database));
+        let last_logged =
+            LastLoggedFile::new(Arc::clone(&disk), &absolute(&settings.data_log_dir), settings.log.force_sync);
+        let snapshots = SnapshotWriter {
+            disk: Arc::clone(&disk),
+            database: Arc::clone(&database),
+            compression: settings.compression,
+            last_zxid: settings.snapshot_last_zxid,
+            metrics: Arc::clone(metrics),
+            last_logged: Arc::clone(&last_logged),
+        };
+        match recovered.origin {
+            DatabaseOrigin::New => {
+                snapshots.write_now(Zxid::ZERO).map_err(ServerError::Snapshot)?;
+                remove_initialize_marker(&*disk)?;
+            }
+            DatabaseOrigin::TrustedLogs => {
+                snapshots.write_now(recovered.last_zxid).map_err(ServerError::Snapshot)?;
+            }
+            DatabaseOrigin::Snapshot(..) | DatabaseOrigin::Lost => {}
+        }
+        last_logged.note_durable(recovered.last_zxid);
+        last_logged.write();
+        let epochs = match &settings.ensemble {
+            Some(_) => open_epochs(&*disk, recovered.last_zxid)?,
+            None => standalone_epochs(&*disk, recovered.last_zxid),
+        };
+        let (committed, record) = read_restart_files(&*disk).map_err(ServerError::Snapshot)?;
+        if settings.ensemble.is_none() {
+            warn_of_member_data(epochs, recovered.last_zxid, record.as_ref());
+        }
+        let state = RecoveredState {
+            database: Arc::clone(&database),
+            history,
+            durable: recovered.durable,
+            replayed_txns: recovered.replayed,
+            epochs,
+            committed,
+            record,
+        };
+        let committed_zxid = CommittedZxidFile::new(disk.snapshot_dir().to_owned(), committed);
+        Ok((Self { disk, tree, database, snapshots, last_logged, log_index: Arc::default(), committed_zxid }, state))
+    }
+}
+
+/// Warns if a standalone server starts on data that a member of an ensemble has used last. That may be intended, with a copy.
+fn warn_of_member_data(epochs: Epochs, last: Zxid, record: Option<&EnsembleRecord>) {
+    let is_last =
+        |record: &&EnsembleRecord| record.epochs.starts().last().is_some_and(|start| start.epoch == last.epoch());
+    let has_forked = record.filter(is_last).is_some_and(|record| record.epochs.is_standalone(last.epoch()));
+    if epochs.current > 0 && !is_epoch_of_restore(epochs.current) && !has_forked {
+        tracing::warn!(
+            epoch = epochs.current,
+            "this standalone server has the data of a member of an ensemble. With its first write they become a history of \
+             their own, which cannot rejoin that ensemble. If it should be a member, stop it and add the server.N entries"
+        );
+    }
+}
+
+/// Warns of snapshots and logs that the server ignores: somebody has put them there, and expects that they are used.
+fn warn_of_misnamed_files(disk: &RealDisk) {
+    // A directory that cannot be listed is an error of the recovery, which comes next.
+    for file in misnamed_files(disk).unwrap_or_default().iter().take(MISNAMED_FILES_MAX) {
+        tracing::warn!("{}", describe(file, disk, MISNAMED_BYTES_MAX));
+    }
+}
+
+/// Loads the newest snapshot that is good, and applies the txns of the log after it.
+fn load(
+    settings: &Settings,
+    disk: &RealDisk,
+    options: TreeOptions,
+    metrics: &Metrics,
+) -> Result<(Database, Vec<LoggedTxn>, Recovered), ServerError> {
+    let began = Instant::now();
+    let mut loader = DatabaseLoader::new(options, settings.history_txns());
+    let (recovered, snapshot_took) = load_database_timed(disk, &settings.recovery, &mut loader)
+        .map_err(|error| ServerError::Recovery { advice: recovery_advice(&error, settings), error })?;
+    for note in &recovered.notes {
+        if note.is_warning() { tracing::warn!("{note}") } else { tracing::info!("{note}") }
+    }
+    let (took_ms, snapshot_ms) = (millis(began.elapsed()), millis(snapshot_took));
+    metrics.sample(BasicSummary::dbinittime, took_ms);
+    metrics.sample(BasicSummary::startup_snap_load_time, snapshot_ms);
+    metrics.sample(BasicSummary::startup_txns_loaded, recovered.replayed);
+    metrics.sample(BasicSummary::startup_txns_load_time, took_ms - snapshot_ms);
+    let (database, history) = loader.finish(Arc::new(settings.auth.clone()));
+    tracing::info!(
+        zxid = %recovered.last_zxid,
+        znodes = database.tree().len(),
+        sessions = database.sessions().len(),
+        txns = recovered.replayed,
+        ms = took_ms,
+        "database loaded"
+    );
+    Ok((database, history, recovered))
+}

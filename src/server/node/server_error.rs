@@ -1,0 +1,78 @@
+//! Why a server does not start or has stopped, and the exit code that tells it.
+
+use std::io;
+
+use crate::database::storage::epochs::EpochError;
+use crate::database::storage::recovery::RecoveryError;
+use crate::disk::OpenError;
+use crate::net::ListenError;
+use crate::security::TlsError;
+use crate::server::admin::HttpError;
+
+/// Why a server does not start or has stopped.
+#[derive(Debug, thiserror::Error)]
+pub enum ServerError {
+    /// The data directories cannot be used.
+    #[error(transparent)]
+    Directories(#[from] OpenError),
+    /// The database cannot be recovered from its files.
+    #[error("{error}; {advice}")]
+    Recovery {
+        /// The cause.
+        #[source]
+        error: RecoveryError,
+        /// What the operator can do.
+        advice: String,
+    },
+    /// The first snapshot cannot be written.
+    #[error("cannot write a snapshot: {0}")]
+    Snapshot(#[source] io::Error),
+    /// The server cannot listen on a client port.
+    #[error("{error}: {}", error.source)]
+    Listen {
+        /// The cause, with the address.
+        #[from]
+        error: ListenError,
+    },
+    /// Keys or certificates cannot be used.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// The epoch files cannot be read, or contradict the database.
+    #[error(transparent)]
+    Epochs(#[from] EpochError),
+    /// The server cannot listen on its election port.
+    #[error("cannot listen for elections: {0}")]
+    Election(#[source] io::Error),
+    /// A running server cannot go on: a file cannot be written, or the peer has found an error that it cannot handle.
+    #[error("{0}; the server stops")]
+    Failed(String),
+    /// The server cannot listen on `admin.serverPort`. For members of an ensemble that is only a warning.
+    #[error("unable to start the admin server: {0}; give it another admin.serverPort, or set admin.enableServer=false")]
+    Admin(#[source] HttpError),
+    /// The server cannot listen on `metricsProvider.httpPort` or `httpsPort`.
+    #[error("cannot provide metrics: {0}; set another metricsProvider.httpPort or httpsPort")]
+    Metrics(#[source] HttpError),
+    /// The system refuses a thread or a signal handler.
+    #[error("the system refuses what a server needs: {0}")]
+    System(#[from] io::Error),
+}
+
+impl ServerError {
+    /// The process exits with this code (CF-01).
+    #[must_use]
+    pub const fn exit_code(&self) -> u8 {
+        match self {
+            Self::Tls(_) => 2,
+            Self::Directories(_) => 3,
+            Self::Admin(_) => 4,
+            Self::Snapshot(_) => 10,
+            Self::Election(_) => 14,
+            Self::Recovery { .. }
+            | Self::Epochs(_)
+            | Self::Listen { .. }
+            | Self::Metrics(_)
+            | Self::Failed(_)
+            | Self::System(_) => 1,
+        }
+    }
+}

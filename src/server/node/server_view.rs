@@ -1,0 +1,107 @@
+//! What admin commands, metrics and client connections see of a running server.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI32};
+
+use parking_lot::RwLock;
+
+use super::owner::OwnerHandle;
+use super::settings::{Settings, absolute};
+use crate::database::pipeline::{ServerStatistics, SharedDatabase};
+use crate::disk::VERSION_DIR;
+use crate::metrics::Metrics;
+use crate::net::{ClientContext, Clock, Connections, Throttles};
+use crate::replication::peer::{Mode, RoleStatus};
+use crate::security::Tls;
+use crate::server::admin::{
+    EnsembleInfo, FourLetterCommands, PrometheusInfo, ServerInfo, ServerView, SharedRoleStatus, TRACE_MASK,
+};
+
+/// `conf` reports this port for a server without a client port.
+const NO_PORT: i32 = -1;
+
+pub(super) fn server_view(
+    settings: &Settings,
+    started_ms: u64,
+    database: &SharedDatabase,
+    metrics: Arc<Metrics>,
+    clock: Arc<dyn Clock>,
+    owner: &OwnerHandle,
+    certificates: Vec<Arc<Tls>>,
+) -> ServerView {
+    let statistics = Arc::new(ServerStatistics::new(Arc::clone(&metrics)));
+    statistics.unread.limit(settings.limits.unread_bytes_max);
+    if settings.ensemble.is_some() {
+        statistics.activity.set_ensemble();
+    }
+    let throttles = Arc::new(Throttles::new(
+        settings.connection_throttle,
+        settings.request_throttle,
+        Arc::clone(&statistics),
+        Arc::clone(&metrics),
+    ));
+    let client_port = settings.client_address.as_ref().map_or(NO_PORT, |client| client.port.into());
+    ServerView {
+        info: server_info(settings, started_ms),
+        client_port: Arc::new(AtomicI32::new(client_port)),
+        role_status: first_role_status(settings),
+        database: Arc::clone(database),
+        connections: Arc::new(Connections::default()),
+        statistics,
+        throttles,
+        trace_mask: Arc::new(TRACE_MASK.into()),
+        metrics,
+        top: Arc::default(),
+        history: Arc::default(),
+        certificates,
+        clock,
+        owner: Arc::new(owner.clone()),
+    }
+}
+
+pub(super) fn client_context(settings: &Settings, view: &ServerView, owner: &OwnerHandle) -> Arc<ClientContext> {
+    Arc::new(ClientContext {
+        database: Arc::clone(&view.database),
+        owner: Arc::new(owner.clone()),
+        words: Arc::new(FourLetterCommands::new(view.clone())),
+        clock: Arc::clone(&view.clock),
+        connections: Arc::clone(&view.connections),
+        statistics: Arc::clone(&view.statistics),
+        limits: settings.limits,
+        throttles: Arc::clone(&view.throttles),
+        serving: AtomicBool::new(view.role_status.read().serves),
+    })
+}
+
+/// The role until the peer reports one. A standalone server serves clients from the start.
+fn first_role_status(settings: &Settings) -> SharedRoleStatus {
+    let mode = if settings.ensemble.is_some() { Mode::Looking } else { Mode::Standalone };
+    let membership = settings.ensemble.as_ref().map(|ensemble| ensemble.rules.membership.clone());
+    let first = RoleStatus { mode, serves: mode == Mode::Standalone, membership, ..RoleStatus::default() };
+    Arc::new(RwLock::new(Arc::new(first)))
+}
+
+fn server_info(settings: &Settings, started_ms: u64) -> ServerInfo {
+    ServerInfo {
+        client_address: settings.client_address.clone(),
+        backlog: settings.backlog,
+        secure_client_port: settings.secure_address.as_ref().map_or(NO_PORT, |secure| secure.port.into()),
+        snapshot_dir: absolute(&settings.data_dir).join(VERSION_DIR),
+        log_dir: absolute(&settings.data_log_dir).join(VERSION_DIR),
+        tick_ms: settings.tick_ms,
+        connections_per_address_max: settings.limits.per_address_max,
+        session_timeouts_ms: (settings.session_timeouts.min_ms, settings.session_timeouts.max_ms),
+        started_ms,
+        words: settings.words.clone(),
+        prometheus: settings.metrics.as_ref().map(|metrics| PrometheusInfo { process: metrics.process }),
+        sessionless_ms: settings.limits.sessionless_ms,
+        configuration: settings.configuration.clone(),
+        properties: settings.properties.clone(),
+        ensemble: settings.ensemble.as_ref().map(|ensemble| EnsembleInfo {
+            me: ensemble.me,
+            init_limit: ensemble.rules.init_limit,
+            sync_limit: ensemble.rules.sync_limit,
+            observer_masters: ensemble.rules.observer_masters,
+        }),
+    }
+}

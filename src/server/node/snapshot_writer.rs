@@ -1,0 +1,120 @@
+//! Writes snapshots of the database while the server goes on.
+
+use std::io;
+use std::sync::Arc;
+use std::thread;
+use std::time::Instant;
+
+use super::clock::millis;
+use super::last_logged::LastLoggedFile;
+use super::owner::OwnerHandle;
+use crate::database::pipeline::SharedDatabase;
+use crate::database::storage::Durable;
+use crate::database::storage::compression::Compression;
+use crate::database::storage::snapshot::Trailer;
+use crate::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
+use crate::database::tree::WalkProgress;
+use crate::disk::{BackgroundPace, BackgroundSpeed, RealDisk};
+use crate::metrics::{BasicSummary, Counter, Metrics};
+use crate::replication::peer::{Input, SnapshotStart};
+use crate::wire::ids::Zxid;
+
+/// How many bytes of the tree are encoded under one shared lock. Txns are not applied meanwhile.
+const STEP_BYTES: usize = 16 * 1024;
+
+#[derive(Clone, Debug)]
+pub(super) struct SnapshotWriter {
+    pub(super) disk: Arc<RealDisk>,
+    pub(super) database: SharedDatabase,
+    pub(super) compression: Compression,
+    /// `zookeeper.serializeLastProcessedZxid.enabled`.
+    pub(super) last_zxid: bool,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) last_logged: Arc<LastLoggedFile>,
+}
+
+impl SnapshotWriter {
+    /// Writes a snapshot that the peer has begun, on a thread of its own, and tells the peer when it is done.
+    pub(super) fn write_on_thread(&self, start: SnapshotStart, owner: &OwnerHandle) {
+        let (this, thread_owner, walk) = (self.clone(), owner.clone(), start.walk);
+        let work = move || {
+            let written = this.write_and_log(&start, BackgroundSpeed::Normal);
+            if written.is_none() {
+                this.metrics.count(Counter::snapshot_error_count, 1);
+            }
+            thread_owner.send(Input::SnapshotWritten(walk, written.map(|(durable, _)| durable)));
+        };
+        if let Err(error) = thread::Builder::new().name("snapshot".to_owned()).spawn(work) {
+            tracing::error!(%error, "the system has no thread to write a snapshot; the server tries again later");
+            owner.send(Input::SnapshotWritten(walk, None));
+        }
+    }
+
+    /// Writes a snapshot at the start of the server, before the peer exists.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub(super) fn write_now(&self, zxid: Zxid) -> io::Result<()> {
+        let mut head = Vec::new();
+        let (walk, digest) = {
+            let mut database = self.database.write();
+            let walk = database.begin_snapshot(&mut head);
+            (walk, database.snapshot_digest())
+        };
+        let Some(walk) = walk else { return Err(io::Error::other("another snapshot is being written")) };
+        let written = self.write(&SnapshotStart { walk, zxid, digest, head }, BackgroundSpeed::Normal);
+        self.database.write().end_snapshot(walk);
+        written.map(drop)
+    }
+
+    /// Writes a snapshot and logs the result. Returns the proof that the file is complete and on stable storage, and its length
+    /// in bytes; `None` if it could not be written.
+    pub(super) fn write_and_log(&self, start: &SnapshotStart, speed: BackgroundSpeed) -> Option<(Durable, u64)> {
+        let began = Instant::now();
+        match self.write(start, speed) {
+            Ok(bytes) => {
+                let ms = millis(began.elapsed());
+                self.metrics.sample(BasicSummary::snapshottime, ms);
+                tracing::info!(zxid = %start.zxid, bytes, ms, "snapshot written");
+                // Before the peer learns of the snapshot: after that, the snapshot may be removed together with a part of the
+                // log.
+                self.last_logged.note_durable(start.zxid);
+                self.last_logged.write();
+                Some((Durable::after_flush(start.zxid), bytes))
+            }
+            // The log still has every txn. The peer begins the next snapshot after as many txns again.
+            Err(error) => {
+                tracing::error!(
+                    zxid = %start.zxid, %error,
+                    "snapshot not written; the log has all txns, and the server tries again later"
+                );
+                None
+            }
+        }
+    }
+
+    fn write(&self, start: &SnapshotStart, speed: BackgroundSpeed) -> io::Result<u64> {
+        let file = SnapshotFile::new(start.zxid, self.compression);
+        let trailer = Trailer { digest: start.digest, last_zxid: self.last_zxid.then_some(start.zxid) };
+        let mut pace = BackgroundPace::new(&self.metrics, speed, Instant::now());
+        write_snapshot(&*self.disk, &file, &mut |out| {
+            out.write_body(&start.head)?;
+            let mut step = Vec::with_capacity(STEP_BYTES * 2);
+            loop {
+                step.clear();
+                let (progress, is_awaited) = {
+                    let database = self.database.read();
+                    let progress = database.continue_snapshot(start.walk, STEP_BYTES, &mut step);
+                    (progress, database.snapshot_is_awaited())
+                };
+                out.write_body(&step)?;
+                match progress {
+                    WalkProgress::More if is_awaited => {}
+                    WalkProgress::More => thread::sleep(pace.rest_after(step.len(), Instant::now())),
+                    WalkProgress::Done => return Ok(trailer),
+                    WalkProgress::Lost => return Err(io::Error::other("another database took the place of this one")),
+                }
+            }
+        })
+    }
+}

@@ -1,0 +1,89 @@
+//! The server's process: signals, resource limits, the service manager and the exit status.
+
+use std::process::ExitCode;
+
+use rustix::fs::Mode;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use super::node::{Server, ServerError, ServiceManager, Settings};
+use crate::config::Config;
+use crate::database::pipeline::audit_server;
+use crate::terminal::signals::{self, HangUp, Signals, StartupSignals};
+use crate::terminal::{INVOCATION_ERROR, report_error};
+
+/// Runs a server until it stops. Signals are handled before `configure` is called. With `own_session`, it runs as a daemon.
+pub(crate) fn run(own_session: bool, configure: impl FnOnce() -> anyhow::Result<Config>) -> ExitCode {
+    let hang_up = HangUp::of(own_session);
+    let early = match StartupSignals::listen(hang_up) {
+        Ok(early) => early,
+        Err(error) => {
+            report_error(&anyhow::Error::new(error).context("listen to signals"));
+            return ExitCode::FAILURE;
+        }
+    };
+    if own_session {
+        // This fails if the process already leads a process group. Then there is no terminal that it could lose.
+        let _has_one = rustix::process::setsid();
+    }
+    let settings = match configure().and_then(|config| Ok(Settings::from_config(&config)?)) {
+        Ok(settings) => settings,
+        Err(error) => {
+            report_error(&error);
+            return ExitCode::from(INVOCATION_ERROR);
+        }
+    };
+    keep_files_private();
+    take_descriptors();
+    take_small_pages();
+    match serve(&settings, early, hang_up) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            tracing::error!("{error}");
+            ExitCode::from(error.exit_code())
+        }
+    }
+}
+
+/// New files hold data or passwords, so other users may not read them. The group may.
+pub(crate) fn keep_files_private() {
+    let others = Mode::WGRP | Mode::RWXO;
+    let mask = rustix::process::umask(others);
+    rustix::process::umask(mask | others);
+}
+
+/// Raises the limit of open files as far as the system allows, as Java does: each connection takes a descriptor.
+fn take_descriptors() {
+    let limit = getrlimit(Resource::Nofile);
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+        tracing::debug!(%error, "cannot raise the limit of open files; it stays as it is");
+    }
+}
+
+/// Switches huge pages off. The kernel clears and counts a huge page as a whole, even if little of it is used
+/// (docs/performance.md).
+fn take_small_pages() {
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::debug!(%error, "cannot switch huge pages off");
+    }
+}
+
+/// Runs the server. Until it serves, `early` handles signals.
+fn serve(settings: &Settings, early: StartupSignals, hang_up: HangUp) -> Result<(), ServerError> {
+    let runtime = signals::runtime()?;
+    let service_manager = ServiceManager::from_environment();
+    let server = Server::start(settings).inspect_err(|_| {
+        if let Some(user) = &settings.audit {
+            audit_server(user, "serverStart", "failure");
+        }
+    })?;
+    runtime.block_on(async {
+        let mut signals = Signals::listen(hang_up)?;
+        drop(early);
+        service_manager.started(server.view());
+        let asked_to_stop = async {
+            signals.asked_to_stop().await;
+            service_manager.stopping();
+        };
+        server.run(asked_to_stop).await
+    })
+}

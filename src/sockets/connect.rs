@@ -1,0 +1,185 @@
+//! Connects to another server that may have several addresses.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::resolve::{LOOKUP_MAX, no_address, resolve};
+
+/// Each further address of a server is tried this much later than the one before it.
+const HEAD_START: Duration = Duration::from_millis(100);
+/// Once one address has failed, the others have this long to answer: enough for one lost packet.
+const OTHERS_MAX: Duration = Duration::from_secs(2);
+
+/// How often a name is resolved again while its address does not answer. In containers a restarted server has a new address, and
+/// the name service learns of it later.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Tries the addresses, `host:port` each, side by side and returns the first connection. Earlier addresses have a head start.
+///
+/// # Errors
+/// The error of the last address that failed, or a timeout after `patience`.
+pub(crate) async fn connect(addresses: &[String], patience: Duration) -> io::Result<TcpStream> {
+    let lookup_max = LOOKUP_MAX.min(patience / 2);
+    connect_with(move |address| resolve(address, lookup_max), addresses, patience).await
+}
+
+/// Like [`connect`], with `resolve` in place of the name service.
+async fn connect_with<R, F>(resolve: R, addresses: &[String], patience: Duration) -> io::Result<TcpStream>
+where
+    R: Fn(String) -> F + Clone + Send + Sync + 'static,
+    F: Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'static,
+{
+    let mut attempts = JoinSet::new();
+    for (before, address) in (0..).zip(addresses.iter().cloned()) {
+        let resolve = resolve.clone();
+        attempts.spawn(async move {
+            if before > 0 {
+                sleep(HEAD_START * before).await;
+            }
+            let mut resolved = resolve(address.clone()).await?;
+            loop {
+                tokio::select! {
+                    connected = connect_to_one(resolved.clone(), patience) => return connected,
+                    new = new_addresses(&resolve, &address, &resolved) => resolved = new,
+                }
+            }
+        });
+    }
+    let first = async {
+        let mut failure = io::Error::new(io::ErrorKind::NotFound, "the configuration does not name that server");
+        let mut until = None;
+        loop {
+            let next = attempts.join_next();
+            let next = match until {
+                Some(until) => timeout_at(until, next).await.unwrap_or(None),
+                None => next.await,
+            };
+            match next.map(|attempt| attempt.map_err(io::Error::other).flatten()) {
+                Some(Ok(stream)) => return Ok(stream),
+                Some(Err(error)) => failure = error,
+                None => return Err(failure),
+            }
+            // If one address refuses, its server may be starting and is tried again soon. So do not spend all of `patience` on
+            // an address that does not answer at all.
+            until = until.or_else(|| Some(Instant::now() + OTHERS_MAX));
+        }
+    };
+    let stream = timeout(patience, first).await??;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+/// Resolves a name again and again; returns its addresses when there is one that is not in `before`.
+async fn new_addresses<F>(resolve: impl Fn(String) -> F, name: &str, before: &[SocketAddr]) -> Vec<SocketAddr>
+where
+    F: Future<Output = io::Result<Vec<SocketAddr>>>,
+{
+    loop {
+        sleep(LOOKUP_INTERVAL).await;
+        match resolve(name.to_owned()).await {
+            Ok(now) if now.iter().any(|address| !before.contains(address)) => return now,
+            _ => {}
+        }
+    }
+}
+
+/// Tries the addresses of one name in turn. Each gets an equal share of `patience`.
+async fn connect_to_one(resolved: Vec<SocketAddr>, patience: Duration) -> io::Result<TcpStream> {
+    let patience = patience / u32::try_from(resolved.len().max(1)).unwrap_or(u32::MAX);
+    let mut failure = no_address();
+    for address in resolved {
+        match timeout(patience, TcpStream::connect(address)).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) => failure = error,
+            Err(late) => failure = late.into(),
+        }
+    }
+    Err(failure)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::sync::Arc;
+
+    use parking_lot::Mutex;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::sockets::listen::tests::free_address;
+
+    const PATIENCE: Duration = Duration::from_secs(60);
+
+    async fn listener() -> (TcpListener, SocketAddr) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");
+        let address = listener.local_addr().expect("has one");
+        (listener, address)
+    }
+
+    /// A name service whose names the test sets.
+    #[derive(Clone, Default)]
+    struct Names(Arc<Mutex<BTreeMap<String, Vec<SocketAddr>>>>);
+
+    impl Names {
+        fn set(&self, name: &str, addresses: &[SocketAddr]) {
+            self.0.lock().insert(name.to_owned(), addresses.to_vec());
+        }
+
+        async fn connect(&self, addresses: &[&str]) -> io::Result<SocketAddr> {
+            let names = self.clone();
+            let resolve = move |name: String| {
+                let found = names.0.lock().get(&name).cloned();
+                async move { found.ok_or_else(no_address) }
+            };
+            let addresses: Vec<_> = addresses.iter().map(|&address| address.to_owned()).collect();
+            connect_with(resolve, &addresses, PATIENCE).await?.peer_addr()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_host_with_a_new_address_is_found_by_its_name() {
+        let (names, (_first, old), (_second, new)) = (Names::default(), listener().await, listener().await);
+        assert!(names.connect(&["zk1:2888"]).await.is_err(), "the name does not exist yet");
+        names.set("zk1:2888", &[old]);
+        assert_eq!(names.connect(&["zk1:2888"]).await.expect("connects"), old);
+        names.set("zk1:2888", &[new]);
+        assert_eq!(names.connect(&["zk1:2888"]).await.expect("connects"), new);
+    }
+
+    #[tokio::test]
+    async fn a_name_is_resolved_again_while_its_address_does_not_answer() {
+        // The system answers no further connections if nobody accepts the waiting ones.
+        let silent = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
+        silent.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("bound");
+        silent.listen(0).expect("listens");
+        let old = silent.local_addr().expect("has one").as_socket().expect("an IP address");
+        let waiting = [TcpStream::connect(old), TcpStream::connect(old)].map(tokio::spawn);
+        while !waiting.iter().any(tokio::task::JoinHandle::is_finished) {
+            tokio::task::yield_now().await;
+        }
+        let (names, (_listener, new)) = (Names::default(), listener().await);
+        names.set("zk1:2888", &[old]);
+        let mut connecting = Box::pin(names.connect(&["zk1:2888"]));
+        assert!(timeout(HEAD_START, &mut connecting).await.is_err(), "the old address should not answer");
+        names.set("zk1:2888", &[new]);
+        assert_eq!(connecting.await.expect("connects"), new);
+    }
+
+    #[tokio::test]
+    async fn one_address_that_answers_is_enough() {
+        let (names, dead, (_listener, alive)) = (Names::default(), free_address().await, listener().await);
+        names.set("dead", &[dead]);
+        names.set("mixed", &[dead, alive]);
+        names.set("alive", &[alive]);
+        for addresses in [&["mixed"] as &[_], &["dead", "alive"], &["nowhere", "dead", "alive"], &["alive", "dead"]] {
+            assert_eq!(names.connect(addresses).await.expect("connects"), alive, "{addresses:?}");
+        }
+        assert_eq!(names.connect(&["dead"]).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+        assert!(names.connect(&[]).await.unwrap_err().to_string().contains("does not name that server"));
+    }
+}

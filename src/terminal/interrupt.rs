@@ -1,0 +1,82 @@
+//! Ctrl-C during a long operation: it stops at the next place where nothing is half written.
+
+use std::io;
+use std::process;
+use std::thread;
+
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+
+use super::signals::runtime;
+
+/// Shells report a process that SIGINT has ended with this code.
+pub(crate) const INTERRUPTED: u8 = 130;
+
+/// The error of an operation that a signal has stopped.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("stopped by a signal")]
+pub(crate) struct Interrupted;
+
+/// Whether an operation has failed because of a signal. Readers and writers can only report it inside of an [`io::Error`].
+pub(crate) fn is_interrupted(error: &anyhow::Error) -> bool {
+    let is_inside = |error: &io::Error| error.get_ref().is_some_and(|inner| inner.is::<Interrupted>());
+    error.is::<Interrupted>() || error.chain().any(|cause| cause.downcast_ref().is_some_and(is_inside))
+}
+
+/// Whether SIGINT or SIGTERM has come. A second signal ends the process at once.
+#[derive(Clone, Debug)]
+pub(crate) struct Interrupt {
+    came: watch::Receiver<bool>,
+}
+
+impl Interrupt {
+    /// # Errors
+    /// If the system refuses a signal handler or a thread.
+    pub(crate) fn listen() -> io::Result<Self> {
+        let runtime = runtime()?;
+        let (mut interrupt, mut terminate) = runtime.block_on(async {
+            Ok::<_, io::Error>((signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?))
+        })?;
+        let (sender, came) = watch::channel(false);
+        let wait = async move {
+            for _ in 0..2 {
+                tokio::select! {
+                    _ = interrupt.recv() => {}
+                    _ = terminate.recv() => {}
+                }
+                if sender.send_replace(true) {
+                    process::exit(INTERRUPTED.into());
+                }
+            }
+        };
+        thread::Builder::new().name("signals".to_owned()).spawn(move || runtime.block_on(wait))?;
+        Ok(Self { came })
+    }
+
+    /// # Errors
+    /// [`Interrupted`] if a signal has come.
+    pub(crate) fn check(&self) -> Result<(), Interrupted> {
+        if *self.came.borrow() { Err(Interrupted) } else { Ok(()) }
+    }
+
+    /// Waits for a signal.
+    pub(crate) async fn wait(&mut self) {
+        // The sender lives as long as the process.
+        let _came = self.came.wait_for(|came| *came).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::Context;
+
+    use super::*;
+
+    #[test]
+    fn a_signal_is_recognized_inside_of_other_errors() {
+        let inside = Err::<(), _>(io::Error::other(Interrupted)).context("read the log");
+        assert!(is_interrupted(&inside.expect_err("an error")));
+        assert!(is_interrupted(&anyhow::Error::new(Interrupted).context("export")));
+        assert!(!is_interrupted(&anyhow::Error::new(io::Error::other("full"))));
+    }
+}

@@ -1,0 +1,224 @@
+//! The two ways to run: once, or until a signal comes.
+
+use std::time::{Duration, Instant};
+
+use indicatif::{HumanBytes, HumanCount};
+use jiff::Timestamp;
+
+use super::copier::{Copied, Copier, Followed};
+use super::kept::KeepRules;
+use crate::tools::backup::store::{Backup, WriteError};
+
+/// How long a server waits for the next txn before it answers that there is none, in seconds.
+const WAIT_SECONDS: u64 = 30;
+/// The pause after a failure. It doubles each time.
+const PAUSE_FIRST: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The same problem is logged again after this time.
+const REPEAT_AFTER: Duration = Duration::from_secs(600);
+const NO_LOG: &str = "the servers cannot send their log, so only the moments of the snapshots can be restored";
+/// If an answer has fewer bytes of txns, it has all that were committed.
+const FULL_ANSWER_BYTES: u64 = 8 << 20;
+
+/// What [`copy_log`] has done.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum CopiedLog {
+    /// All txns that were committed until now are in the backup.
+    Whole,
+    /// No member can send its log.
+    None,
+    /// The log does not lead on from the backup.
+    NeedsSnapshot,
+}
+
+/// Copies what is new, and returns a line about it.
+pub(super) fn copy_once(
+    copier: &mut Copier,
+    snapshot_every: Option<Duration>,
+    keep: &KeepRules,
+) -> anyhow::Result<String> {
+    copier.writer.remove_leftovers()?;
+    let is_due = snapshot_every.is_none_or(|every| is_due(copier.writer.current(), every));
+    let mut copied = is_due.then(|| copier.copy_snapshot()).transpose()?;
+    let mut log = copy_log(copier)?;
+    if log == CopiedLog::NeedsSnapshot {
+        copied = Some(copier.copy_snapshot()?);
+        log = copy_log(copier)?;
+    }
+    remove_outdated(copier, keep)?;
+    Ok(summary(copier, copied.and_then(|copied| copied.znodes), log))
+}
+
+fn copy_log(copier: &mut Copier) -> anyhow::Result<CopiedLog> {
+    loop {
+        match copier.follow(0, None)? {
+            Followed::Added(part) if part.unpacked_bytes >= FULL_ANSWER_BYTES => {}
+            Followed::Added(_) | Followed::Nothing => return Ok(CopiedLog::Whole),
+            Followed::NoLog => return Ok(CopiedLog::None),
+            Followed::NotYet(_) => copier.servers.pause(PAUSE_FIRST)?,
+            Followed::NeedsSnapshot(why) => {
+                tracing::warn!("{}", gap(copier, &why));
+                copier.is_gap_reported = true;
+                return Ok(CopiedLog::NeedsSnapshot);
+            }
+        }
+    }
+}
+
+fn summary(copier: &Copier, znodes: Option<u64>, log: CopiedLog) -> String {
+    let Some(backup) = copier.writer.current() else { return "nothing was copied".to_owned() };
+    let znodes = znodes.map(|count| format!("{} znodes, ", HumanCount(count))).unwrap_or_default();
+    let (name, last, bytes) = (backup.name(), backup.last_zxid(), HumanBytes(backup.bytes()));
+    let note = if log == CopiedLog::None { format!("; {NO_LOG}") } else { String::new() };
+    format!("backup {name}: {znodes}transactions up to {last}, {bytes}{note}")
+}
+
+/// Copies until a signal comes. Failures are logged, and it goes on.
+pub(super) fn follow(copier: &mut Copier, snapshot_every: Duration, log_every: Duration, keep: &KeepRules) {
+    let mut follower = Follower {
+        copier,
+        snapshot_every,
+        log_every,
+        keep,
+        // Whatever is there, its log may go on.
+        has_log: true,
+        needs_snapshot: false,
+        looked: None,
+    };
+    let mut trouble: Option<Trouble> = None;
+    if let Err(error) = follower.copier.writer.remove_leftovers() {
+        tracing::warn!("cannot remove what an earlier process has left: {error}");
+    }
+    loop {
+        let step = follower.step();
+        if follower.copier.servers.check_interrupt().is_err() {
+            tracing::info!("stopped by a signal; the next start continues the backup");
+            return;
+        }
+        match step {
+            Ok(()) => {
+                if let Some(trouble) = trouble.take() {
+                    tracing::info!("the backup continues after {} s", trouble.since.elapsed().as_secs());
+                }
+            }
+            Err(error) => {
+                let trouble = trouble.get_or_insert_with(Trouble::new);
+                trouble.log(&format!("{error:#}"));
+                // After a signal, the next step ends the loop.
+                let _signal = follower.copier.servers.pause(trouble.pause());
+            }
+        }
+    }
+}
+
+struct Follower<'a> {
+    copier: &'a mut Copier,
+    snapshot_every: Duration,
+    log_every: Duration,
+    keep: &'a KeepRules,
+    has_log: bool,
+    needs_snapshot: bool,
+    /// When the last snapshot was taken. It is not stored if nothing had changed.
+    looked: Option<Instant>,
+}
+
+impl Follower<'_> {
+    fn step(&mut self) -> anyhow::Result<()> {
+        let is_due = is_due(self.copier.writer.current(), self.snapshot_every)
+            && self.looked.is_none_or(|looked| looked.elapsed() >= self.snapshot_every);
+        if is_due || self.needs_snapshot {
+            return self.copy_snapshot();
+        }
+        if !self.has_log {
+            // There is nothing to do before the next snapshot. Clocks can jump, so it looks from time to time.
+            self.copier.servers.pause(Duration::from_secs(WAIT_SECONDS).min(self.snapshot_every))?;
+            return Ok(());
+        }
+        match self.copier.follow(self.snapshot_every.as_secs().clamp(1, WAIT_SECONDS), None)? {
+            Followed::Added(part) if part.unpacked_bytes >= FULL_ANSWER_BYTES => {}
+            Followed::Added(_) => self.copier.servers.pause(self.log_every)?,
+            Followed::Nothing => {}
+            Followed::NoLog => {
+                tracing::warn!("{NO_LOG}");
+                self.has_log = false;
+            }
+            Followed::NotYet(why) => anyhow::bail!(why),
+            Followed::NeedsSnapshot(why) => {
+                if self.copier.writer.current().is_some() {
+                    tracing::warn!("{}", gap(self.copier, &why));
+                    self.copier.is_gap_reported = true;
+                }
+                self.needs_snapshot = true;
+            }
+        }
+        Ok(())
+    }
+
+    fn copy_snapshot(&mut self) -> anyhow::Result<()> {
+        self.copier.writer.remove_leftovers()?;
+        let copied = self.copier.copy_snapshot()?;
+        (self.needs_snapshot, self.has_log, self.looked) = (false, true, Some(Instant::now()));
+        let Copied { from, zxid, znodes } = copied;
+        match znodes {
+            Some(znodes) => tracing::info!(
+                from,
+                %zxid,
+                znodes,
+                bytes = self.copier.writer.current().map(Backup::bytes),
+                "began a new backup with a snapshot"
+            ),
+            None => tracing::info!(from, %zxid, "no new snapshot was needed: nothing has changed since the last one"),
+        }
+        remove_outdated(self.copier, self.keep)?;
+        Ok(())
+    }
+}
+
+fn gap(copier: &Copier, why: &str) -> String {
+    let end = copier.writer.current().map_or_else(String::new, |backup| {
+        format!("the backup {} cannot go on after txn {}, ", backup.name(), backup.last_zxid())
+    });
+    format!("{end}so a new one begins, and the moments between them cannot be restored: {why}")
+}
+
+fn is_due(current: Option<&Backup>, every: Duration) -> bool {
+    let age = |backup: &Backup| Duration::try_from(Timestamp::now().duration_since(backup.manifest().created));
+    current.is_none_or(|backup| age(backup).is_ok_and(|age| age >= every))
+}
+
+fn remove_outdated(copier: &Copier, keep: &KeepRules) -> Result<(), WriteError> {
+    let (backups, _) = copier.writer.location().usable_backups()?;
+    for backup in keep.outdated(&backups, Timestamp::now()) {
+        copier.writer.remove(backup)?;
+        tracing::info!("removed the old backup {}", backup.name());
+    }
+    Ok(())
+}
+
+/// Failures without a success between them.
+struct Trouble {
+    since: Instant,
+    pause: Duration,
+    logged: Option<(String, Instant)>,
+}
+
+impl Trouble {
+    fn new() -> Self {
+        Self { since: Instant::now(), pause: PAUSE_FIRST, logged: None }
+    }
+
+    fn pause(&mut self) -> Duration {
+        let pause = self.pause;
+        self.pause = (pause * 2).min(PAUSE_MAX);
+        pause
+    }
+
+    /// Logs a problem, unless the last line said the same.
+    fn log(&mut self, error: &str) {
+        let is_known = |(text, at): &(String, Instant)| text == error && at.elapsed() < REPEAT_AFTER;
+        if !self.logged.as_ref().is_some_and(is_known) {
+            tracing::warn!("the backup waits, and tries again: {error}");
+            self.logged = Some((error.to_owned(), Instant::now()));
+        }
+    }
+}

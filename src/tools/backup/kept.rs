@@ -1,0 +1,35 @@
+//! Which old backups stay.
+
+use std::time::Duration;
+
+use clap::Args;
+use jiff::Timestamp;
+
+use super::duration;
+use crate::tools::backup::store::Backup;
+
+/// Without an option, all backups stay. With both, a backup goes if neither keeps it.
+#[derive(Clone, Debug, Default, Args)]
+pub(super) struct KeepRules {
+    /// Keep the newest COUNT backups, and remove older ones after a new one is complete.
+    #[arg(long = "keep", value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    count: Option<u32>,
+    /// Keep backups that are needed to restore any moment of this last time, and remove older ones.
+    #[arg(long = "keep-for", value_name = "TIME", value_parser = duration)]
+    time: Option<Duration>,
+}
+
+impl KeepRules {
+    /// The backups that no rule keeps. `backups` begins with the newest one, which always stays.
+    pub(super) fn outdated<'a>(&self, backups: &'a [Backup], now: Timestamp) -> Vec<&'a Backup> {
+        let is_kept = |index: usize| {
+            let is_new = self.count.is_some_and(|count| index < count as usize);
+            // A backup is needed for all moments until the next one began.
+            let next = index.checked_sub(1).map(|next| backups[next].manifest().created);
+            let age = |begin: Timestamp| Duration::try_from(now.duration_since(begin)).unwrap_or_default();
+            let is_young = self.time.is_some_and(|time| next.is_none_or(|next| age(next) <= time));
+            index == 0 || is_new || is_young || self.count.is_none() && self.time.is_none()
+        };
+        backups.iter().enumerate().filter(|(index, _)| !is_kept(*index)).map(|(_, backup)| backup).collect()
+    }
+}

@@ -1,0 +1,145 @@
+//! `zkd backup`: copies a running ensemble into a directory or an S3 bucket, once or continuously.
+
+mod copier;
+mod follow;
+mod kept;
+mod list;
+mod servers;
+pub mod store;
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use clap::{Args, Subcommand};
+use jiff::{Span, SpanRelativeTo};
+use rustix::process::setpriority_process;
+
+use self::copier::Copier;
+use self::kept::KeepRules;
+use self::list::{ListArgs, VerifyArgs};
+use self::servers::Servers;
+use crate::server::logging;
+use crate::server::process::keep_files_private;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::print_text;
+use crate::tools::backup::store::BackupWriter;
+
+/// The environment variable for `--auth`.
+const AUTH_VARIABLE: &str = "ZKD_BACKUP_AUTH";
+/// What `zkd backup` sends if nothing else is given. It is enough on the same machine, unless the ACL of / forbids it.
+const AUTH_DEFAULT: &str = "ip";
+/// The priority of the process: packing must not slow down a server on the same machine.
+const NICENESS: i32 = 10;
+/// `--snapshot-every` of a continuous backup.
+const SNAPSHOT_EVERY_DEFAULT: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub(crate) struct BackupArgs {
+    #[command(subcommand)]
+    other: Option<Other>,
+    /// Where backups are kept: a directory, or s3://BUCKET/PREFIX with credentials in the usual variables AWS_*.
+    #[arg(value_name = "LOCATION", required = true)]
+    location: Option<String>,
+    /// The address of an admin server; give it several times to name other members, which are asked if the first one is away.
+    #[arg(long = "server", value_name = "HOST:PORT", default_value = "localhost:8080")]
+    servers: Vec<String>,
+    /// Trust only the certificates in this PEM file, for https:// addresses.
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+    /// Scheme and credentials of somebody who has all permissions on /. Other users can see command lines: prefer
+    /// --auth-file or the environment variable ZKD_BACKUP_AUTH. [default: ip]
+    #[arg(long, value_name = "SCHEME CREDENTIALS", conflicts_with = "auth_file")]
+    auth: Option<String>,
+    /// A file with the text for --auth.
+    #[arg(long, value_name = "FILE")]
+    auth_file: Option<PathBuf>,
+    /// Go on until a signal comes: copy the log while it grows, and a snapshot from time to time.
+    #[arg(long)]
+    continuous: bool,
+    /// Begin a new backup with a snapshot if the last one is older than this. [default: 24h with --continuous, otherwise always]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    snapshot_every: Option<Duration>,
+    /// Collect txns for this time before they are written, with --continuous.
+    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "3s")]
+    log_every: Duration,
+    #[command(flatten)]
+    keep: KeepRules,
+    #[command(flatten)]
+    log: logging::LogArgs,
+}
+
+#[derive(Debug, Subcommand)]
+enum Other {
+    /// Show the backups in a location.
+    List(ListArgs),
+    /// Read backups as a whole, and report missing and damaged files.
+    Verify(VerifyArgs),
+}
+
+pub(crate) fn run(args: &BackupArgs) -> anyhow::Result<ExitCode> {
+    keep_files_private();
+    match &args.other {
+        Some(Other::List(args)) => list::list(args),
+        Some(Other::Verify(args)) => list::verify(args),
+        None => copy(args),
+    }
+}
+
+fn copy(args: &BackupArgs) -> anyhow::Result<ExitCode> {
+    let location = args.location.as_deref().context("name the location")?;
+    logging::start(&args.log)?;
+    // All threads that begin after this inherit it.
+    if let Err(error) = setpriority_process(None, NICENESS) {
+        tracing::debug!(%error, "cannot lower the priority of this process");
+    }
+    let interrupt = Interrupt::listen()?;
+    let servers = Servers::new(&args.servers, &args.auth()?, args.ca.as_deref(), interrupt)?;
+    let writer = BackupWriter::open(location)?;
+    let mut copier = Copier::new(servers, writer, !args.continuous);
+    if args.continuous {
+        let snapshot_every = args.snapshot_every.unwrap_or(SNAPSHOT_EVERY_DEFAULT);
+        follow::follow(&mut copier, snapshot_every, args.log_every, &args.keep);
+        return Ok(ExitCode::SUCCESS);
+    }
+    let summary = follow::copy_once(&mut copier, args.snapshot_every, &args.keep)?;
+    print_text(&format!("{summary}\n"));
+    Ok(ExitCode::SUCCESS)
+}
+
+impl BackupArgs {
+    /// The value of the header `Authorization`.
+    fn auth(&self) -> anyhow::Result<String> {
+        if let Some(auth) = &self.auth {
+            return Ok(auth.clone());
+        }
+        if let Some(file) = &self.auth_file {
+            return fs::read_to_string(file).with_context(|| format!("read {}", file.display()));
+        }
+        Ok(std::env::var(AUTH_VARIABLE).unwrap_or_else(|_| AUTH_DEFAULT.to_owned()))
+    }
+}
+
+/// Parses a time such as 24h, 30d or 90s.
+fn duration(text: &str) -> anyhow::Result<Duration> {
+    let expected = || format!("{text:?} is no time such as 24h, 30d or 90s");
+    let span: Span = text.parse().with_context(expected)?;
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).with_context(expected)?;
+    ensure!(duration.is_positive(), expected());
+    Ok(duration.unsigned_abs())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_read_as_people_type_them() {
+        let seconds = |text| duration(text).ok().map(|duration| duration.as_secs());
+        assert_eq!(["90s", "24h", "30d", "2 weeks"].map(seconds), [90, 86_400, 2_592_000, 1_209_600].map(Some));
+        assert_eq!(["", "7", "-1h", "0s", "soon"].map(seconds), [None; 5]);
+    }
+}

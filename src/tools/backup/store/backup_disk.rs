@@ -1,0 +1,114 @@
+//! A backup as a data directory that is only read. The log is unpacked while it is read.
+
+use std::collections::HashSet;
+use std::fmt;
+use std::io::{self, ErrorKind, Read, Write};
+
+use parking_lot::Mutex;
+
+use super::location::Backup;
+use super::manifest::Part;
+use super::objects::Objects;
+use super::part::{UnpackedLog, open_part};
+use crate::database::storage::{Dir, Disk};
+
+/// The files of a backup under the names that they have in a data directory.
+///
+/// A file that is missing, cut short or changed gives an error with its name, and not a single byte.
+pub struct BackupDisk {
+    objects: Objects,
+    files: Vec<File>,
+    /// The files that were read as a whole once, by their place in `files`.
+    checked: Mutex<HashSet<usize>>,
+}
+
+struct File {
+    dir: Dir,
+    name: String,
+    folder: String,
+    part: Part,
+}
+
+impl BackupDisk {
+    /// The files of these backups, the newest of which comes first. Of an older one, the log up to the next snapshot is
+    /// taken, so that no txn is there twice. Backups of an earlier history, whose zxids were higher, are left out.
+    pub(super) fn new(objects: &Objects, backups: &[Backup]) -> Self {
+        let mut files = Vec::new();
+        let mut end = None;
+        for backup in backups {
+            if end.is_some_and(|end| backup.manifest().snapshot().first_zxid >= end) {
+                continue;
+            }
+            let file = |dir, name: &str, part: &Part| File {
+                dir,
+                name: name.to_owned(),
+                folder: backup.name().to_owned(),
+                part: part.clone(),
+            };
+            let (snapshot, log) = (backup.manifest().snapshot(), backup.manifest().log());
+            files.push(file(Dir::Snapshots, &snapshot.name, snapshot));
+            let is_before_next = |part: &&Part| end.is_none_or(|end| part.last_zxid <= end);
+            let named = log.iter().filter(is_before_next).filter_map(|part| Some((part.log_name()?, part)));
+            files.extend(named.map(|(name, part)| file(Dir::Logs, name, part)));
+            end = Some(snapshot.first_zxid);
+        }
+        Self { objects: objects.clone(), files, checked: Mutex::default() }
+    }
+
+    fn find(&self, dir: Dir, name: &str) -> io::Result<(usize, &File)> {
+        let is_it = |(_, file): &(usize, &File)| file.dir == dir && file.name == name;
+        let missing = || io::Error::new(ErrorKind::NotFound, format!("the backup has no file {name}"));
+        self.files.iter().enumerate().find(is_it).ok_or_else(missing)
+    }
+}
+
+impl fmt::Debug for BackupDisk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BackupDisk").field("files", &self.files.len()).finish_non_exhaustive()
+    }
+}
+
+impl Disk for BackupDisk {
+    fn names(&self, dir: Dir) -> io::Result<Vec<String>> {
+        Ok(self.files.iter().filter(|file| file.dir == dir).map(|file| file.name.clone()).collect())
+    }
+
+    fn size(&self, dir: Dir, name: &str) -> io::Result<u64> {
+        let (_, File { part, .. }) = self.find(dir, name)?;
+        Ok(if dir == Dir::Logs { part.unpacked_bytes } else { part.bytes })
+    }
+
+    fn open(&self, dir: Dir, name: &str, offset: u64) -> io::Result<Box<dyn Read + Send>> {
+        let (index, File { folder, part, .. }) = self.find(dir, name)?;
+        let is_checked = self.checked.lock().contains(&index);
+        let packed = open_part(&self.objects, folder, part, is_checked)?;
+        self.checked.lock().insert(index);
+        let mut file = if dir == Dir::Logs { Box::new(UnpackedLog::new(packed, folder, part)) } else { packed };
+        io::copy(&mut (&mut file).take(offset), &mut io::sink())?;
+        Ok(file)
+    }
+
+    fn replace(&self, _: Dir, _: &str, _: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<u64> {
+        Err(read_only())
+    }
+
+    fn remove(&self, _: Dir, _: &str) -> io::Result<()> {
+        Err(read_only())
+    }
+
+    fn truncate(&self, _: Dir, _: &str, _: u64) -> io::Result<()> {
+        Err(read_only())
+    }
+
+    fn sync_file(&self, _: Dir, _: &str) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn sync_dir(&self, _: Dir) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn read_only() -> io::Error {
+    io::Error::new(ErrorKind::ReadOnlyFilesystem, "a backup is only read")
+}

@@ -1,0 +1,100 @@
+//! Chooses the backup from which a moment is restored.
+
+use jiff::Timestamp;
+
+use super::backup_disk::BackupDisk;
+use super::location::{Backup, BackupError, Location};
+use crate::tools::offline::{FoundMoment, Moment, MomentError, PAUSE_MAX_MS, find_moment};
+
+impl Location {
+    /// The backup from which the database is restored as it was at a moment.
+    ///
+    /// # Errors
+    /// If no backup is old enough, or a file that must be searched is damaged.
+    pub fn backup_for(&self, moment: &Moment) -> Result<Backup, BackupError> {
+        let mut backups = self.backups_for(moment)?;
+        backups.pop().ok_or_else(|| BackupError::Empty(self.address().to_owned()))
+    }
+
+    /// A disk with the database at a moment and with all txns that are needed to find this moment. If clients deleted a subtree
+    /// while a new backup began, these are the txns of two backups.
+    ///
+    /// # Errors
+    /// As [`backup_for`](Self::backup_for).
+    pub fn disk_for(&self, moment: &Moment) -> Result<BackupDisk, BackupError> {
+        Ok(BackupDisk::new(&self.objects, &self.backups_for(moment)?))
+    }
+
+    /// A disk with the whole history: the snapshots and logs of all backups.
+    ///
+    /// # Errors
+    /// If there is no backup, or a manifest is damaged.
+    pub fn disk_of_all(&self) -> Result<BackupDisk, BackupError> {
+        let backups = self.backups()?;
+        if backups.is_empty() {
+            return Err(BackupError::Empty(self.address().to_owned()));
+        }
+        Ok(BackupDisk::new(&self.objects, &backups))
+    }
+
+    /// The backups whose txns are needed, the newest first. The last one has the snapshot.
+    fn backups_for(&self, moment: &Moment) -> Result<Vec<Backup>, BackupError> {
+        let backups = self.backups()?;
+        let Some(oldest) = backups.last() else { return Err(BackupError::Empty(self.address().to_owned())) };
+        let too_early = || BackupError::TooEarly { first_zxid: oldest.first_zxid(), time: oldest.first_time() };
+        let newest = |is_early_enough: &dyn Fn(&Backup) -> bool| {
+            backups
+                .iter()
+                .find(|backup| is_early_enough(backup))
+                .map(|backup| vec![backup.clone()])
+                .ok_or_else(too_early)
+        };
+        match moment {
+            Moment::Latest => newest(&|_| true),
+            Moment::After(zxid) => newest(&|backup| backup.first_zxid() <= *zxid),
+            Moment::Before(zxid) => newest(&|backup| backup.first_zxid() < *zxid),
+            Moment::Time(time_ms) => {
+                newest(&|backup| Timestamp::from_millisecond(*time_ms).is_ok_and(|time| backup.first_time() <= time))
+            }
+            Moment::BeforeDelete(_) => self.backups_with_deletion(&backups, moment),
+        }
+    }
+
+    /// Searches the newest backup first. If the deletion may have begun before its snapshot, the log of the one before is searched
+    /// together with it.
+    fn backups_with_deletion(&self, backups: &[Backup], moment: &Moment) -> Result<Vec<Backup>, BackupError> {
+        let mut not_found = None;
+        for newest in 0..backups.len() {
+            let mut found = match self.find(&backups[newest..=newest], moment) {
+                Err(error @ MomentError::NotDeleted(_)) => {
+                    not_found = Some(error);
+                    continue;
+                }
+                other => other?,
+            };
+            let mut oldest = newest;
+            while may_begin_before(&found, &backups[oldest])
+                && let Some(before) = backups.get(oldest + 1)
+                && before.first_zxid() < backups[oldest].first_zxid()
+            {
+                found = self.find(&backups[newest..=oldest + 1], moment)?;
+                if found.until >= Some(backups[oldest].first_zxid()) {
+                    break;
+                }
+                oldest += 1;
+            }
+            return Ok(backups[newest..=oldest].to_vec());
+        }
+        Err(not_found.map_or_else(|| BackupError::Empty(self.address().to_owned()), BackupError::from))
+    }
+
+    fn find(&self, backups: &[Backup], moment: &Moment) -> Result<FoundMoment, MomentError> {
+        find_moment(&BackupDisk::new(&self.objects, backups), moment)
+    }
+}
+
+/// Whether a deletion that was found in the log of a backup can have begun before its snapshot.
+fn may_begin_before(found: &FoundMoment, backup: &Backup) -> bool {
+    let snapshot_ms = backup.first_time().as_millisecond();
+    found.next.is_some_and(|first| first.time_ms <= snapshot_ms.saturating_add(PAUSE_MAX_MS))
+}

@@ -1,0 +1,328 @@
+use std::fs;
+use std::io::{Read, Write};
+use std::path::Path;
+
+use flate2::write::GzEncoder;
+use jiff::Timestamp;
+use sha2::{Digest, Sha256};
+use tempfile::TempDir;
+
+use super::manifest::MANIFEST;
+use super::part::hexadecimal;
+use super::*;
+use crate::database::storage::compression::Compression;
+use crate::database::storage::disk::temporary_name;
+use crate::database::storage::read_until::each_txn;
+use crate::database::storage::snapshot::{SnapshotWriter, Trailer};
+use crate::database::storage::snapshot_body::{put_count, put_terminator, put_znode};
+use crate::database::storage::txn_log::{put_header, put_record};
+use crate::database::storage::{Dir, Disk};
+use crate::database::tree::StoredStat;
+use crate::tools::offline::{Moment, find_moment};
+use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::proto::{AclBytes, OPEN_ACL, OpCode};
+use crate::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnHeader};
+
+const SECOND_MS: i64 = 1000;
+
+/// What a txn does. Its time in seconds is its zxid.
+#[derive(Clone, Copy)]
+enum Change {
+    Create(&'static str),
+    Delete(&'static str),
+}
+
+fn time(zxid: i64) -> Timestamp {
+    Timestamp::from_millisecond(zxid * SECOND_MS).expect("a time")
+}
+
+fn snapshot() -> Vec<u8> {
+    let mut writer = SnapshotWriter::begin(Vec::new(), Compression::Plain).expect("memory");
+    let mut body = Vec::new();
+    put_count(&mut body, 0);
+    put_count(&mut body, 0);
+    put_znode(&mut body, "", None, -1, &StoredStat::default());
+    put_terminator(&mut body);
+    writer.write_body(&body).expect("memory");
+    writer.finish(&Trailer::default()).expect("memory")
+}
+
+fn log(first: i64, changes: &[Change]) -> Vec<u8> {
+    let mut log = Vec::new();
+    put_header(&mut log);
+    for (zxid, change) in (first..).zip(changes) {
+        let acl: AclBytes<'_> = OPEN_ACL;
+        let (op, txn) = match *change {
+            Change::Create(path) => {
+                let kind = CreateKind::Persistent;
+                (
+                    OpCode::CREATE,
+                    Txn::Create(CreateTxn { path: path.into(), data: None, acl, kind, parent_cversion: 1 }),
+                )
+            }
+            Change::Delete(path) => (OpCode::DELETE, Txn::Delete(path.into())),
+        };
+        let header = TxnHeader { session: SessionId(7), cxid: 1, zxid: Zxid(zxid), time_ms: zxid * SECOND_MS, op };
+        let mut body = Vec::new();
+        LogEntry { header, txn, digest: None }.encode(&mut body);
+        put_record(&mut log, &body);
+    }
+    log
+}
+
+fn put(folder: &Path, name: &str, unpacked: &[u8], after: Option<i64>, zxids: (i64, i64)) -> Part {
+    let mut packed = GzEncoder::new(Vec::new(), flate2::Compression::default());
+    packed.write_all(unpacked).expect("memory");
+    let packed = packed.finish().expect("memory");
+    fs::write(folder.join(name), &packed).expect("written");
+    Part {
+        name: name.to_owned(),
+        bytes: packed.len() as u64,
+        unpacked_bytes: unpacked.len() as u64,
+        sha256: hexadecimal(&Sha256::digest(&packed)),
+        after: after.map(Zxid),
+        first_zxid: Zxid(zxids.0),
+        last_zxid: Zxid(zxids.1),
+        time: time(zxids.1),
+    }
+}
+
+/// A backup with a snapshot at `zxid` and the log after it in parts.
+fn put_backup(location: &Path, zxid: i64, parts: &[&[Change]]) {
+    let folder = location.join(format!("{zxid:016x}"));
+    fs::create_dir(&folder).expect("a new folder");
+    let mut manifest = Manifest::new(
+        "localhost:8080",
+        time(zxid),
+        put(&folder, &format!("snapshot.{zxid:x}.gz"), &snapshot(), None, (zxid, zxid)),
+    );
+    let mut last = zxid;
+    for changes in parts {
+        let (first, end) = (last + 1, last + changes.len() as i64);
+        let part = put(&folder, &format!("log.{first:x}.gz"), &log(first, changes), Some(last), (first, end));
+        manifest.add(part);
+        last = end;
+    }
+    fs::write(folder.join(MANIFEST), manifest.to_text()).expect("written");
+}
+
+/// Two backups: txns 6 to 10 and 11 to 14. Between them, somebody deletes `/x` with its two children.
+fn two_backups() -> (TempDir, Location) {
+    use Change::{Create, Delete};
+    let directory = tempfile::tempdir().expect("a directory");
+    let first: [&[Change]; 2] = [&[Create("/x"), Create("/x/a"), Create("/x/b")], &[Create("/y"), Delete("/x/a")]];
+    put_backup(directory.path(), 5, &first);
+    put_backup(directory.path(), 10, &[&[Delete("/x/b"), Delete("/x")], &[Create("/z"), Create("/z/a")]]);
+    // Unfinished, and something else.
+    fs::create_dir(directory.path().join("000000000000000e")).expect("a new folder");
+    fs::create_dir(directory.path().join("lost+found")).expect("a new folder");
+    let location = Location::open(directory.path().to_str().expect("text")).expect("a directory");
+    (directory, location)
+}
+
+fn zxids(disk: &dyn Disk) -> Result<Vec<i64>, String> {
+    let mut zxids = Vec::new();
+    let gaps = each_txn(disk, Zxid::ZERO, |entry| {
+        zxids.push(entry.header.zxid.0);
+        std::ops::ControlFlow::Continue(())
+    });
+    gaps.map(|_| zxids).map_err(|error| error.to_string())
+}
+
+#[test]
+fn a_backup_reads_like_a_data_directory() {
+    let (_directory, location) = two_backups();
+    let backups = location.backups().expect("sound");
+    let ranges: Vec<_> = backups.iter().map(|backup| (backup.first_zxid().0, backup.last_zxid().0)).collect();
+    assert_eq!(ranges, [(10, 14), (5, 10)]);
+    assert_eq!((backups[1].first_time(), backups[1].last_time()), (time(5), time(10)));
+    let disk = location.disk(&backups[1]);
+    assert_eq!(zxids(&disk), Ok((6..=10).collect()));
+    assert_eq!(disk.names(Dir::Snapshots).expect("names"), ["snapshot.5.gz"]);
+    assert_eq!(disk.names(Dir::Logs).expect("names"), ["log.6", "log.9"]);
+    let mut end = Vec::new();
+    disk.open(Dir::Logs, "log.6", 16).expect("a log").read_to_end(&mut end).expect("sound");
+    assert_eq!(end.len() as u64 + 16, disk.size(Dir::Logs, "log.6").expect("a size"));
+    assert_eq!(zxids(&location.disk_of_all().expect("backups")), Ok((6..=14).collect()));
+    location.verify(&backups[0], &mut |_| Ok(())).expect("sound");
+}
+
+#[test]
+fn a_missing_shortened_or_changed_part_is_refused_with_its_name() {
+    type Harm = fn(&Path);
+    let harms: [(Harm, &str); 4] = [
+        (|path| fs::remove_file(path).expect("removed"), "the file is missing"),
+        (|path| fs::write(path, &fs::read(path).expect("read")[1..]).expect("written"), "bytes instead of"),
+        (|path| edit(path, |bytes| bytes[30] ^= 1), "its SHA-256 is"),
+        (|path| edit(path, |bytes| *bytes.last_mut().expect("a byte") ^= 1), "its SHA-256 is"),
+    ];
+    for (harm, why) in harms {
+        for name in ["snapshot.a.gz", "log.b.gz", "log.d.gz"] {
+            let (directory, location) = two_backups();
+            harm(&directory.path().join("000000000000000a").join(name));
+            let backup = location.backup_for(&Moment::Latest).expect("the manifest is sound");
+            let says = |error: String| {
+                let expected = format!("000000000000000a/{name} is damaged: ");
+                assert!(error.contains(&expected) && error.contains(why), "{error}");
+            };
+            says(location.verify(&backup, &mut |_| Ok(())).expect_err("damaged").to_string());
+            let disk = location.disk(&backup);
+            if name.starts_with("log") {
+                says(zxids(&disk).expect_err("damaged"));
+            } else {
+                says(disk.open(Dir::Snapshots, name, 0).err().expect("damaged").to_string());
+            }
+        }
+    }
+}
+
+/// The names of the files of the newest backup.
+fn files(location: &Location) -> Vec<String> {
+    location.backups().expect("sound")[0].manifest().files().iter().map(|part| part.name.clone()).collect()
+}
+
+fn origin(zxid: i64) -> SnapshotOrigin {
+    SnapshotOrigin { zxid: Zxid(zxid), server: "zk1:8080".to_owned(), time: time(zxid) }
+}
+
+#[test]
+fn a_writer_continues_where_another_one_has_ended() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("new/backups");
+    let address = path.to_str().expect("text");
+    let mut writer = BackupWriter::open(address).expect("a new directory");
+    assert!(matches!(BackupWriter::open(address), Err(WriteError::InUse(_))));
+    assert_eq!(writer.add_snapshot(&snapshot()[..], &origin(5)).expect("stored"), 1);
+    let five = [Change::Create("/a"); 5];
+    // The last txns come later, and in the meantime the connection was lost inside a txn.
+    let whole = log(6, &five);
+    let part = writer.add_log(&whole[..whole.len() - 3], Some(Zxid(99))).expect("stored").expect("txns");
+    assert_eq!((part.first_zxid, part.last_zxid), (Zxid(6), Zxid(9)));
+    drop(writer);
+
+    // The next process finds what a killed one had begun.
+    let unfinished = path.join("0000000000000009");
+    fs::create_dir(&unfinished).expect("created");
+    for name in ["snapshot.9.gz", "snapshot.9.gz#1"] {
+        fs::write(unfinished.join(name), "part of a file").expect("written");
+    }
+    fs::write(path.join("0000000000000005/manifest.json#1"), "{").expect("written");
+    fs::write(path.join("0000000000000005").join(temporary_name("log.a.gz")), "begun").expect("written");
+    let mut writer = BackupWriter::open(address).expect("nobody else");
+    writer.remove_leftovers().expect("removed");
+    assert!(!unfinished.exists());
+    assert_eq!(fs::read_dir(path.join("0000000000000005")).expect("there").count(), 3);
+    let refused = writer.add_log(&log(11, &five)[..], None).expect_err("a txn is missing").to_string();
+    assert!(refused.contains("txns between 0x9 and 0xb are missing"), "{refused}");
+    assert!(writer.add_log(&log(10, &five)[..], Some(Zxid(9))).expect("nothing to do").is_none());
+    writer.add_log(&log(10, &five)[..], Some(Zxid(12))).expect("stored").expect("txns");
+    let location = Location::open(address).expect("there");
+    assert_eq!(files(&location), ["snapshot.5.gz", "log.6.gz", "log.a.gz"]);
+    assert_eq!(zxids(&location.disk_for(&Moment::Latest).expect("a backup")), Ok((6..=12).collect()));
+}
+
+#[test]
+fn damaged_snapshots_and_logs_are_not_stored() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let address = directory.path().to_str().expect("text");
+    let mut writer = BackupWriter::open(address).expect("a directory");
+    let mut bytes = snapshot();
+    bytes.truncate(bytes.len() - 1);
+    assert!(matches!(writer.add_snapshot(&bytes[..], &origin(5)), Err(WriteError::Snapshot(_))));
+    assert!(writer.add_snapshot(&b"not found"[..], &origin(5)).is_err());
+    assert!(writer.current().is_none());
+    assert!(writer.location().backups().expect("readable").is_empty());
+
+    // Servers may send compressed files.
+    for compression in [Compression::Gz, Compression::Snappy] {
+        let mut packed = compression.writer(Vec::new()).expect("memory");
+        packed.write_all(&snapshot()).expect("memory");
+        writer.add_snapshot(&packed.finish().expect("memory")[..], &origin(5)).expect("stored");
+    }
+    let names: Vec<_> = writer.location().backups().expect("sound").iter().map(|b| b.name().to_owned()).collect();
+    assert_eq!(names, ["0000000000000005-2", "0000000000000005"], "another history may begin with the same zxid");
+    let mut changed = log(6, &[Change::Create("/a"); 3]);
+    let middle = changed.len() / 2;
+    changed[middle] ^= 1;
+    assert!(matches!(writer.add_log(&changed[..], None), Err(WriteError::Log(_))));
+    assert_eq!(files(writer.location()), ["snapshot.5.gz"]);
+    for backup in writer.location().backups().expect("sound") {
+        writer.remove(&backup).expect("removed");
+    }
+    assert_eq!(fs::read_dir(directory.path()).expect("there").count(), 0);
+}
+
+#[test]
+fn small_parts_become_larger_ones() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut writer = BackupWriter::open(directory.path().to_str().expect("text")).expect("a directory");
+    writer.add_snapshot(&snapshot()[..], &origin(5)).expect("stored");
+    for zxid in 6..6 + 70 {
+        writer.add_log(&log(zxid, &[Change::Create("/a")])[..], None).expect("stored").expect("a txn");
+    }
+    let names = files(writer.location());
+    assert_eq!(names[..4], ["snapshot.5.gz", "log.06.gz", "log.026.gz", "log.46.gz"]);
+    assert_eq!(names.len(), 3 + 70 % 32);
+    let disk = writer.location().disk_for(&Moment::Latest).expect("a backup");
+    assert_eq!(zxids(&disk), Ok((6..76).collect()));
+}
+
+fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = fs::read(path).expect("read");
+    change(&mut bytes);
+    fs::write(path, bytes).expect("written");
+}
+
+#[test]
+fn the_newest_backup_before_a_moment_is_chosen() {
+    let (_directory, location) = two_backups();
+    let chosen = |moment| location.backup_for(&moment).ok().map(|backup| backup.first_zxid().0);
+    assert_eq!(chosen(Moment::Latest), Some(10));
+    assert_eq!(
+        [4, 5, 9, 10, 99].map(|zxid| chosen(Moment::After(Zxid(zxid)))),
+        [None, Some(5), Some(5), Some(10), Some(10)]
+    );
+    assert_eq!([5, 6, 10, 11].map(|zxid| chosen(Moment::Before(Zxid(zxid)))), [None, Some(5), Some(5), Some(10)]);
+    let at = |ms| chosen(Moment::Time(ms));
+    assert_eq!([4999, 5000, 9999, 10_000].map(at), [None, Some(5), Some(5), Some(10)]);
+    let error = location.backup_for(&Moment::Time(0)).expect_err("too early").to_string();
+    assert!(error.contains("the oldest backup begins with txn 0x5 of 1970-01-01T00:00:05Z"), "{error}");
+}
+
+#[test]
+fn a_deletion_is_found_in_older_backups_and_across_two() {
+    let (_directory, location) = two_backups();
+    let find = |path: &str| {
+        let moment = Moment::BeforeDelete(path.to_owned());
+        let disk = location.disk_for(&moment).map_err(|error| error.to_string())?;
+        let found = find_moment(&disk, &moment).map_err(|error| error.to_string())?;
+        let snapshot = location.backup_for(&moment).expect("found before").first_zxid().0;
+        Ok::<_, String>((snapshot, found.until.map(|zxid| zxid.0), found.deleted))
+    };
+    assert_eq!(find("/x"), Ok((5, Some(9), 3)), "it began before the second snapshot");
+    assert_eq!(find("/x/b"), Ok((10, Some(10), 1)));
+    assert_eq!(find("/x/a"), Ok((5, Some(9), 1)));
+    assert!(find("/z").is_err_and(|error| error.starts_with("the log has no deletion of /z;")));
+}
+
+#[test]
+fn a_location_without_backups_or_with_a_damaged_manifest_is_refused() {
+    let (directory, location) = two_backups();
+    let manifest = directory.path().join("000000000000000a").join(MANIFEST);
+    fs::write(&manifest, "{\"format\": 7}").expect("written");
+    let error = location.backups().expect_err("a newer format").to_string();
+    assert!(
+        error.contains("000000000000000a/manifest.json: it has format 7") && error.contains("newer zkd"),
+        "{error}"
+    );
+    fs::write(&manifest, "{\"format\": 1}").expect("written");
+    let error = location.backups().expect_err("damaged").to_string();
+    assert!(error.starts_with("000000000000000a/manifest.json is damaged: "), "{error}");
+    let empty = tempfile::tempdir().expect("a directory");
+    let address = empty.path().to_str().expect("text");
+    let location = Location::open(address).expect("a directory");
+    assert!(matches!(location.backup_for(&Moment::Latest), Err(BackupError::Empty(_))));
+    for address in [&format!("{address}/missing"), "s3:///prefix", "gs://bucket/prefix"] {
+        assert!(Location::open(address).is_err(), "{address}");
+    }
+}

@@ -1,0 +1,253 @@
+//! The arguments of `zkd bench`, one flat list for all modes.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use clap::{Args, ValueEnum};
+
+use super::mix::{BenchOp, Mix};
+use super::route::Route;
+use super::shape::Shape;
+use super::znodes::Znodes;
+use crate::tools::client_args::ClientArgs;
+
+/// What `zkd bench` does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Mode {
+    /// Measure throughput and latency: every connection always has requests in flight, for a time or a number of operations.
+    Load,
+    /// The same with one connection and one request in flight: the latency without load.
+    Latency,
+    /// Create --znodes znodes of --size bytes below --root, and leave them there.
+    Fill,
+    /// Delete --root and everything below it.
+    Clean,
+    /// Open --connections sessions that only ping, and keep them for --seconds.
+    Idle,
+    /// Let --connections clients watch --znodes znodes each, write each znode once, and wait for the last event; repeat that
+    /// --count times.
+    Watch,
+    /// Let --connections clients send as many requests as they can, and read only --read-rate bytes a second of the replies.
+    Slow,
+    /// Wait until the server answers a read of --root, at most for --seconds.
+    Wait,
+    /// Run a server that only pretends to work. It shows how fast a server could be at best on this machine.
+    Floor,
+}
+
+/// What this process does in a `watch` that several processes share: one process may not have enough descriptors for all
+/// watchers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum Part {
+    /// Everything: there is only this process.
+    All,
+    /// Create the znodes, write each of them once for every line on standard input, and delete them at the end.
+    Write,
+    /// Register --connections watchers for every line on standard input, and wait for their events.
+    Watch,
+}
+
+/// Arguments of `zkd bench`.
+#[derive(Clone, Debug, Args)]
+pub struct BenchArgs {
+    /// What to measure or do.
+    #[arg(value_enum, default_value = "load")]
+    pub mode: Mode,
+    /// Servers, separated by commas. Connections are distributed to them in turn.
+    #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:2181", value_name = "HOST:PORT")]
+    pub server: Vec<String>,
+    /// Local addresses to connect from, separated by commas and used in turn. One address has ports for 28,000 connections to one
+    /// server.
+    #[arg(long, value_delimiter = ',', value_name = "ADDRESS")]
+    pub source: Vec<IpAddr>,
+    /// Operations and their shares, such as get=70,set=30. Operations are get, set, exists, create, delete, children, multi10,
+    /// multi100, ping, connect and ephemeral.
+    #[arg(long, default_value = "get=70,set=30")]
+    pub ops: Mix,
+    /// Bytes of data in each znode.
+    #[arg(long, default_value_t = 1024)]
+    pub size: usize,
+    /// Number of connections, each with its own session. Servers accept 60 from one address, unless maxClientCnxns says otherwise.
+    #[arg(long, default_value_t = 64)]
+    pub connections: usize,
+    /// Requests in flight on each connection.
+    #[arg(long, default_value_t = 1)]
+    pub depth: usize,
+    /// Operations a second over all connections, instead of as many as possible. If an operation has to wait because the one
+    /// before it was not answered in time, the wait counts as latency. Needs --depth 1.
+    #[arg(long)]
+    pub rate: Option<f64>,
+    /// Seconds to measure.
+    #[arg(long, default_value_t = 10.0)]
+    pub seconds: f64,
+    /// Measure until so many operations were answered, instead of --seconds. For watch: the number of cycles.
+    #[arg(long)]
+    pub count: Option<u64>,
+    /// Seconds of the same load before the measurement begins.
+    #[arg(long, default_value_t = 2.0)]
+    pub warmup: f64,
+    /// Threads that generate load. Connections are distributed to them in turn.
+    #[arg(long, default_value_t = 1)]
+    pub threads: usize,
+    /// Number of znodes that get and set choose from; for fill: to create; for watch: to watch.
+    #[arg(long, default_value_t = 1000)]
+    pub znodes: u64,
+    /// Number of znodes that the operation children lists (default: 10), and number of children of each parent that fill creates
+    /// (default: 1000).
+    #[arg(long)]
+    pub children: Option<u64>,
+    /// load: use the znodes that fill has created with the same --root, --znodes, --children and --size.
+    #[arg(long)]
+    pub filled: bool,
+    /// load: number of znodes that are created for each connection in advance, for the operation delete.
+    #[arg(long, default_value_t = 0)]
+    pub stock: u64,
+    /// fill: shape of the tree.
+    #[arg(long, value_enum, default_value = "flat")]
+    pub shape: Shape,
+    /// load: also report each second separately, and print a line to standard error when the measurement begins.
+    #[arg(long)]
+    pub per_second: bool,
+    /// load: also report how many operations had each latency, so that several runs can be added up.
+    #[arg(long)]
+    pub histogram: bool,
+    /// idle and watch: number of sessions that are opened at the same time. Apache accepts up to 50.
+    #[arg(long, default_value_t = 32)]
+    pub opening: usize,
+    /// watch: seconds to wait after all watches are registered, before the first write.
+    #[arg(long, default_value_t = 0.0)]
+    pub hold: f64,
+    /// watch: the part of this process if several share the work. It then does one step for each line on standard input, until
+    /// that is closed, and reports each step on standard error.
+    #[arg(long, value_enum, default_value = "all")]
+    pub part: Part,
+    /// slow: bytes that each client reads in a second.
+    #[arg(long, default_value_t = 0)]
+    pub read_rate: u64,
+    /// Path of the znode below which everything is created. load creates and deletes it, so it must not exist.
+    #[arg(long, default_value = "/bench")]
+    pub root: String,
+    /// Process ids of the servers on this machine, separated by commas, to report their CPU time and memory.
+    #[arg(long, value_delimiter = ',', value_name = "PID")]
+    pub server_pid: Vec<u32>,
+    /// Session timeout to ask for, in ms.
+    #[arg(long, default_value_t = 30_000)]
+    pub timeout_ms: i32,
+    /// Print the report as one JSON object.
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub(super) client: ClientArgs,
+    /// floor: address to listen on.
+    #[arg(long, default_value = "127.0.0.1:2181")]
+    pub listen: SocketAddr,
+    /// floor: append writes to this file before they are answered, with one fdatasync for each batch.
+    #[arg(long, value_name = "FILE")]
+    pub sync_file: Option<PathBuf>,
+}
+
+/// Frames above this are refused by a server with the default `jute.maxbuffer`.
+const FRAME_BYTES_MAX: usize = 0xf_ffff;
+/// The defaults of `--children`: for the znode that `children` lists, and for each parent that `fill` creates.
+const LISTED_CHILDREN: u64 = 10;
+const FILL_CHILDREN: u64 = 1000;
+/// Operations of one connection in a session timeout, at least: connections do not ping, so the operations keep the session alive.
+const INTERVALS_IN_TIMEOUT: f64 = 3.0;
+const CONNECTIONS_MAX: usize = 1_000_000;
+const DEPTH_MAX: usize = 100_000;
+const OPENING_MAX: usize = 1000;
+
+impl BenchArgs {
+    /// Checks values and combinations.
+    ///
+    /// # Errors
+    /// The first argument that is out of range, or does not fit to another.
+    pub(super) fn check(&self) -> anyhow::Result<()> {
+        ensure!((1..=CONNECTIONS_MAX).contains(&self.connections), "--connections is not in 1..={CONNECTIONS_MAX}");
+        ensure!((1..=DEPTH_MAX).contains(&self.depth), "--depth is not in 1..={DEPTH_MAX}");
+        ensure!((1..=256).contains(&self.threads), "--threads is not in 1..=256");
+        ensure!((1..=OPENING_MAX).contains(&self.opening), "--opening is not in 1..={OPENING_MAX}");
+        ensure!(self.znodes >= 1, "--znodes must be at least 1");
+        ensure!(self.children != Some(0), "--children must be at least 1");
+        ensure!(
+            self.root.len() > 1 && self.root.starts_with('/') && !self.root.ends_with('/'),
+            "--root is not the path of a znode below /"
+        );
+        ensure!(!self.server.is_empty(), "--server is empty");
+        for (name, seconds) in [("--seconds", self.seconds), ("--warmup", self.warmup), ("--hold", self.hold)] {
+            ensure!((0.0..=86_400.0).contains(&seconds), "{name} is not in 0..=86400");
+        }
+        if self.rate.is_some() {
+            ensure!(self.depth == 1, "--rate needs --depth 1");
+            ensure!(
+                self.interval()
+                    .is_some_and(|i| i.as_secs_f64() * INTERVALS_IN_TIMEOUT <= f64::from(self.timeout_ms) / 1000.0),
+                "--rate is too low: each connection needs {INTERVALS_IN_TIMEOUT} operations in a session timeout"
+            );
+        }
+        let largest = BenchOp::ALL.into_iter().filter(|op| self.ops.has(*op)).map(|op| op.multi_length().max(1)).max();
+        if largest.unwrap_or(1) * (self.size + self.root.len() + 64) > FRAME_BYTES_MAX {
+            bail!("--size is too large: requests would be longer than {FRAME_BYTES_MAX} bytes, which servers refuse");
+        }
+        Ok(())
+    }
+
+    /// The same arguments with one connection and one request in flight.
+    pub(super) fn one_at_a_time(&self) -> Self {
+        Self { connections: 1, depth: 1, threads: 1, ..self.clone() }
+    }
+
+    /// The routes of the connections: all servers in turn, then all of them again from the next source. Each name is looked up
+    /// once.
+    ///
+    /// # Errors
+    /// When a name has no address, or the settings for TLS and SASL are invalid.
+    pub(super) fn routes(&self) -> anyhow::Result<Vec<Route>> {
+        let security = self.client.security()?;
+        let route = |name: &String| {
+            let found = std::net::ToSocketAddrs::to_socket_addrs(name.as_str());
+            let server = found.ok().and_then(|mut all| all.next()).with_context(|| format!("look up {name}"))?;
+            let host = name.rsplit_once(':').map_or(name.as_str(), |(host, _)| host).trim_matches(['[', ']']);
+            anyhow::Ok(Route { server, host: host.into(), source: None, security: security.clone() })
+        };
+        let servers = self.server.iter().map(route).collect::<anyhow::Result<Vec<_>>>()?;
+        let sources = if self.source.is_empty() { vec![None] } else { self.source.iter().copied().map(Some).collect() };
+        let from = |source| servers.iter().map(move |route| Route { source, ..route.clone() });
+        Ok(sources.into_iter().flat_map(from).collect())
+    }
+
+    /// The first of them.
+    ///
+    /// # Errors
+    /// As [`Self::routes`].
+    pub(super) fn first_route(&self) -> anyhow::Result<Route> {
+        self.routes()?.into_iter().next().context("no server")
+    }
+
+    /// The znodes of a load or a watch.
+    pub(super) fn loaded_znodes(&self) -> Znodes {
+        let children = if self.filled { FILL_CHILDREN } else { LISTED_CHILDREN };
+        Znodes { filled: self.filled, ..self.znodes_of(self.children.unwrap_or(children)) }
+    }
+
+    /// The znodes that a fill creates.
+    pub(super) fn filled_znodes(&self) -> Znodes {
+        Znodes { filled: true, shape: self.shape, ..self.znodes_of(self.children.unwrap_or(FILL_CHILDREN)) }
+    }
+
+    fn znodes_of(&self, children: u64) -> Znodes {
+        Znodes { children, ..Znodes::new(&self.root, self.znodes, self.size) }
+    }
+
+    /// The time between two operations of one connection, with `--rate`.
+    pub(super) fn interval(&self) -> Option<Duration> {
+        self.rate.map(|rate| Duration::try_from_secs_f64(self.connections as f64 / rate).unwrap_or(Duration::MAX))
+    }
+
+    /// How long to measure or hold.
+    pub(super) fn measure_time(&self) -> Duration {
+        Duration::from_secs_f64(self.seconds)
+    }
+}

@@ -1,0 +1,203 @@
+//! `zkd log`: who changed what, when, and from which session.
+
+mod change;
+mod json;
+mod table;
+
+use std::io::{self, BufWriter, ErrorKind, Write};
+use std::ops::ControlFlow;
+use std::process::ExitCode;
+
+use anyhow::{Context, bail};
+use clap::Args;
+
+use self::change::Filter;
+use self::table::Table;
+use super::moment_args::{TimeOrZxid, show_time, time_or_zxid};
+use super::source::SourceArgs;
+use crate::database::storage::log_files::follows;
+use crate::database::storage::read_until::{LogGap, each_txn};
+use crate::terminal::print_error_line;
+use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::txn::{LogEntry, Txn, TxnHeader};
+
+#[derive(Debug, Args)]
+pub(crate) struct LogArgs {
+    #[command(flatten)]
+    source: SourceArgs,
+    /// Show only changes of this znode and of those below it.
+    #[arg(long, value_name = "PATH", value_parser = path)]
+    path: Option<String>,
+    /// Show only what this session has changed.
+    #[arg(long, value_name = "SESSION", value_parser = session)]
+    session: Option<SessionId>,
+    /// Begin at this time or zxid: 2026-12-20T10:15:00Z, "2026-12-20 10:15" in the time zone of this machine, or 0x100000003.
+    #[arg(long, value_name = "TIME|ZXID", value_parser = time_or_zxid)]
+    since: Option<TimeOrZxid>,
+    /// End with this time or zxid.
+    #[arg(long, value_name = "TIME|ZXID", value_parser = time_or_zxid)]
+    until: Option<TimeOrZxid>,
+    /// End after so many changes.
+    #[arg(long, value_name = "COUNT")]
+    limit: Option<u64>,
+    /// Show the data of znodes; in the table only the beginning.
+    #[arg(long)]
+    data: bool,
+    /// Print JSON, one object on each line.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) fn run(args: &LogArgs) -> anyhow::Result<ExitCode> {
+    let disk = args.source.open()?;
+    let mut report = Report::new(args, BufWriter::with_capacity(OUTPUT_BYTES, io::stdout().lock()));
+    let from = match args.since {
+        Some(TimeOrZxid::Zxid(zxid)) => zxid,
+        _ => Zxid::ZERO,
+    };
+    let read = each_txn(&*disk, from, |entry| report.next(entry));
+    match report.finish() {
+        // Whoever read the output has seen enough.
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(ExitCode::SUCCESS),
+        ended => ended.context("write the output")?,
+    }
+    read.with_context(|| format!("the log in {} is damaged or cannot be read", args.source.source))?;
+    report.print_notes(args);
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the txns that the arguments select.
+struct Report<'a, W> {
+    args: &'a LogArgs,
+    filter: Filter,
+    out: W,
+    table: Table,
+    /// The lines of the current txn.
+    lines: String,
+    error: Option<io::Error>,
+    first: Option<TxnHeader>,
+    last: Zxid,
+    shown: u64,
+    /// How many sessions have ended whose ephemerals the log does not name.
+    unnamed: u64,
+}
+
+impl<'a, W: Write> Report<'a, W> {
+    fn new(args: &'a LogArgs, out: W) -> Self {
+        let filter = Filter { path: args.path.clone(), session: args.session };
+        let lines = if args.json { String::new() } else { table::HEAD.to_owned() };
+        let table = Table::new(args.data);
+        Self { args, filter, out, table, lines, error: None, first: None, last: Zxid::ZERO, shown: 0, unnamed: 0 }
+    }
+
+    fn next(&mut self, entry: &LogEntry<'_>) -> ControlFlow<()> {
+        let TxnHeader { zxid, time_ms, .. } = entry.header;
+        let after = self.last;
+        let is_first = self.first.is_none();
+        self.last = zxid;
+        self.first.get_or_insert(entry.header);
+        match self.args.until {
+            Some(TimeOrZxid::Zxid(until)) if zxid > until => return ControlFlow::Break(()),
+            // The clock of the next leader can be behind, so later txns can be earlier.
+            Some(TimeOrZxid::Time(until)) if time_ms > until => return ControlFlow::Continue(()),
+            _ => {}
+        }
+        if matches!(self.args.since, Some(TimeOrZxid::Time(since)) if time_ms < since) {
+            return ControlFlow::Continue(());
+        }
+        let told = self.tell(entry, (!is_first && !follows(after, zxid)).then_some(LogGap { after, before: zxid }));
+        let written = told.and_then(|()| self.out.write_all(self.lines.as_bytes()));
+        self.lines.clear();
+        match written {
+            Ok(()) if self.is_at_limit() => ControlFlow::Break(()),
+            Ok(()) => ControlFlow::Continue(()),
+            Err(error) => {
+                self.error = Some(error);
+                ControlFlow::Break(())
+            }
+        }
+    }
+
+    /// Appends the changes of a txn to `lines`.
+    fn tell(&mut self, entry: &LogEntry<'_>, gap: Option<LogGap>) -> io::Result<()> {
+        let Self { args, table, lines, shown, .. } = self;
+        if let Some(gap) = gap {
+            match args.json {
+                true => lines.push_str(&json::gap(gap)?),
+                false => table::gap(gap, lines).map_err(io::Error::other)?,
+            }
+        }
+        self.unnamed += u64::from(matches!(entry.txn, Txn::CloseSession(None)));
+        let mut told = Ok(());
+        self.filter.each_change(entry, &mut |change| {
+            if told.is_err() || args.limit.is_some_and(|limit| *shown >= limit) {
+                return;
+            }
+            *shown += 1;
+            told = match args.json {
+                true => json::change(change, args.data).map(|line| lines.push_str(&line)).map_err(io::Error::from),
+                false => table.change(change, lines).map_err(io::Error::other),
+            };
+        });
+        told
+    }
+
+    fn is_at_limit(&self) -> bool {
+        self.args.limit.is_some_and(|limit| self.shown >= limit)
+    }
+
+    /// Writes what is left.
+    fn finish(&mut self) -> io::Result<()> {
+        if let Some(error) = self.error.take() {
+            return Err(error);
+        }
+        self.out.write_all(self.lines.as_bytes())?;
+        self.lines.clear();
+        self.out.flush()
+    }
+
+    /// Tells what the log cannot tell.
+    fn print_notes(&self, args: &LogArgs) {
+        let Some(first) = self.first else {
+            print_error_line(format!(
+                "zkd: the log in {} has no txn{}",
+                args.source.source,
+                args.since.map_or("", |_| " since then")
+            ));
+            return;
+        };
+        if args.since.is_none() && first.zxid > Zxid::new(1, 1) {
+            let time = show_time(first.time_ms);
+            print_error_line(format!(
+                "zkd: the log begins with txn {} of {time}: it has no earlier changes",
+                first.zxid
+            ));
+        }
+        if args.path.is_some() && self.unnamed > 0 {
+            print_error_line(format!(
+                "zkd: {} sessions have ended whose ephemerals the log does not name, because it was written by ZooKeeper 3.5 or \
+                 with closeSessionTxn.enabled=false: their deletion is not shown",
+                self.unnamed
+            ));
+        }
+    }
+}
+
+/// The output is written in pieces of this size.
+const OUTPUT_BYTES: usize = 64 << 10;
+
+/// Parses a path, with or without a slash at the end.
+pub(crate) fn path(text: &str) -> anyhow::Result<String> {
+    let path = if text.len() > 1 { text.strip_suffix('/').unwrap_or(text) } else { text };
+    crate::wire::path::validate(path)?;
+    Ok(path.to_owned())
+}
+
+/// Parses the id of a session as logs and tools print it: hexadecimal, with or without `0x`.
+fn session(text: &str) -> anyhow::Result<SessionId> {
+    let digits = text.trim().trim_start_matches("0x").trim_start_matches("0X");
+    match u64::from_str_radix(digits, 16) {
+        Ok(id) if !digits.starts_with('+') => Ok(SessionId(id as i64)),
+        _ => bail!("{text:?} is no session such as 0x100002c3a5b0000"),
+    }
+}

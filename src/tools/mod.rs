@@ -1,0 +1,19 @@
+//! zkd's own subcommands, each with its options, and what they share.
+
+mod admin_client;
+pub mod backup;
+pub mod bench;
+pub(crate) mod client_args;
+mod ensemble_status;
+pub(crate) mod log;
+mod moment_args;
+pub mod offline;
+pub(crate) mod probe;
+pub(crate) mod recover;
+pub(crate) mod restore;
+pub(crate) mod snapshot;
+mod source;
+pub(crate) mod status;
+pub(crate) mod top;
+pub(crate) mod transfer;
+mod watched_disk;

@@ -1,0 +1,166 @@
+//! `zkd recover`: when a majority of an ensemble's disks is lost for good, continues with the newest surviving data.
+
+use std::io::{self, BufRead, IsTerminal, Write};
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::{Context, bail};
+use clap::Args;
+
+use super::moment_args::show_time;
+use super::restore::{Existing, Target, TargetArgs, load_database, read_history, write_to_all};
+use super::watched_disk::watch_disk;
+use crate::database::storage::epochs::{EpochFile, read_epoch};
+use crate::database::storage::last_logged::read_last_logged;
+use crate::database::storage::log_files::list_logs;
+use crate::database::storage::read_until::each_txn;
+use crate::database::storage::snapshot_files::list_snapshots;
+use crate::disk::{Directories, ReadOnlyDisk, VERSION_DIR};
+use crate::server::node::read_committed_zxid;
+use crate::server::process::keep_files_private;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::print_text;
+use crate::tools::offline::{FoundMoment, zxid_after_restore};
+use crate::wire::ids::{Epoch, Zxid};
+
+/// Use this only if a majority of the disks is lost for good; otherwise start the members, and they recover by themselves. Stop
+/// all members first, and name the directories of all survivors, copied to this machine if need be. Each of them gets the newest
+/// of their databases; the old files are kept in version-2.before-DATE.
+#[derive(Debug, Args)]
+pub(crate) struct RecoverArgs {
+    #[command(flatten)]
+    survivors: TargetArgs,
+    /// Only say which database is the newest, and what may be missing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before anything is written.
+    #[arg(long)]
+    yes: bool,
+}
+
+/// What one directory has.
+struct Survivor {
+    target: Target,
+    /// The epoch that the member has joined, and its last txn: whoever has more is newer, as in an election.
+    history: (Epoch, Zxid),
+    last_time_ms: Option<i64>,
+    /// The member knew that txns up to this one were logged or committed.
+    known: Zxid,
+    /// What its own files say about a missing log.
+    missing_log: Option<String>,
+    newest_epoch: Epoch,
+}
+
+impl Survivor {
+    fn find(target: Target) -> anyhow::Result<Self> {
+        let disk = ReadOnlyDisk::open(&Directories { autocreate: false, ..target.directories.clone() })?;
+        let newest_snapshot = list_snapshots(&disk)?.first().map(|file| file.zxid);
+        let newest_snapshot = newest_snapshot.context("there is no snapshot")?;
+        let (mut last, mut last_time_ms) = (newest_snapshot, None);
+        // One txn before the snapshot tells its time if there is none after it.
+        each_txn(&disk, newest_snapshot, |entry| {
+            (last, last_time_ms) = (entry.header.zxid.max(last), Some(entry.header.time_ms));
+            std::ops::ControlFlow::Continue(())
+        })?;
+        let joined = read_epoch(&disk, EpochFile::Current)?.unwrap_or_default().max(last.epoch());
+        let logged = read_last_logged(&disk)?.last;
+        let missing_log = match &logged {
+            Some(logged) if logged.zxid > last => Some(format!(
+                "its log is incomplete: the server had logged up to {} (its dataLogDir was {})",
+                logged.zxid, logged.data_log_dir
+            )),
+            _ if list_logs(&disk)?.is_empty() => Some("there is no log here, only snapshots".to_owned()),
+            _ => None,
+        };
+        let logged = logged.map_or(Zxid::ZERO, |last| last.zxid);
+        Ok(Self {
+            target,
+            history: (joined, last),
+            last_time_ms,
+            known: logged.max(read_committed_zxid(&disk)?),
+            missing_log,
+            newest_epoch: Existing::of(&disk)?.epoch,
+        })
+    }
+
+    fn data_dir(&self) -> &Path {
+        &self.target.directories.data_dir
+    }
+
+    fn describe(&self) -> String {
+        let (joined, last) = self.history;
+        let time = self.last_time_ms.map(|time| format!(" of {}", show_time(time))).unwrap_or_default();
+        let missing_log = self.missing_log.as_ref().map_or_else(String::new, |missing| {
+            format!(
+                "  {missing}. If that log still exists, name this server's configuration file with --config instead\n"
+            )
+        });
+        format!("{}: last transaction {last}{time}, epoch {joined}\n{missing_log}", self.data_dir().display())
+    }
+}
+
+pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
+    keep_files_private();
+    let interrupt = Interrupt::listen()?;
+    let mut survivors = Vec::new();
+    for target in args.survivors.targets()? {
+        let data_dir = target.directories.data_dir.clone();
+        survivors.push(Survivor::find(target).with_context(|| format!("read {}", data_dir.display()))?);
+    }
+    survivors.iter().for_each(|survivor| print_text(&survivor.describe()));
+    let Some(newest) = survivors.iter().max_by_key(|survivor| survivor.history) else {
+        bail!("name the directories of the survivors")
+    };
+    print_text(&what_is_kept(newest, &survivors));
+    if args.dry_run {
+        return Ok(ExitCode::SUCCESS);
+    }
+    if !args.yes && !confirm()? {
+        print_text("nothing was changed\n");
+        return Ok(ExitCode::FAILURE);
+    }
+    let disk = ReadOnlyDisk::open(&newest.target.directories)?;
+    let watched = watch_disk(&disk, "reading", &interrupt);
+    let (mut database, _) = load_database(&watched, &FoundMoment::LATEST)?;
+    drop(watched);
+    let epoch =
+        survivors.iter().map(|survivor| survivor.newest_epoch.max(survivor.history.0)).max().unwrap_or_default();
+    let zxid = zxid_after_restore(Zxid::new(epoch, 0)).context("this history has used up all epochs")?;
+    let targets: Vec<_> = survivors.iter().map(|survivor| survivor.target.clone()).collect();
+    let kept = write_to_all(&targets, &mut database, zxid, &read_history(&disk)?, &interrupt)?;
+    for old in kept {
+        print_text(&format!("the old files are in {}\n", old.display()));
+    }
+    print_text(&format!(
+        "now copy {} into the dataDir of every other member, which keeps its own myid, and start all members\n",
+        newest.data_dir().join(VERSION_DIR).display()
+    ));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Says which database goes on, and what may be missing in it.
+fn what_is_kept(newest: &Survivor, survivors: &[Survivor]) -> String {
+    let last = newest.history.1;
+    let known = survivors.iter().map(|survivor| survivor.known).max().unwrap_or_default();
+    let missing = if known > last {
+        format!(
+            "transactions up to {known} were logged, and those after {last} are in none of these directories: if you continue, they are lost"
+        )
+    } else {
+        format!(
+            "transactions after {last} that only the lost members had are lost, and nobody can tell whether there were any"
+        )
+    };
+    format!("the newest database is that of {}\n{missing}\n", newest.data_dir().display())
+}
+
+/// Asks the user on a terminal.
+fn confirm() -> anyhow::Result<bool> {
+    if !io::stdin().is_terminal() {
+        bail!("nothing was changed: add --yes to continue with this database");
+    }
+    write!(io::stderr(), "Continue with this database, and give up the lost transactions for ever? Type yes: ")?;
+    let mut answer = String::new();
+    io::stdin().lock().read_line(&mut answer)?;
+    Ok(answer.trim().eq_ignore_ascii_case("yes"))
+}

@@ -1,0 +1,174 @@
+//! The servers whose data directories `zkd restore` and `zkd recover` write.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
+use clap::Args;
+use jiff::Zoned;
+
+use crate::database::pipeline::Database;
+use crate::database::storage::Disk;
+use crate::database::storage::epochs::{EpochFile, read_epoch};
+use crate::database::storage::last_logged::read_last_logged;
+use crate::database::storage::log_files::list_logs;
+use crate::database::storage::snapshot_files::list_snapshots;
+use crate::disk::{Directories, ReadOnlyDisk, VERSION_DIR};
+use crate::replication::zab::{Ensemble, EnsembleRecord};
+use crate::server::config_files::load;
+use crate::server::node::Settings;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::progress::{Progress, Unit};
+use crate::tools::offline::{Replacement, write_new_database};
+use crate::wire::ids::{Epoch, Zxid};
+use crate::wire::path::CONFIG;
+
+/// The servers that get the database.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = true)]
+pub(crate) struct TargetArgs {
+    /// The configuration file of a server that gets the database, in its dataDir and dataLogDir. May be repeated.
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) config: Vec<PathBuf>,
+    /// The data directory of a server that gets the database. May be repeated.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) data_dir: Vec<PathBuf>,
+}
+
+/// A server that gets a database.
+#[derive(Clone, Debug)]
+pub(crate) struct Target {
+    pub(crate) directories: Directories,
+    /// The members that its configuration file names.
+    pub(crate) members: Option<Ensemble>,
+}
+
+impl TargetArgs {
+    /// All these servers.
+    ///
+    /// # Errors
+    /// If a configuration file cannot be used.
+    pub(crate) fn targets(&self) -> anyhow::Result<Vec<Target>> {
+        let configured = self.config.iter().map(|file| {
+            let config = load(Some(file), &[])?;
+            let settings = Settings::from_config(&config)?;
+            let directories =
+                Directories { data_dir: settings.data_dir, data_log_dir: settings.data_log_dir, autocreate: true };
+            let members = settings.ensemble.map(|ensemble| ensemble.rules.membership.committed().clone());
+            Ok(Target { directories, members })
+        });
+        let named = self.data_dir.iter().map(|dir| {
+            let dir = if dir.ends_with(VERSION_DIR) { dir.parent().unwrap_or(dir) } else { dir };
+            let directories = Directories { data_dir: dir.to_owned(), data_log_dir: dir.to_owned(), autocreate: true };
+            Ok(Target { directories, members: None })
+        });
+        configured.chain(named).collect()
+    }
+}
+
+/// What is in a server's directories now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Existing {
+    /// How many snapshots and logs there are.
+    pub(crate) files: usize,
+    /// The newest epoch that they show.
+    pub(crate) epoch: Epoch,
+}
+
+impl Existing {
+    /// Looks only at names and at small files.
+    pub(crate) fn of(disk: &dyn Disk) -> io::Result<Self> {
+        let snapshots = list_snapshots(disk)?.into_iter().map(|file| file.zxid);
+        let zxids: Vec<_> = snapshots.chain(list_logs(disk)?.into_iter().map(|file| file.zxid)).collect();
+        // Epoch files that cannot be read say nothing; the names of logs and snapshots do.
+        let epochs = [EpochFile::Accepted, EpochFile::Current].map(|file| read_epoch(disk, file).ok().flatten());
+        let logged = read_last_logged(disk)?.last.map(|last| last.zxid);
+        let epoch = zxids.iter().copied().chain(logged).map(Zxid::epoch).chain(epochs.into_iter().flatten()).max();
+        Ok(Self { files: zxids.len(), epoch: epoch.unwrap_or_default().max(0) })
+    }
+
+    /// The same for directories that may not exist.
+    pub(crate) fn in_directories(directories: &Directories) -> anyhow::Result<Self> {
+        let Directories { data_dir, data_log_dir, .. } = directories;
+        let exists = |dir: &Path| dir.join(VERSION_DIR).is_dir();
+        if !exists(data_dir) && !exists(data_log_dir) {
+            return Ok(Self::default());
+        }
+        // If one of them is missing, the other one still has files to keep.
+        let (data_dir, data_log_dir) = match (exists(data_dir), exists(data_log_dir)) {
+            (false, _) => (data_log_dir, data_log_dir),
+            (_, false) => (data_dir, data_dir),
+            _ => (data_dir, data_log_dir),
+        };
+        let directories =
+            Directories { data_dir: data_dir.clone(), data_log_dir: data_log_dir.clone(), autocreate: false };
+        let disk = ReadOnlyDisk::open(&directories)?;
+        Self::of(&disk).with_context(|| format!("read {}", data_dir.display()))
+    }
+}
+
+/// Writes a database into the directories of all `targets`, and returns the directories in which their old files are kept. The
+/// first server gets its new database only after all of them were written.
+pub(crate) fn write_to_all(
+    targets: &[Target],
+    database: &mut Database,
+    zxid: Zxid,
+    history: &EnsembleRecord,
+    interrupt: &Interrupt,
+) -> anyhow::Result<Vec<PathBuf>> {
+    set_members(database, targets.iter().find_map(|target| target.members.as_ref()));
+    let mut written = Vec::new();
+    let mut progress = Progress::start("writing", Unit::Bytes, None);
+    for Target { directories, .. } in targets {
+        let replacement = Replacement::begin(directories)?;
+        let mut step = |bytes| {
+            progress.add(bytes);
+            interrupt.check().map_err(io::Error::other)
+        };
+        write_new_database(replacement.disk(), database, zxid, history.clone(), &mut step)
+            .with_context(|| format!("write the new database below {}", directories.data_dir.display()))?;
+        written.push(replacement);
+    }
+    drop(progress);
+    interrupt.check()?;
+    let suffix = Zoned::now().strftime("before-%Y%m%d-%H%M%S").to_string();
+    let mut kept = Vec::new();
+    for (replacement, Target { directories, .. }) in written.into_iter().zip(targets) {
+        let old = replacement.finish(&suffix);
+        kept.extend(
+            old.with_context(|| format!("put the new database in place in {}", directories.data_dir.display()))?,
+        );
+    }
+    Ok(kept)
+}
+
+/// Writes the members into the tree, where clients find them. The version 0 says that they come from the configuration files: a
+/// server must not take the members of an earlier time for a reconfiguration that it has to finish.
+fn set_members(database: &mut Database, configured: Option<&Ensemble>) {
+    let znode = database.tree().find(CONFIG);
+    let earlier = znode.and_then(|znode| Ensemble::parse(std::str::from_utf8(znode.data()?).ok()?).ok());
+    let members = configured
+        .or(earlier.as_ref())
+        .map(|members| Ensemble::new(0, members.servers().map(|(_, server)| server.clone())).text());
+    database.publish_config(&members.unwrap_or_default(), 0, 0);
+}
+
+/// Refuses directories with a database, unless the user has asked to replace it.
+pub(crate) fn refuse_existing(targets: &[(Target, Existing)]) -> anyhow::Result<()> {
+    match targets.iter().find(|(_, existing)| existing.files > 0) {
+        None => Ok(()),
+        Some((target, existing)) => bail!(
+            "{} has a database ({} snapshots and logs); nothing was changed; to replace it, stop the server and add --force, which \
+             keeps the old files beside the new ones",
+            target.directories.data_dir.display(),
+            existing.files
+        ),
+    }
+}
+
+/// Reads a file that only zkd writes, with the epochs of a history.
+pub(crate) fn read_history(disk: &dyn Disk) -> io::Result<EnsembleRecord> {
+    // The new history has no previous configuration, and is valid without the earlier epochs.
+    let record = EnsembleRecord::load(disk)?.unwrap_or_default();
+    Ok(EnsembleRecord { epochs: record.epochs, configurations: Vec::new() })
+}

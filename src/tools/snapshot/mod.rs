@@ -1,0 +1,171 @@
+//! `zkd snapshot`: what takes the space in a database, at any moment of its log.
+
+mod usage;
+
+use std::fmt::Write as _;
+use std::io::{self, ErrorKind, Write};
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use clap::Args;
+use jiff::Timestamp;
+use serde::Serialize;
+
+use self::usage::{Counted, Subtree, Usage, usage};
+use super::log::path;
+use super::moment_args::{MomentArgs, show_time};
+use super::source::SourceArgs;
+use crate::database::auth::AuthRules;
+use crate::database::pipeline::Database;
+use crate::database::storage::Disk;
+use crate::database::storage::misnamed_files::{describe, misnamed_files};
+use crate::database::storage::read_until::each_txn;
+use crate::database::tree::{TreeOptions, TtlEncoding};
+use crate::disk::load_database_until;
+use crate::replication::peer::DatabaseLoader;
+use crate::terminal::safe_text::{Safe, json_line};
+use crate::terminal::{align, print_error_line};
+use crate::tools::offline::find_moment;
+use crate::wire::ids::Zxid;
+use crate::wire::txn::TxnHeader;
+
+#[derive(Debug, Args)]
+pub(crate) struct SnapshotArgs {
+    #[command(flatten)]
+    source: SourceArgs,
+    #[command(flatten)]
+    moment: MomentArgs,
+    /// Count only this znode and those below it.
+    #[arg(long, value_name = "PATH", value_parser = path, default_value = "/")]
+    path: String,
+    /// List subtrees down to so many levels below PATH.
+    #[arg(long, value_name = "LEVELS", default_value_t = 1)]
+    depth: usize,
+    /// Rows of each list.
+    #[arg(long, value_name = "COUNT", default_value_t = 10)]
+    top: usize,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// The answer as JSON.
+#[derive(Serialize)]
+struct Report<'a> {
+    zxid: String,
+    /// When the last txn was made, in UTC; `null` if the log no longer has it.
+    time: Option<String>,
+    snapshot: &'a str,
+    replayed_txns: u64,
+    sessions: usize,
+    #[serde(flatten)]
+    all: &'a Subtree,
+    subtrees: &'a [Subtree],
+    most_data: &'a [Counted],
+    most_children: &'a [Counted],
+    ignored_files: Vec<String>,
+}
+
+pub(crate) fn run(args: &SnapshotArgs) -> anyhow::Result<ExitCode> {
+    let moment = args.moment.moment();
+    let disk = args.source.open_at(&moment)?;
+    let source = &args.source.source;
+    let ignored_files: Vec<_> = misnamed_files(&*disk)
+        .with_context(|| format!("read {source}"))?
+        .iter()
+        .map(|file| describe(file, &*disk, u64::MAX))
+        .collect();
+    for file in &ignored_files {
+        print_error_line(format!("zkd: {file}"));
+    }
+    let until = find_moment(&*disk, &moment).with_context(|| format!("find this moment in the log in {source}"))?.until;
+    let options = TreeOptions { ttl_encoding: TtlEncoding::TopByte, digest: false, ..TreeOptions::default() };
+    // The last txn is kept for its time.
+    let mut loader = DatabaseLoader::new(options, 1);
+    let read =
+        load_database_until(&*disk, until, &mut loader).with_context(|| format!("read the database in {source}"))?;
+    let Some(read) = read else {
+        match until {
+            Some(zxid) => bail!("{source} has no snapshot of txn {zxid} or before: this moment can no longer be shown"),
+            None => bail!("{source} has no snapshot"),
+        }
+    };
+    for note in &read.notes {
+        print_error_line(format!("zkd: {note}"));
+    }
+    let (database, history) = loader.finish(Arc::new(AuthRules::default()));
+    let time_ms = match history.last().and_then(|(_, txn)| TxnHeader::decode(txn).ok()) {
+        Some((_, header)) => Some(header.time_ms),
+        None => time_of(&*disk, read.last_zxid),
+    };
+    let Some(usage) = usage(database.tree(), &args.path, args.depth, args.top) else {
+        bail!("{}: there is no such znode at txn {}", args.path, read.last_zxid)
+    };
+    if !args.json {
+        return print(&text(&database, read.last_zxid, time_ms, &usage));
+    }
+    let time = time_ms.and_then(|time_ms| Timestamp::from_millisecond(time_ms).ok());
+    print(&json_line(&Report {
+        zxid: read.last_zxid.to_string(),
+        time: time.map(|time| time.to_string()),
+        snapshot: &read.snapshot.name,
+        replayed_txns: read.replayed,
+        sessions: database.sessions().len(),
+        all: &usage.all,
+        subtrees: &usage.subtrees,
+        most_data: &usage.most_data,
+        most_children: &usage.most_children,
+        ignored_files,
+    })?)
+}
+
+fn print(text: &str) -> anyhow::Result<ExitCode> {
+    let mut out = io::stdout().lock();
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error).context("write the output"),
+        _ => Ok(ExitCode::SUCCESS),
+    }
+}
+
+/// When a txn was made, if the log still has it.
+fn time_of(disk: &dyn Disk, zxid: Zxid) -> Option<i64> {
+    let mut found = None;
+    // The snapshot is what was asked for, so a damaged log is no reason to fail.
+    let _damaged = each_txn(disk, zxid, |entry| {
+        found = (entry.header.zxid == zxid).then_some(entry.header.time_ms);
+        std::ops::ControlFlow::Break(())
+    });
+    found
+}
+
+fn text(database: &Database, zxid: Zxid, time_ms: Option<i64>, usage: &Usage) -> String {
+    let Subtree { bytes, znodes, ephemerals, path, .. } = &usage.all;
+    let time = time_ms.map_or_else(|| "a time that the log no longer tells".to_owned(), show_time);
+    let mut text = format!(
+        "Last txn: {zxid} of {time}\nSessions: {}\n{}: {znodes} znodes with {bytes} bytes of data, among them {ephemerals} \
+         ephemerals\n",
+        database.sessions().len(),
+        Safe(path),
+    );
+    let row = |subtree: &Subtree| {
+        let numbers = [subtree.bytes, subtree.znodes, subtree.children, subtree.ephemerals];
+        let mut row: Vec<_> = numbers.iter().map(u64::to_string).collect();
+        row.push(Safe(&subtree.path).to_string());
+        row
+    };
+    let head = ["BYTES", "ZNODES", "CHILDREN", "EPHEMERALS", "PATH"].map(str::to_owned).to_vec();
+    let rows: Vec<_> = std::iter::once(head).chain(usage.subtrees.iter().map(row)).collect();
+    let _infallible = write!(text, "\nLargest subtrees\n{}", align(&rows));
+    for (title, unit, list) in
+        [("Most data in one znode", "BYTES", &usage.most_data), ("Most children", "CHILDREN", &usage.most_children)]
+    {
+        let head = vec![unit.to_owned(), "PATH".to_owned()];
+        let row = |znode: &Counted| vec![znode.count.to_string(), Safe(&znode.path).to_string()];
+        let rows: Vec<_> = std::iter::once(head).chain(list.iter().map(row)).collect();
+        if rows.len() > 1 {
+            let _infallible = write!(text, "\n{title}\n{}", align(&rows));
+        }
+    }
+    text
+}

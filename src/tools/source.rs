@@ -1,0 +1,113 @@
+//! Where a command reads a database without a server: a data directory, a configuration file that names one, or a backup.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use clap::Args;
+
+use crate::database::storage::Disk;
+use crate::database::storage::compression::Compression;
+use crate::database::storage::log_files::LogFile;
+use crate::database::storage::snapshot_files::SnapshotFile;
+use crate::disk::{ReadOnlyDisk, VERSION_DIR};
+use crate::server::config_files::load;
+use crate::tools::backup::store::{BackupDisk, BackupError, Location, MANIFEST};
+use crate::tools::offline::Moment;
+
+/// What the user names as the source of a database.
+#[derive(Debug, Args)]
+pub(super) struct SourceArgs {
+    /// A data directory (dataDir), the configuration file of a server, or a backup: a directory, or s3://BUCKET/PREFIX.
+    #[arg(value_name = "SOURCE")]
+    pub(super) source: String,
+    /// The directory of the transaction logs, if SOURCE is a data directory and the logs are not there.
+    #[arg(long, value_name = "DIR")]
+    pub(super) data_log_dir: Option<PathBuf>,
+}
+
+impl SourceArgs {
+    /// Opens the source for reading, with its whole log. Nothing in it changes. If it holds backups, these are all of them.
+    ///
+    /// # Errors
+    /// If there is no database.
+    pub(super) fn open(&self) -> anyhow::Result<Box<dyn Disk>> {
+        self.open_with(Location::disk_of_all)
+    }
+
+    /// Opens the source to read the database as it was at a moment. If it holds backups, only the log is there that is needed to
+    /// find the moment.
+    ///
+    /// # Errors
+    /// If there is no database that is old enough.
+    pub(super) fn open_at(&self, moment: &Moment) -> anyhow::Result<Box<dyn Disk>> {
+        self.open_with(|location| location.disk_for(moment))
+    }
+
+    fn open_with(
+        &self,
+        read_backups: impl FnOnce(&Location) -> Result<BackupDisk, BackupError>,
+    ) -> anyhow::Result<Box<dyn Disk>> {
+        let path = Path::new(&self.source);
+        if path.is_file() {
+            refuse_single_file(path)?;
+            let config = load(Some(path), &[])?;
+            let data_log_dir = config.data_log_dir.as_ref().unwrap_or(&config.data_dir);
+            return open_files(config.data_dir.join(VERSION_DIR), data_log_dir.join(VERSION_DIR));
+        }
+        let Some(snapshots) = files_of(path) else {
+            let context = || format!("{} is no data directory and no configuration file", self.source);
+            let location = Location::open(&self.source).with_context(context)?;
+            return Ok(Box::new(
+                read_backups(&location).with_context(|| format!("read the backups in {}", self.source))?,
+            ));
+        };
+        let logs = match &self.data_log_dir {
+            Some(dir) => files_of(dir).unwrap_or_else(|| dir.join(VERSION_DIR)),
+            None => snapshots.clone(),
+        };
+        open_files(snapshots, logs)
+    }
+}
+
+/// A snapshot or a log alone is no database, nor a configuration.
+fn refuse_single_file(path: &Path) -> anyhow::Result<()> {
+    let mut head = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(8).read_to_end(&mut head))
+        .with_context(|| format!("read {}", path.display()))?;
+    let magics = [&b"ZKLG"[..], Compression::Plain.magic(), Compression::Gz.magic(), Compression::Snappy.magic()];
+    if magics.iter().any(|magic| head.starts_with(magic)) {
+        anyhow::bail!(
+            "{} is one file of a database: name the directory that has version-2 in it; zkTxnLogToolkit.sh and \
+             zkSnapShotToolkit.sh read single files",
+            path.display()
+        );
+    }
+    Ok(())
+}
+
+/// The directory with the files of a database, if the user names a data directory, its `version-2`, or a copy of that one under
+/// another name, such as the old files that `zkd restore` keeps.
+fn files_of(path: &Path) -> Option<PathBuf> {
+    let inner = path.join(VERSION_DIR);
+    if inner.is_dir() {
+        return Some(inner);
+    }
+    let path = std::path::absolute(path).ok()?;
+    (path.is_dir() && (path.ends_with(VERSION_DIR) || has_files(&path))).then_some(path)
+}
+
+/// Whether snapshots or logs lie in a directory that is not the folder of a backup.
+fn has_files(dir: &Path) -> bool {
+    let Ok(entries) = dir.read_dir() else { return false };
+    let names: Vec<_> = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
+    let is_data = |name: &String| SnapshotFile::parse(name).is_some() || LogFile::parse(name).is_some();
+    names.iter().any(is_data) && !names.iter().any(|name| name == MANIFEST)
+}
+
+fn open_files(snapshots: PathBuf, logs: PathBuf) -> anyhow::Result<Box<dyn Disk>> {
+    let context = format!("read {}", snapshots.display());
+    Ok(Box::new(ReadOnlyDisk::with_files_in(snapshots, logs).context(context)?))
+}

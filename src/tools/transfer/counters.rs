@@ -1,0 +1,151 @@
+//! Raises the versions and sequence numbers of imported znodes to those of the file.
+//!
+//! A new znode numbers its children from 0. If it has got children with higher numbers, later sequential znodes would sort before
+//! them, and at last fail because their name is taken.
+
+use std::borrow::Cow;
+use std::collections::VecDeque;
+
+use super::compare::Target;
+use super::connect::{explain, is_connection_lost};
+use super::format::{Counters, Lifetime};
+use super::import_file::ImportFile;
+use super::live_znode::ReadAhead;
+use super::survey::{Steps, Survey};
+use super::{child_path, path_below};
+use crate::client::{Client, ClientError, Op, Pending, Watch};
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::progress::{Progress, Unit};
+use crate::wire::path::RAISE_COUNTER;
+use crate::wire::proto::{ErrorCode, Stat};
+
+/// What became of the znodes whose counters were lower than in the file.
+#[derive(Default, Debug)]
+pub(super) struct RaisedCounters {
+    pub(super) raised: u64,
+    pub(super) refused: u64,
+    /// Why the first one was refused.
+    pub(super) reason: Option<String>,
+}
+
+/// Never lowers a counter, so it can be repeated. A znode with other data than in the file keeps its version.
+///
+/// # Errors
+/// If the connection is lost, or the user stops the command. What the server refuses is only counted in `result`.
+pub(super) fn raise_counters(
+    file: &mut ImportFile,
+    survey: &Survey,
+    target: &Target<'_>,
+    interrupt: &Interrupt,
+    result: &mut RaisedCounters,
+) -> anyhow::Result<()> {
+    if survey.znodes_with_counters == 0 {
+        return Ok(());
+    }
+    let client = target.client;
+    let mut progress = Progress::start("setting versions", Unit::Znodes, Some(survey.znodes_with_counters));
+    let mut raiser = Raiser { client, sent: VecDeque::new(), read_ahead: ReadAhead::new(), is_supported: true, result };
+    let mut asked = VecDeque::new();
+    file.each_znode(target.identities, |line, znode| {
+        let mut wanted = znode.counters;
+        if wanted == Counters::default() {
+            return Ok(());
+        }
+        interrupt.check()?;
+        progress.add(1);
+        if znode.lifetime == Lifetime::Container && !survey.steps[line].has(Steps::HAS_CHILDREN) {
+            // The server would delete the container, because it would be empty after it has had a child.
+            wanted.next_sequence = 0;
+        }
+        while asked.len() >= raiser.read_ahead.limit()
+            && let Some(oldest) = asked.pop_front()
+        {
+            raiser.raise(oldest)?;
+        }
+        let path = path_below(target.root, &znode.path);
+        let live = client.get_data(&path, Watch::No);
+        asked.push_back(AskedCounters { path, data: znode.data.map(Cow::into_owned), wanted, live });
+        Ok(())
+    })?;
+    asked.into_iter().try_for_each(|znode| raiser.raise(znode))?;
+    raiser.wait_until(0)
+}
+
+/// A znode of the file, while the server is asked for its own.
+struct AskedCounters {
+    path: String,
+    data: Option<Vec<u8>>,
+    wanted: Counters,
+    live: Pending<(Option<Vec<u8>>, Stat)>,
+}
+
+struct Raiser<'a> {
+    client: &'a Client,
+    /// Transactions without an answer, one for each znode.
+    sent: VecDeque<Pending<()>>,
+    read_ahead: ReadAhead,
+    /// Until the server has shown that it cannot raise counters.
+    is_supported: bool,
+    result: &'a mut RaisedCounters,
+}
+
+impl Raiser<'_> {
+    fn raise(&mut self, AskedCounters { path, data, wanted, live }: AskedCounters) -> anyhow::Result<()> {
+        let (live_data, stat) = match live.wait() {
+            Ok(live) => live,
+            // A client has deleted it, or its TTL has run out.
+            Err(error) if error.is(ErrorCode::NO_NODE) => return Ok(()),
+            Err(error) => return self.count_refusal(error),
+        };
+        self.read_ahead.learn([&data, &live_data].into_iter().flatten().map(Vec::len).sum());
+        let (path, present) = (path.as_str(), Counters::of_zookeeper(&stat));
+        let child = child_path(path, &format!("zkd-import-{:010}", wanted.next_sequence.saturating_sub(1)));
+        let mut ops = vec![Op::Check { path, version: stat.version }];
+        if wanted.version > present.version && data == live_data {
+            ops.push(Op::SetDataWithVersion { path, data: data.as_deref(), version: wanted.version });
+        }
+        if wanted.next_sequence > present.next_sequence {
+            ops.extend([Op::CreateWithSequenceNumber { path: &child }, Op::Delete { path: &child, version: -1 }]);
+        }
+        if ops.len() == 1 || stat.ephemeral_owner != 0 {
+            return Ok(());
+        }
+        if self.is_supported {
+            self.sent.push_back(self.client.multi(&ops));
+        } else {
+            self.result.refused += 1;
+        }
+        self.wait_until(self.read_ahead.limit())
+    }
+
+    /// Waits until at most so many transactions have no answer.
+    fn wait_until(&mut self, left: usize) -> anyhow::Result<()> {
+        while self.sent.len() > left
+            && let Some(oldest) = self.sent.pop_front()
+        {
+            match oldest.wait() {
+                Ok(()) => self.result.raised += 1,
+                Err(error) => self.count_refusal(error)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn count_refusal(&mut self, error: ClientError) -> anyhow::Result<()> {
+        let reason = match &error {
+            ClientError::Code { code: ErrorCode::NO_NODE, path: Some(path) } if path.starts_with(RAISE_COUNTER) => {
+                self.is_supported = false;
+                "only an ensemble that a zkd leads can set them".to_owned()
+            }
+            ClientError::Code { path: Some(_), .. }
+                if !is_connection_lost(&error) && self.client.state().is_alive() =>
+            {
+                explain(self.client, error).to_string()
+            }
+            _ => return Err(explain(self.client, error)),
+        };
+        self.result.refused += 1;
+        self.result.reason.get_or_insert(reason);
+        Ok(())
+    }
+}

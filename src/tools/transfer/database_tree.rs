@@ -1,0 +1,54 @@
+//! Goes through a subtree of a database on disk, in the same order as through that of a running server.
+
+use super::{SYSTEM_NAME, child_path};
+use crate::database::pipeline::Database;
+use crate::database::storage::Disk;
+use crate::database::tree::{Tree, TtlEncoding, ZnodeOwner, ZnodeRef};
+use crate::terminal::interrupt::Interrupt;
+use crate::tools::offline::{Moment, find_moment};
+use crate::tools::restore::load_database;
+use crate::tools::watched_disk::watch_disk;
+use crate::wire::ids::Zxid;
+
+/// Loads the database as it was at a moment. Returns its last txn as well.
+///
+/// # Errors
+/// If the files are damaged or have no such moment.
+pub(super) fn load(disk: &dyn Disk, moment: &Moment, interrupt: &Interrupt) -> anyhow::Result<(Database, Zxid)> {
+    let disk = watch_disk(disk, "reading", interrupt);
+    let (database, read) = load_database(&disk, &find_moment(&disk, moment)?)?;
+    Ok((database, read.last_zxid))
+}
+
+/// The owner of a znode. The settings of the server are not known. A server without TTLs stores no owner that looks like one.
+pub(super) fn owner(znode: ZnodeRef<'_>) -> ZnodeOwner {
+    ZnodeOwner::from_stored(znode.stored_stat().owner, TtlEncoding::TopByte)
+}
+
+/// Calls `each` for all znodes below `root`, except for `/zookeeper`.
+///
+/// # Errors
+/// Those of `each`.
+pub(super) fn each_below(
+    tree: &Tree,
+    root: &str,
+    mut each: impl FnMut(&str, ZnodeRef<'_>) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let mut parents = vec![root.to_owned()];
+    while let Some(parent) = parents.pop() {
+        let Some(znode) = tree.find(&parent) else { continue };
+        let mut names: Vec<_> = znode.children().filter(|name| parent != "/" || *name != SYSTEM_NAME).collect();
+        names.sort_unstable();
+        let first = parents.len();
+        for name in names {
+            let path = child_path(&parent, name);
+            let Some(child) = tree.find(&path) else { continue };
+            each(&path, child)?;
+            if child.num_children() > 0 {
+                parents.push(path);
+            }
+        }
+        parents[first..].reverse();
+    }
+    Ok(())
+}

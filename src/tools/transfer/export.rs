@@ -1,0 +1,271 @@
+//! `zkd export`: writes a subtree to standard output.
+
+use std::borrow::Cow;
+use std::io::{self, BufWriter, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::bail;
+use clap::Args;
+use jiff::Timestamp;
+
+use super::connect::{connect, explain};
+use super::database_tree;
+use super::format::{self, Counters, FORMAT, Header, Lifetime, Znode};
+use super::identities::AuthArgs;
+use super::live_znode::{AskedZnode, LiveZnode};
+use super::server_kind::ServerKind;
+use super::server_tree::ServerTree;
+use crate::client::{Client, ConnectString, validate};
+use crate::database::tree::{ZnodeOwner, ZnodeRef};
+use crate::terminal::interrupt::{Interrupt, is_interrupted};
+use crate::terminal::print_error_line;
+use crate::terminal::progress::{Progress, Unit};
+use crate::tools::client_args::ClientArgs;
+use crate::tools::moment_args::MomentArgs;
+use crate::tools::offline::Moment;
+use crate::tools::source::SourceArgs;
+use crate::wire::proto::{Acl, ErrorCode, OPEN_ACL, Perms};
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+An export from a data directory or a backup is the state of one moment. A running server goes on while it is read: every znode is as it \
+was when its turn came.\n\n\
+Only zkd tells which znodes are containers or have a TTL. In an export from another running server they are persistent znodes; an export \
+from a data directory or a backup keeps them.\n\n\
+Examples:\n  \
+zkd export zk1:2181,zk2:2181 /app > app.jsonl\n  \
+zkd export /var/lib/zookeeper /app --before-delete /app/config > app.jsonl\n  \
+zkd export zk1:2181 /app | zkd import --server other:2181")]
+pub(crate) struct ExportArgs {
+    /// Where to read: a running server or ensemble (HOST:PORT[,...][/CHROOT]), a data directory (dataDir), the configuration file of a
+    /// server, or a backup.
+    #[arg(value_name = "SOURCE")]
+    source: String,
+    /// The znode to export, with everything below it.
+    #[arg(value_name = "PATH", default_value = "/", value_parser = znode_path)]
+    path: String,
+    /// Also export ephemeral znodes. An import creates them as persistent ones.
+    #[arg(long)]
+    ephemerals: bool,
+    /// Leave out znodes that this client may not read, with everything below them, instead of stopping there.
+    #[arg(long)]
+    skip_unreadable: bool,
+    #[command(flatten)]
+    auth: AuthArgs,
+    #[command(flatten)]
+    client: ClientArgs,
+    /// The directory of the transaction logs, if SOURCE is a data directory and the logs are not there.
+    #[arg(long, value_name = "DIR")]
+    data_log_dir: Option<PathBuf>,
+    #[command(flatten)]
+    moment: MomentArgs,
+}
+
+/// Reads a path of the command line.
+pub(super) fn znode_path(text: &str) -> Result<String, String> {
+    validate(text).map(|()| text.to_owned()).map_err(|error| error.to_string())
+}
+
+/// Runs `zkd export`.
+pub(crate) fn run(args: &ExportArgs) -> anyhow::Result<ExitCode> {
+    match export(args) {
+        // The reader has what it wanted, as with `zkd export … | head`.
+        Err(error) if is_closed_pipe(&error) => Ok(ExitCode::SUCCESS),
+        Err(error) if is_interrupted(&error) => Err(error.context("the export is not complete")),
+        outcome => outcome.map(|()| ExitCode::SUCCESS),
+    }
+}
+
+/// Whether the reader of standard output has gone.
+pub(super) fn is_closed_pipe(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == ErrorKind::BrokenPipe)
+}
+
+fn export(args: &ExportArgs) -> anyhow::Result<()> {
+    let interrupt = Interrupt::listen()?;
+    let is_on_disk = args.source.contains("://") || Path::new(&args.source).exists();
+    if is_on_disk {
+        return export_database(args, interrupt);
+    }
+    let Ok(servers) = args.source.parse::<ConnectString>() else {
+        bail!("{} does not exist, and is no HOST:PORT[,...][/CHROOT] of running servers", args.source);
+    };
+    if args.moment.moment() != Moment::Latest {
+        bail!("a running server has only its latest state; an earlier one needs a data directory or a backup");
+    }
+    let client = connect(&servers, &args.client, &args.auth.identities()?, &interrupt)?;
+    let exported = export_server(args, &client, interrupt);
+    client.close();
+    exported
+}
+
+fn export_database(args: &ExportArgs, interrupt: Interrupt) -> anyhow::Result<()> {
+    let source = SourceArgs { source: args.source.clone(), data_log_dir: args.data_log_dir.clone() };
+    let moment = args.moment.moment();
+    let disk = source.open_at(&moment)?;
+    let (database, zxid) = database_tree::load(&*disk, &moment, &interrupt)?;
+    let tree = database.tree();
+    let Some(root) = tree.find(&args.path) else {
+        bail!("{} does not exist in {} at this moment", args.path, args.source);
+    };
+    let mut output =
+        Output::start(args, Some(format!("{:#x}", zxid.0)), Some(root.num_descendants() as u64 + 1), interrupt)?;
+    let mut write = |path: &str, znode: ZnodeRef<'_>| {
+        let lifetime = lifetime(database_tree::owner(znode));
+        let acl = znode.acl();
+        let counters = Counters::of_zookeeper(&znode.stat());
+        output.write(path, znode.data(), (acl != OPEN_ACL).then(|| acl.entries()), lifetime, counters)
+    };
+    write(&args.path, root)?;
+    database_tree::each_below(tree, &args.path, write)?;
+    output.finish()
+}
+
+const fn lifetime(owner: ZnodeOwner) -> Lifetime {
+    match owner {
+        ZnodeOwner::Nobody => Lifetime::Persistent,
+        ZnodeOwner::Session(_) => Lifetime::Ephemeral,
+        ZnodeOwner::Container => Lifetime::Container,
+        // 3.5.3 has stored TTLs that are 0 now. Such a znode is never deleted.
+        ZnodeOwner::Ttl(0) => Lifetime::Persistent,
+        ZnodeOwner::Ttl(ttl_ms) => Lifetime::TtlMs(ttl_ms),
+    }
+}
+
+fn export_server(args: &ExportArgs, client: &Client, interrupt: Interrupt) -> anyhow::Result<()> {
+    let kind = ServerKind::ask(client);
+    let root =
+        AskedZnode::ask_with_owner(client, args.path.clone()).wait(client).map_err(|error| explain(client, error))?;
+    let Some(root) = root else { bail!("{} does not exist in {}", args.path, args.source) };
+    if hides_hashes(&root.acl) {
+        bail!("{}", hidden_acl(&args.path));
+    }
+    let num_children = root.stat.num_children;
+    let mut output = Output::start(args, None, None, interrupt)?;
+    output.write_live(&args.path, root, kind)?;
+    let mut tree = ServerTree::below(client, kind, &args.path, num_children).with_owners();
+    let mut unreadable = 0u64;
+    while let Some((path, znode)) = tree.next()? {
+        match znode {
+            Ok(znode) if !hides_hashes(&znode.acl) => output.write_live(&path, znode, kind)?,
+            Err(error) if !error.is(ErrorCode::NO_AUTH) => return Err(explain(client, error)),
+            _ if args.skip_unreadable => {
+                unreadable += 1;
+                tree.skip_below(&path);
+            }
+            Ok(_) => bail!("{}", hidden_acl(&path)),
+            Err(error) => return Err(explain(client, error).context("--skip-unreadable leaves such znodes out")),
+        }
+    }
+    output.finish()?;
+    if unreadable > 0 {
+        print_error_line(format!(
+            "zkd: left out {unreadable} znodes that this client may not read, and everything below them"
+        ));
+    }
+    Ok(())
+}
+
+/// Whether the server has replaced the hashes in ids of the scheme `digest` by `x`. It does so for clients without the ADMIN permission.
+pub(super) fn hides_hashes(acl: &[Acl<'_>]) -> bool {
+    acl.iter().any(|entry| {
+        entry.scheme.as_deref() == Some("digest") && entry.id.as_deref().is_some_and(|id| id.ends_with(":x"))
+    })
+}
+
+fn hidden_acl(path: &str) -> String {
+    format!(
+        "the server hides the password hashes in the ACL of {path} from this client; add an identity that has the ADMIN permission \
+         there, with --auth or --auth-file, or leave such znodes out with --skip-unreadable"
+    )
+}
+
+/// The file that is written.
+struct Output<'a> {
+    args: &'a ExportArgs,
+    out: BufWriter<io::StdoutLock<'static>>,
+    progress: Progress,
+    interrupt: Interrupt,
+    written: u64,
+    ephemerals: u64,
+    /// Whether containers and TTLs may have become persistent znodes.
+    lacks_owners: bool,
+}
+
+impl<'a> Output<'a> {
+    fn start(
+        args: &'a ExportArgs,
+        zxid: Option<String>,
+        total: Option<u64>,
+        interrupt: Interrupt,
+    ) -> anyhow::Result<Self> {
+        let mut out = BufWriter::with_capacity(256 << 10, io::stdout().lock());
+        let time = Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
+        Header { format: FORMAT, source: args.source.clone(), path: args.path.clone(), zxid, time }.write(&mut out)?;
+        let progress = Progress::start("exporting", Unit::Znodes, total);
+        Ok(Self { args, out, progress, interrupt, written: 0, ephemerals: 0, lacks_owners: false })
+    }
+
+    fn write_live(&mut self, path: &str, znode: LiveZnode, kind: ServerKind) -> anyhow::Result<()> {
+        self.lacks_owners |= znode.owner.is_none();
+        let lifetime = match znode.stat.ephemeral_owner {
+            0 => znode.owner.map_or(Lifetime::Persistent, lifetime),
+            _ => Lifetime::Ephemeral,
+        };
+        self.write(
+            path,
+            znode.data.as_deref(),
+            Some(znode.acl).filter(|acl| !is_open(acl)),
+            lifetime,
+            kind.counters(&znode.stat),
+        )
+    }
+
+    fn write(
+        &mut self,
+        path: &str,
+        data: Option<&[u8]>,
+        acl: Option<Vec<Acl<'_>>>,
+        lifetime: Lifetime,
+        counters: Counters,
+    ) -> anyhow::Result<()> {
+        self.interrupt.check()?;
+        self.progress.add(1);
+        if lifetime == Lifetime::Ephemeral && !self.args.ephemerals {
+            self.ephemerals += 1;
+            return Ok(());
+        }
+        let path = match path.strip_prefix(&self.args.path) {
+            _ if self.args.path == "/" => path,
+            Some("") | None => "/",
+            Some(below) => below,
+        };
+        self.written += 1;
+        let data = data.map(Cow::Borrowed);
+        Ok(Znode { path: Cow::Borrowed(path), data, acl, lifetime, counters }.write(&mut self.out)?)
+    }
+
+    fn finish(mut self) -> anyhow::Result<()> {
+        format::write_end(self.written, &mut self.out)?;
+        self.out.flush()?;
+        drop(self.progress);
+        let ephemerals = match self.ephemerals {
+            0 => String::new(),
+            count => format!(", without {count} ephemeral ones"),
+        };
+        print_error_line(format!("zkd: exported {} znodes{ephemerals}", self.written));
+        if self.lacks_owners {
+            print_error_line(
+                "zkd: this server does not tell which znodes are containers or have a TTL; an export from its data directory or a \
+                 backup keeps them",
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Whether an ACL allows everything to everybody, and has nothing else.
+pub(super) fn is_open(acl: &[Acl<'_>]) -> bool {
+    matches!(acl, [Acl { perms: Perms::ALL, scheme: Some(scheme), id: Some(id) }] if scheme == "world" && id == "anyone")
+}

@@ -1,0 +1,419 @@
+//! The file format of exports: JSON Lines, one znode a line, parents before children.
+//!
+//! ```text
+//! {"zkd_export_format":2,"source":"zk1:2181","path":"/app","time":"2026-12-20T10:15:00Z"}
+//! {"path":"/","data":"The exported znode itself is always /."}
+//! {"path":"/mode","data":"fast","acl":["world:anyone:r","digest:bob:WMhuRHN9ZBJcsOhQx+LNvXSnNCE=:cdrwa"]}
+//! {"path":"/key","data_base64":"3q2+7w=="}
+//! {"path":"/null"}
+//! {"path":"/jobs","data":"","container":true,"version":3,"next_sequence":42}
+//! {"path":"/jobs/1","data":"","ttl_ms":60000}
+//! {"end_of_export":true,"znodes":6}
+//! ```
+//!
+//! The last line shows that the export was not cut short. The number in it is for readers: it may be wrong after the file was edited.
+//! Files that people write by hand need neither the first nor the last line. Format 1 is the same without `version` and
+//! `next_sequence`.
+
+use std::borrow::Cow;
+use std::io::{self, Write};
+
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use base64::prelude::BASE64_STANDARD;
+use base64::{Engine, alphabet};
+use serde::{Deserialize, Serialize};
+
+use super::acl_text;
+use crate::database::tree::TTL_MAX_MS;
+use crate::terminal::safe_text::json_line;
+use crate::wire::proto::{Acl, Perms, Stat};
+
+/// The number of the format that this program writes, and the newest that it reads.
+pub(super) const FORMAT: u32 = 2;
+
+/// The first line.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Header {
+    #[serde(rename = "zkd_export_format")]
+    pub(super) format: u32,
+    /// The servers, the data directory or the backup, as the user named it.
+    #[serde(default)]
+    pub(super) source: String,
+    /// The exported znode.
+    pub(super) path: String,
+    /// The last txn that the export contains. An export from a running server has none, because it is not one moment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) zxid: Option<String>,
+    /// When the export began.
+    #[serde(default)]
+    pub(super) time: String,
+}
+
+/// The last line.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct End {
+    end_of_export: bool,
+    #[serde(default)]
+    znodes: u64,
+}
+
+/// How long a znode lives.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Lifetime {
+    #[default]
+    Persistent,
+    /// The server deletes it some time after its last child.
+    Container,
+    /// The server deletes it if it has no children and was not changed for so many milliseconds.
+    TtlMs(i64),
+    /// It was ephemeral where it was exported. An import makes it persistent.
+    Ephemeral,
+}
+
+/// The numbers of a znode that applications rely on. Both are 0 for a new znode.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Counters {
+    /// The version of its data.
+    pub(super) version: i32,
+    /// The number that its next child gets, if that is a sequential znode.
+    pub(super) next_sequence: i32,
+}
+
+impl Counters {
+    /// ZooKeeper numbers children by counting their creations. `cversion` counts creations and deletions, and may overflow.
+    pub(super) const fn of_zookeeper(stat: &Stat) -> Self {
+        let creations = stat.cversion.wrapping_add(stat.num_children).cast_unsigned() / 2;
+        Self { version: stat.version, next_sequence: creations.cast_signed() }
+    }
+
+    /// What an import needs on a znode to raise its counters to these.
+    pub(super) fn needed_perms(self) -> Perms {
+        let for_version = if self.version > 0 { Perms::WRITE } else { Perms(0) };
+        if self.next_sequence > 0 { for_version | Perms::CREATE | Perms::DELETE } else { for_version }
+    }
+}
+
+/// A znode in a file.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Znode<'a> {
+    /// Its path below the exported znode, which is itself `/`.
+    pub(super) path: Cow<'a, str>,
+    /// `None` is null.
+    pub(super) data: Option<Cow<'a, [u8]>>,
+    /// `None` allows everything to everybody.
+    pub(super) acl: Option<Vec<Acl<'a>>>,
+    pub(super) lifetime: Lifetime,
+    pub(super) counters: Counters,
+}
+
+/// What a line contains.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Line<'a> {
+    Header(Header),
+    Znode(Znode<'a>),
+    End,
+}
+
+/// Why a line cannot be understood.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LineError {
+    #[error("{0}")]
+    Json(String),
+    #[error("format {0} is newer than this zkd: it knows formats up to {FORMAT}; import the file with a newer zkd")]
+    NewerFormat(u32),
+    #[error("a znode has either data or data_base64, not both")]
+    TwoData,
+    #[error("data_base64 is not base64: {0}")]
+    Base64(base64::DecodeError),
+    #[error("acl: {0}")]
+    Acl(#[from] acl_text::AclTextError),
+    #[error("a znode is either a container, or ephemeral, or has a ttl_ms")]
+    TwoLifetimes,
+    #[error("ttl_ms must be between 1 and {TTL_MAX_MS}")]
+    Ttl,
+}
+
+/// The fields of a znode.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ZnodeFields<'a> {
+    #[serde(borrow)]
+    path: Cow<'a, str>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    data: Option<Cow<'a, str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    data_base64: Option<Cow<'a, str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    acl: Option<AclField>,
+    #[serde(default, skip_serializing_if = "is_false")]
+    container: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    ttl_ms: Option<i64>,
+    #[serde(default, skip_serializing_if = "is_false")]
+    ephemeral: bool,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    version: i32,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    next_sequence: i32,
+}
+
+/// An export has a list, because ids of the scheme x509 contain commas. People may also write one text, as in the shell.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged, expecting = "expected [\"SCHEME:ID:PERMISSIONS\", ...]")]
+enum AclField {
+    List(Vec<String>),
+    Text(String),
+}
+
+const fn is_false(value: &bool) -> bool {
+    !*value
+}
+
+const fn is_zero(value: &i32) -> bool {
+    *value == 0
+}
+
+impl Header {
+    /// Writes the line.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub(super) fn write(&self, out: &mut impl Write) -> io::Result<()> {
+        write_line(self, out)
+    }
+}
+
+/// Writes the last line of an export.
+///
+/// # Errors
+/// Those of `out`.
+pub(super) fn write_end(znodes: u64, out: &mut impl Write) -> io::Result<()> {
+    write_line(&End { end_of_export: true, znodes }, out)
+}
+
+impl Znode<'_> {
+    /// Writes the line.
+    ///
+    /// # Errors
+    /// Those of `out`.
+    pub(super) fn write(&self, out: &mut impl Write) -> io::Result<()> {
+        let text = self.data.as_deref().and_then(readable_text);
+        let binary = self.data.as_deref().filter(|_| text.is_none());
+        let fields = ZnodeFields {
+            path: Cow::Borrowed(&self.path),
+            data: text.map(Cow::Borrowed),
+            data_base64: binary.map(|data| Cow::Owned(BASE64_STANDARD.encode(data))),
+            acl: self.acl.as_ref().map(|acl| AclField::List(acl.iter().map(acl_text::entry_text).collect())),
+            container: self.lifetime == Lifetime::Container,
+            ttl_ms: if let Lifetime::TtlMs(ttl_ms) = self.lifetime { Some(ttl_ms) } else { None },
+            ephemeral: self.lifetime == Lifetime::Ephemeral,
+            version: self.counters.version,
+            next_sequence: self.counters.next_sequence,
+        };
+        write_line(&fields, out)
+    }
+}
+
+fn write_line(line: &impl Serialize, out: &mut impl Write) -> io::Result<()> {
+    out.write_all(json_line(line)?.as_bytes())
+}
+
+/// The data as text, if people can read and edit it: without control characters except for tabs and line ends.
+fn readable_text(data: &[u8]) -> Option<&str> {
+    let text = std::str::from_utf8(data).ok()?;
+    let is_readable = |letter: char| !letter.is_control() || matches!(letter, '\n' | '\r' | '\t');
+    text.chars().all(is_readable).then_some(text)
+}
+
+impl<'a> Line<'a> {
+    /// Reads a line that is not blank.
+    ///
+    /// # Errors
+    /// See [`LineError`].
+    pub(super) fn parse(line: &'a [u8]) -> Result<Self, LineError> {
+        let fields: ZnodeFields<'a> = match serde_json::from_slice(line) {
+            Ok(fields) => fields,
+            Err(error) => return Self::parse_first_or_last(line).unwrap_or_else(|| Err(json_error(&error))),
+        };
+        let data = match (fields.data, fields.data_base64) {
+            (Some(_), Some(_)) => return Err(LineError::TwoData),
+            (Some(Cow::Owned(text)), None) => Some(Cow::Owned(text.into_bytes())),
+            (Some(Cow::Borrowed(text)), None) => Some(Cow::Borrowed(text.as_bytes())),
+            (None, Some(text)) => Some(Cow::Owned(decode_base64(&text).map_err(LineError::Base64)?)),
+            (None, None) => None,
+        };
+        let acl = match fields.acl {
+            None => None,
+            Some(AclField::List(entries)) => Some(acl_text::parse_list(entries.iter().map(String::as_str))?),
+            Some(AclField::Text(text)) => Some(acl_text::parse_list(text.split(','))?),
+        };
+        let lifetime = match (fields.container, fields.ttl_ms, fields.ephemeral) {
+            (false, None, false) => Lifetime::Persistent,
+            (true, None, false) => Lifetime::Container,
+            (false, None, true) => Lifetime::Ephemeral,
+            (false, Some(ttl_ms), false) if (1..=TTL_MAX_MS).contains(&ttl_ms) => Lifetime::TtlMs(ttl_ms),
+            (false, Some(_), false) => return Err(LineError::Ttl),
+            _ => return Err(LineError::TwoLifetimes),
+        };
+        let counters = Counters { version: fields.version, next_sequence: fields.next_sequence };
+        Ok(Self::Znode(Znode { path: fields.path, data, acl, lifetime, counters }))
+    }
+
+    /// `None` if the line is neither the first nor the last one of an export.
+    fn parse_first_or_last(line: &[u8]) -> Option<Result<Self, LineError>> {
+        if let Ok(header) = serde_json::from_slice::<Header>(line) {
+            let is_known = header.format <= FORMAT;
+            return Some(if is_known { Ok(Self::Header(header)) } else { Err(LineError::NewerFormat(header.format)) });
+        }
+        serde_json::from_slice::<End>(line).is_ok().then_some(Ok(Self::End))
+    }
+}
+
+/// The message without its line number: the parser gets one line at a time, so it always says 1.
+fn json_error(error: &serde_json::Error) -> LineError {
+    LineError::Json(error.to_string().replace(" at line 1 column ", " at character "))
+}
+
+/// Decodes base64. The padding may be missing.
+fn decode_base64(text: &str) -> Result<Vec<u8>, base64::DecodeError> {
+    let rules = GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
+    GeneralPurpose::new(&alphabet::STANDARD, rules).decode(text.trim())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn written(znode: &Znode<'_>) -> String {
+        let mut line = Vec::new();
+        znode.write(&mut line).expect("memory");
+        String::from_utf8(line).expect("text")
+    }
+
+    fn znode(path: &'static str, data: Option<&'static [u8]>) -> Znode<'static> {
+        Znode {
+            path: path.into(),
+            data: data.map(Cow::Borrowed),
+            acl: None,
+            lifetime: Lifetime::Persistent,
+            counters: Counters::default(),
+        }
+    }
+
+    fn refusal(line: &str) -> String {
+        Line::parse(line.as_bytes()).expect_err(line).to_string()
+    }
+
+    #[test]
+    fn null_empty_text_and_binary_data_look_different() {
+        for (data, line) in [
+            (None, r#"{"path":"/a"}"#),
+            (Some(&b""[..]), r#"{"path":"/a","data":""}"#),
+            (Some("h\u{e9}\n\"".as_bytes()), "{\"path\":\"/a\",\"data\":\"h\u{e9}\\n\\\"\"}"),
+            (Some(b"\xff\x00"), r#"{"path":"/a","data_base64":"/wA="}"#),
+            (Some(b"\x1b[2J"), r#"{"path":"/a","data_base64":"G1sySg=="}"#),
+        ] {
+            assert_eq!(written(&znode("/a", data)), format!("{line}\n"));
+            assert_eq!(Line::parse(line.as_bytes()).expect(line), Line::Znode(znode("/a", data)));
+        }
+    }
+
+    #[test]
+    fn people_may_write_fields_in_any_order_and_acls_as_one_text() {
+        let line = r#" { "ttl_ms": 5, "acl": "world:anyone:r, ip:10.0.0.1:cdrwa", "data": null, "path": "/a" } "#;
+        let Line::Znode(read) = Line::parse(line.as_bytes()).expect("valid") else { panic!("a znode") };
+        assert_eq!((read.data, read.lifetime), (None, Lifetime::TtlMs(5)));
+        let acl: Vec<_> = read.acl.expect("a list").iter().map(acl_text::entry_text).collect();
+        assert_eq!(acl, ["world:anyone:r", "ip:10.0.0.1:cdrwa"]);
+        let unpadded = Line::parse(br#"{"path":"/a","data_base64":"/wA"}"#).expect("valid");
+        assert_eq!(unpadded, Line::Znode(znode("/a", Some(b"\xff\x00"))));
+    }
+
+    #[test]
+    fn the_next_sequence_number_is_found_after_cversion_has_overflowed() {
+        for (created, num_children) in [(0, 0), (5, 5), (5, 0), (120, 3), (1_500_000_000, 7)] {
+            let cversion = i32::wrapping_mul(created, 2).wrapping_sub(num_children);
+            let stat = Stat { cversion, num_children, ..Stat::default() };
+            assert_eq!(Counters::of_zookeeper(&stat).next_sequence, created);
+        }
+    }
+
+    #[test]
+    fn a_wrong_line_is_explained() {
+        for (line, reason) in [
+            ("{", "EOF while parsing an object at character 1"),
+            (r#"{"data":"x"}"#, "missing field `path`"),
+            (r#"{"path":"/a","acls":[]}"#, "unknown field `acls`, expected one of `path`, `data`"),
+            (r#"{"path":"/a","data":5}"#, "invalid type: integer `5`, expected a string"),
+            (r#"{"path":"/a","data":"x","data_base64":"eA=="}"#, "either data or data_base64"),
+            (r#"{"path":"/a","data_base64":"?"}"#, "is not base64"),
+            (r#"{"path":"/a","acl":[]}"#, "the list is empty"),
+            (r#"{"path":"/a","acl":5}"#, "expected [\"SCHEME:ID:PERMISSIONS\", ...]"),
+            (r#"{"path":"/a","acl":["world:anyone"]}"#, "does not have the form"),
+            (r#"{"path":"/a","ttl_ms":0}"#, "ttl_ms must be between 1 and"),
+            (r#"{"path":"/a","ttl_ms":1,"container":true}"#, "either a container"),
+            (r#"{"zkd_export_format":3,"path":"/"}"#, "format 3 is newer than this zkd"),
+        ] {
+            assert!(refusal(line).contains(reason), "{line}: {}", refusal(line));
+        }
+    }
+
+    #[test]
+    fn the_first_and_the_last_line_are_recognized() {
+        let header = Header {
+            format: FORMAT,
+            source: "a:1".to_owned(),
+            path: "/x".to_owned(),
+            zxid: Some("0x5".to_owned()),
+            time: "2026-12-20T10:15:00Z".to_owned(),
+        };
+        let mut lines = Vec::new();
+        header.write(&mut lines).expect("memory");
+        write_end(7, &mut lines).expect("memory");
+        let lines: Vec<_> = lines.split(|byte| *byte == b'\n').collect();
+        assert_eq!(Line::parse(lines[0]).expect("valid"), Line::Header(header));
+        assert_eq!(Line::parse(lines[1]).expect("valid"), Line::End);
+        // A znode whose data looks like one of them is still a znode.
+        for text in ["zkd_export_format", "end_of_export", r#"{"end_of_export":true}"#] {
+            let odd = Znode { data: Some(Cow::Borrowed(text.as_bytes())), ..znode("/a", None) };
+            assert_eq!(Line::parse(written(&odd).as_bytes()).expect(text), Line::Znode(odd));
+        }
+    }
+
+    #[test]
+    fn every_znode_is_read_as_it_was_written() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..2000 {
+            let znode = random_znode(&mut random);
+            let line = written(&znode);
+            assert_eq!(line.matches('\n').count(), 1, "{line}");
+            assert_eq!(Line::parse(line.as_bytes()).expect(&line), Line::Znode(znode), "{line}");
+        }
+    }
+
+    fn random_text(random: &mut fastrand::Rng) -> String {
+        let length = random.usize(..12);
+        (0..length).map(|_| if random.bool() { random.char('\0'..='\u{7f}') } else { random.char(..) }).collect()
+    }
+
+    fn random_znode(random: &mut fastrand::Rng) -> Znode<'static> {
+        let bytes: Vec<u8> = (0..random.usize(..9)).map(|_| random.u8(..)).collect();
+        let data = [None, Some(bytes), Some(random_text(random).into_bytes())];
+        let entries = (0..random.usize(..4)).map(|_| Acl {
+            perms: Perms(if random.u8(..9) == 0 { random.i32(..) } else { random.i32(0..32) }),
+            scheme: Some(random.choice(["world", "digest", "x509", "ip"]).expect("four").into()),
+            id: Some(random_text(random).into()),
+        });
+        let acl: Vec<_> = entries.collect();
+        let ttl_ms = random.i64(1..=TTL_MAX_MS);
+        let lifetimes = [Lifetime::Persistent, Lifetime::Container, Lifetime::TtlMs(ttl_ms), Lifetime::Ephemeral];
+        Znode {
+            path: Cow::Owned(format!("/{}", random_text(random))),
+            data: random.choice(data).expect("three").map(Cow::Owned),
+            acl: (!acl.is_empty()).then_some(acl),
+            lifetime: random.choice(lifetimes).expect("four"),
+            counters: Counters { version: random.i32(0..3), next_sequence: random.i32(0..3) },
+        }
+    }
+}

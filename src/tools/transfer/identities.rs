@@ -1,0 +1,162 @@
+//! The identities with which export and import connect, and what an ACL allows them.
+
+use std::borrow::Cow;
+use std::env;
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context, bail};
+use clap::Args;
+
+use crate::client::Client;
+use crate::database::auth::digest_id;
+use crate::wire::proto::{Acl, Perms};
+
+/// The environment variable with identities, one `SCHEME:DATA` on each line.
+const VARIABLE: &str = "ZKD_AUTH";
+
+/// The user whom an import adds to ACLs until it is complete.
+pub(super) const IMPORT_USER: &str = "zkd-import";
+
+/// Options that name identities.
+#[derive(Debug, Default, Args)]
+pub(super) struct AuthArgs {
+    /// Add an identity to the session, like addauth in the shell: digest:bob:secret. It can be repeated. Other users of this machine
+    /// can see the command line; --auth-file and the environment variable ZKD_AUTH hide the password from them.
+    #[arg(long, value_name = "SCHEME:DATA")]
+    auth: Vec<String>,
+    /// Read identities from this file, one SCHEME:DATA on each line. ZKD_AUTH has the same form.
+    #[arg(long, value_name = "FILE")]
+    auth_file: Option<PathBuf>,
+}
+
+/// The identities of a session.
+#[derive(Debug, Default)]
+pub(super) struct Identities(Vec<Identity>);
+
+#[derive(Debug)]
+struct Identity {
+    scheme: String,
+    data: String,
+}
+
+impl AuthArgs {
+    /// # Errors
+    /// If the file cannot be read, or an identity does not have the right form.
+    pub(super) fn identities(&self) -> anyhow::Result<Identities> {
+        let mut lines = env::var(VARIABLE).unwrap_or_default();
+        if let Some(file) = &self.auth_file {
+            lines.push('\n');
+            lines += &fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
+        }
+        let lines = lines.lines().map(str::trim).filter(|line| !line.is_empty());
+        let identities = lines.chain(self.auth.iter().map(String::as_str)).map(|text| match text.split_once(':') {
+            Some((scheme, data)) if !scheme.is_empty() => {
+                Ok(Identity { scheme: scheme.to_owned(), data: data.to_owned() })
+            }
+            // The text may be a password, so it is not shown.
+            _ => bail!("an identity does not have the form SCHEME:DATA, for example digest:bob:secret"),
+        });
+        Ok(Identities(identities.collect::<Result<_, _>>()?))
+    }
+}
+
+impl Identities {
+    /// Adds all identities to a session.
+    pub(super) fn authenticate(&self, client: &Client) {
+        for Identity { scheme, data } in &self.0 {
+            client.authenticate(scheme, Some(data.as_bytes()));
+        }
+    }
+
+    /// The ids that ACLs contain for these identities. Only for the scheme `digest` are they known without a server.
+    fn digest_ids(&self) -> impl Iterator<Item = String> {
+        self.0.iter().filter(|identity| identity.scheme == "digest").map(|identity| digest_id(identity.data.as_bytes()))
+    }
+
+    /// Whether an ACL certainly gives `perms` to this session. `None` is the open ACL. False if only the server can know it.
+    pub(super) fn have(&self, perms: Perms, acl: Option<&[Acl<'_>]>) -> bool {
+        let Some(acl) = acl else { return true };
+        let granted = acl.iter().filter(|entry| match (entry.scheme.as_deref(), entry.id.as_deref()) {
+            (Some("world"), Some("anyone")) => true,
+            (Some("digest"), Some(id)) => self.digest_ids().any(|own| own == id),
+            _ => false,
+        });
+        let granted = granted.fold(Perms(0), |all, entry| all | entry.perms);
+        granted.0 & perms.0 == perms.0
+    }
+
+    /// Replaces entries of the scheme `auth` by these identities, as a server would do. The server itself would also add the identity
+    /// that an import uses for itself. Returns `None` if there is no identity for an entry.
+    pub(super) fn replace_auth_entries<'a>(&self, acl: Vec<Acl<'a>>) -> Option<Vec<Acl<'a>>> {
+        if acl.iter().all(|entry| entry.scheme.as_deref() != Some("auth")) {
+            return Some(acl);
+        }
+        let mut replaced = Vec::with_capacity(acl.len());
+        for entry in acl {
+            if entry.scheme.as_deref() == Some("auth") {
+                let own = self.digest_ids().map(|id| digest_entry(id, entry.perms));
+                let before = replaced.len();
+                replaced.extend(own);
+                if replaced.len() == before {
+                    return None;
+                }
+            } else {
+                replaced.push(entry);
+            }
+        }
+        Some(replaced)
+    }
+}
+
+/// An entry of an ACL for an id of the scheme `digest`.
+pub(super) fn digest_entry(id: String, perms: Perms) -> Acl<'static> {
+    Acl { perms, scheme: Some(Cow::Borrowed("digest")), id: Some(Cow::Owned(id)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tools::transfer::acl_text::{entry_text, parse_list};
+
+    fn acl(text: &str) -> Vec<Acl<'static>> {
+        parse_list(text.split(',')).expect(text)
+    }
+
+    fn bob() -> Identities {
+        AuthArgs { auth: vec!["digest:bob:secret".to_owned()], auth_file: None }.identities().expect("valid")
+    }
+
+    #[test]
+    fn an_acl_allows_what_its_entries_allow_together() {
+        let id = digest_id(b"bob:secret");
+        let both = Perms::READ | Perms::CREATE;
+        assert!(bob().have(both, None) && bob().have(both, Some(&acl("world:anyone:cr"))));
+        assert!(bob().have(both, Some(&acl(&format!("world:anyone:r,digest:{id}:c")))));
+        assert!(!bob().have(both, Some(&acl(&format!("digest:{id}:c,digest:ann:x:r")))));
+        assert!(!Identities::default().have(both, Some(&acl(&format!("digest:{id}:cdrwa")))));
+        assert!(!bob().have(both, Some(&acl("sasl:bob:cdrwa"))), "the server has to decide");
+    }
+
+    #[test]
+    fn auth_entries_stand_for_the_identities_of_the_options() {
+        let replaced = bob().replace_auth_entries(acl("world:anyone:r,auth::cdrwa")).expect("there is one");
+        let replaced: Vec<_> = replaced.iter().map(entry_text).collect();
+        assert_eq!(replaced, ["world:anyone:r".to_owned(), format!("digest:{}:cdrwa", digest_id(b"bob:secret"))]);
+        assert_eq!(Identities::default().replace_auth_entries(acl("auth::r")), None);
+        assert!(Identities::default().replace_auth_entries(acl("ip:::1:r")).is_some());
+    }
+
+    #[test]
+    fn identities_come_from_a_file_as_well() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("auth");
+        fs::write(&file, "digest:ann:a:b\r\n\n").expect("written");
+        let args = AuthArgs { auth: vec!["ip:x".to_owned()], auth_file: Some(file) };
+        let identities = args.identities().expect("valid").0;
+        let read: Vec<_> = identities.iter().map(|identity| (&*identity.scheme, &*identity.data)).collect();
+        assert_eq!(read, [("digest", "ann:a:b"), ("ip", "x")]);
+        let wrong = AuthArgs { auth: vec!["secret".to_owned()], auth_file: None }.identities();
+        assert!(!wrong.expect_err("no scheme").to_string().contains("secret\""));
+    }
+}

@@ -1,0 +1,304 @@
+//! `zkd import`: writes an exported subtree into a running ensemble.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Context, bail};
+use clap::Args;
+
+use super::compare::{Counts, Difference, OnConflict, Target, compare};
+use super::connect::{connect, explain, is_connection_lost, server_names};
+use super::export::{is_closed_pipe, znode_path};
+use super::extra::{delete_extra, find_extra};
+use super::identities::{AuthArgs, IMPORT_USER};
+use super::import_file::{ImportFile, place};
+use super::live_znode::exists;
+use super::path_below;
+use super::survey::Survey;
+use super::write::{Written, write};
+use crate::client::{Client, ClientError, ConnectString, CreateMode};
+use crate::database::auth::digest_id;
+use crate::terminal::interrupt::{Interrupt, is_interrupted};
+use crate::terminal::progress::{Progress, Unit};
+use crate::terminal::safe_text::{Safe, ShortData};
+use crate::terminal::{print_error_line, report_error};
+use crate::tools::client_args::ClientArgs;
+use crate::wire::path::{ancestors, split};
+use crate::wire::proto::ErrorCode;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+If an import is interrupted, run it again: znodes that are already there with the same data and ACL are skipped, whatever \
+--on-conflict says.\n\n\
+The whole file is checked before anything is written. ACLs that would keep the import from its work are set at the end; until then they \
+also have an entry for the user zkd-import, whose password only somebody with the file can know.\n\n\
+Existing znodes keep their kind: clients cannot see which are containers or have a TTL. If a zkd leads the ensemble, versions and \
+sequence numbers are raised to those of the file; --diff does not show that.\n\n\
+Exit codes: 0 done, or --diff has found no difference; 1 failed, or --diff has found differences; 2 the command line is invalid, or \
+--diff has failed.\n\n\
+Examples:\n  \
+zkd import app.jsonl --server zk1:2181 --diff\n  \
+zkd import app.jsonl --server zk1:2181 --to /copy-of-app\n  \
+zkd export old:2181 /app | zkd import --server new:2181")]
+pub(crate) struct ImportArgs {
+    /// The file to import. Without it, or with -, standard input is read.
+    #[arg(value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// The ensemble to write to: HOST:PORT[,...][/CHROOT].
+    #[arg(long, value_name = "SERVERS")]
+    server: ConnectString,
+    /// The path that the exported znode gets. By default it keeps its path.
+    #[arg(long, value_name = "PATH", value_parser = znode_path)]
+    to: Option<String>,
+    /// Create missing znodes above the imported one, empty and open to everybody.
+    #[arg(long)]
+    parents: bool,
+    /// What to do if the server has a znode with other data or another ACL.
+    #[arg(long, value_enum, default_value_t = OnConflict::Refuse)]
+    on_conflict: OnConflict,
+    /// Also delete the znodes that the file does not have. Ephemeral znodes and their parents stay.
+    #[arg(long)]
+    delete: bool,
+    /// Write nothing, and show what --on-conflict replace would change.
+    #[arg(long)]
+    diff: bool,
+    #[command(flatten)]
+    auth: AuthArgs,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+/// The exit code of `--diff` if it has failed, as that of diff.
+const DIFF_FAILED: u8 = 2;
+/// How many conflicts are listed.
+const CONFLICTS_SHOWN: usize = 10;
+
+/// Runs `zkd import`.
+pub(crate) fn run(args: &ImportArgs) -> anyhow::Result<ExitCode> {
+    match import(args) {
+        // The reader has seen enough differences.
+        Err(error) if args.diff && is_closed_pipe(&error) => Ok(ExitCode::FAILURE),
+        Err(error) if args.diff => {
+            report_error(&error);
+            Ok(ExitCode::from(DIFF_FAILED))
+        }
+        outcome => outcome,
+    }
+}
+
+fn import(args: &ImportArgs) -> anyhow::Result<ExitCode> {
+    let interrupt = Interrupt::listen()?;
+    let identities = args.auth.identities()?;
+    let mut file = ImportFile::open(args.file.as_deref(), &interrupt)?;
+    let survey = Survey::read(&mut file, &identities, &interrupt)?;
+    let root = match (&args.to, &survey.header) {
+        (Some(path), _) => path.clone(),
+        (None, Some(header)) => header.path.clone(),
+        (None, None) => bail!("{} does not say where its znodes were; name the place with --to", file.name()),
+    };
+    znode_path(&root).map_err(anyhow::Error::msg).with_context(|| place(file.name(), 1))?;
+    let client = connect(&args.server, &args.client, &identities, &interrupt)?;
+    let target = Target { client: &client, root: &root, identities: &identities };
+    let outcome = Import { args, file, survey, target, interrupt }.run();
+    client.close();
+    outcome
+}
+
+struct Import<'a> {
+    args: &'a ImportArgs,
+    file: ImportFile,
+    survey: Survey,
+    target: Target<'a>,
+    interrupt: Interrupt,
+}
+
+impl Import<'_> {
+    fn run(mut self) -> anyhow::Result<ExitCode> {
+        let credentials = format!("{IMPORT_USER}:{}", self.survey.fingerprint);
+        if self.survey.has_strict_acls {
+            self.target.client.authenticate("digest", Some(credentials.as_bytes()));
+        }
+        if self.args.diff {
+            return self.diff();
+        }
+        self.prepare_parents()?;
+        let mut total = Written::default();
+        let (counts, counters, deleted) = loop {
+            let counts = self.compare()?;
+            let extra = self.find_extra()?;
+            let progress = Progress::start("importing", Unit::Znodes, Some(counts.missing));
+            let (written, outcome) = write(
+                &mut self.file,
+                &self.survey,
+                &self.target,
+                &digest_id(credentials.as_bytes()),
+                (progress, &self.interrupt),
+            );
+            total.znodes += written.znodes;
+            total.acls += written.acls;
+            let outcome = outcome.and_then(|()| delete_extra(self.target.client, &extra, &self.interrupt));
+            match outcome {
+                Ok(()) => break (counts, written.counters, extra.len() as u64),
+                // Without progress, the next attempt would fail in the same way.
+                Err(error)
+                    if is_lost(&error)
+                        && written.znodes + written.counters.raised + written.acls > 0
+                        && self.target.client.wait_until_connected() =>
+                {
+                    print_error_line("zkd: the connection was lost; the import goes on with another one");
+                }
+                Err(error) => {
+                    let written = total.znodes;
+                    let again =
+                        if is_interrupted(&error) || is_lost(&error) { "; run it again to continue" } else { "" };
+                    return Err(
+                        error.context(format!("the import is not complete: {written} znodes were written{again}"))
+                    );
+                }
+            }
+        };
+        let kept = if self.args.on_conflict == OnConflict::Skip { counts.different } else { 0 };
+        let notes = [
+            (counts.same, "were there already"),
+            (kept, "were kept although they differ"),
+            (total.acls, "got their ACL at the end"),
+            (deleted, "were deleted"),
+        ];
+        let notes = notes.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}"));
+        let (written, root) = (total.znodes, self.target.root);
+        print_error_line(format!("zkd: wrote {written} znodes to {root}{}", notes.collect::<String>()));
+        if let Some(reason) = counters.reason {
+            print_error_line(format!(
+                "zkd: {} znodes have a lower version or next_sequence than in the file: {}. If such a znode has sequential \
+                 children, new ones can sort before them or fail",
+                counters.refused,
+                Safe(&reason)
+            ));
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    /// Compares the file with the server, and refuses conflicts if the user wants that.
+    fn compare(&mut self) -> anyhow::Result<Counts> {
+        let (mut conflicts, mut last) = (Vec::new(), String::new());
+        let mut count = 0u64;
+        let on_conflict = self.args.on_conflict;
+        let mut progress = Progress::start("comparing", Unit::Znodes, Some(self.survey.znodes));
+        let counts = compare(
+            &mut self.file,
+            &mut self.survey,
+            &self.target,
+            on_conflict,
+            (&mut progress, &self.interrupt),
+            &mut |path, difference| {
+                let is_conflict = match difference {
+                    Difference::Missing => false,
+                    Difference::Ephemeral => on_conflict != OnConflict::Skip,
+                    _ => on_conflict == OnConflict::Refuse,
+                };
+                if is_conflict && conflicts.len() < CONFLICTS_SHOWN {
+                    // Messages end up in logs, so they do not show data.
+                    conflicts.push(describe(path, difference, |data| format!("{} bytes", data.len())));
+                }
+                // Data and ACL of a znode are two differences.
+                if is_conflict && last != path {
+                    path.clone_into(&mut last);
+                    count += 1;
+                }
+                Ok(())
+            },
+        )?;
+        drop(progress);
+        if conflicts.is_empty() {
+            return Ok(counts);
+        }
+        let more = if count > CONFLICTS_SHOWN as u64 { "\n  ..." } else { "" };
+        bail!(
+            "nothing was written, because {count} znodes differ from those of the server. --diff shows all differences; --on-conflict skip \
+             keeps the server's znodes, and --on-conflict replace those of the file.\n  {}{more}",
+            conflicts.join("\n  "),
+        )
+    }
+
+    fn diff(mut self) -> anyhow::Result<ExitCode> {
+        let mut out = io::BufWriter::new(io::stdout().lock());
+        let mut progress = Progress::start("comparing", Unit::Znodes, Some(self.survey.znodes));
+        let counts = compare(
+            &mut self.file,
+            &mut self.survey,
+            &self.target,
+            OnConflict::Replace,
+            (&mut progress, &self.interrupt),
+            &mut |path, difference| {
+                Ok(writeln!(out, "{}", describe(path, difference, |data| ShortData(data).to_string()))?)
+            },
+        )?;
+        drop(progress);
+        let extra = self.find_extra()?;
+        for path in &extra {
+            writeln!(out, "delete       {}", Safe(path))?;
+        }
+        out.flush()?;
+        let is_same = counts.missing + counts.different == 0 && extra.is_empty();
+        Ok(if is_same { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    }
+
+    /// What `--delete` deletes.
+    fn find_extra(&self) -> anyhow::Result<Vec<String>> {
+        if self.args.delete { find_extra(&self.target, &self.survey, &self.interrupt) } else { Ok(Vec::new()) }
+    }
+
+    /// Checks that the server has all parents that the file does not have.
+    fn prepare_parents(&self) -> anyhow::Result<()> {
+        let Target { client, root, .. } = self.target;
+        let has_root = self.survey.contains("/");
+        let lowest = if has_root { split(root).map_or("/", |(parent, _)| parent) } else { root };
+        // The root of a chroot has no parent that this client can see.
+        let is_chroot = has_root && root == "/";
+        let is_missing = !is_chroot && !exists(client, lowest)?;
+        if is_missing && !self.args.parents {
+            bail!(
+                "{lowest} does not exist in {}; create it, or let --parents do that",
+                server_names(&self.args.server)
+            );
+        }
+        let mut parents: Vec<_> = self.survey.missing_parents.iter().filter(|(parent, _)| *parent != "/").collect();
+        parents.sort_unstable_by_key(|(_, line)| **line);
+        for (parent, line) in parents {
+            let parent = path_below(root, parent);
+            if !exists(client, &parent)? {
+                bail!("{}: neither the file nor the server has its parent {parent}", place(self.file.name(), *line));
+            }
+        }
+        if is_missing { create_with_ancestors(client, lowest) } else { Ok(()) }
+    }
+}
+
+fn create_with_ancestors(client: &Client, path: &str) -> anyhow::Result<()> {
+    let mut missing: Vec<_> = std::iter::once(path).chain(ancestors(path)).filter(|path| *path != "/").collect();
+    while let Some(path) = missing.pop() {
+        match client.create(path, None, CreateMode::Persistent).wait() {
+            Err(error) if !error.is(ErrorCode::NODE_EXISTS) => return Err(explain(client, error)),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn is_lost(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<ClientError>().is_some_and(is_connection_lost)
+}
+
+/// A difference, as a line for people and scripts.
+fn describe(path: &str, difference: &Difference, show: impl Fn(&[u8]) -> String) -> String {
+    let show = |data: &Option<Vec<u8>>| data.as_deref().map_or_else(|| "null".to_owned(), &show);
+    let text = match difference {
+        Difference::Missing => format!("create       {path}"),
+        Difference::Data(before, after) => format!("change data  {path}  {} -> {}", show(before), show(after)),
+        Difference::Acl(before, after) => format!("change ACL   {path}  {before} -> {after}"),
+        Difference::Ephemeral => format!("ephemeral    {path}  belongs to a client of the server, and is not replaced"),
+        Difference::Unreadable => format!("unreadable   {path}  this client may not read it; --auth adds an identity"),
+    };
+    Safe(&text).to_string()
+}

@@ -1,0 +1,60 @@
+//! `zkd export` and `zkd import`: a subtree as JSON Lines that people can read and edit.
+//!
+//! An export reads a running server through the client protocol, or the files of a server or a backup. An import writes through the
+//! client protocol only, so that it works with every server. It goes through its file several times instead of keeping it in memory:
+//!
+//! 1. [`survey`] checks every line. A wrong line is reported before anything is written.
+//! 2. [`compare`] reads what the server has, and decides for each znode what to do.
+//! 3. [`write`] creates and changes znodes, raises their [`counters`], then sets ACLs that would have kept the import from its work.
+
+mod acl_text;
+mod compare;
+mod connect;
+mod counters;
+mod database_tree;
+mod export;
+mod extra;
+mod format;
+mod identities;
+mod import;
+mod import_file;
+mod live_znode;
+mod server_kind;
+mod server_tree;
+mod survey;
+mod write;
+
+pub(crate) use acl_text::entry_text;
+pub(crate) use export::{ExportArgs, run as export};
+pub(crate) use import::{ImportArgs, run as import};
+
+/// The znode of the servers themselves, below the root. Export and import leave it out.
+const SYSTEM_NAME: &str = "zookeeper";
+const SYSTEM_PATH: &str = "/zookeeper";
+
+/// The path of a child.
+fn child_path(parent: &str, name: &str) -> String {
+    format!("{}/{name}", if parent == "/" { "" } else { parent })
+}
+
+/// The path of a znode of a file, whose own path is below `/`, in the subtree `root`.
+fn path_below(root: &str, path: &str) -> String {
+    match (root, path) {
+        (root, "/") => root.to_owned(),
+        ("/", path) => path.to_owned(),
+        (root, path) => format!("{root}{path}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_are_joined_at_the_root_as_well() {
+        assert_eq!((child_path("/", "a"), child_path("/a", "b")), ("/a".to_owned(), "/a/b".to_owned()));
+        let joined =
+            [("/", "/"), ("/", "/a"), ("/x/y", "/"), ("/x", "/a/b")].map(|(root, path)| path_below(root, path));
+        assert_eq!(joined, ["/", "/a", "/x/y", "/x/a/b"]);
+    }
+}

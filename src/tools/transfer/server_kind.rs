@@ -1,0 +1,43 @@
+//! How ClickHouse Keeper differs from ZooKeeper for export and import. The source is `src/Coordination` of ClickHouse.
+
+use super::SYSTEM_NAME;
+use super::format::Counters;
+use crate::client::Client;
+use crate::wire::path::NEXT_SEQUENCE_MAX;
+use crate::wire::proto::Stat;
+
+/// What a running server is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ServerKind {
+    /// Apache ZooKeeper or zkd.
+    ZooKeeper,
+    ClickHouseKeeper,
+}
+
+impl ServerKind {
+    /// Only Keeper has znodes with an empty ACL. Nobody can change that of `/keeper`, but old releases lack this znode.
+    pub(super) fn ask(client: &Client) -> Self {
+        let acls = ["/keeper", "/"].map(|path| client.get_acl_outside_chroot(path));
+        let is_keeper = acls.into_iter().any(|acl| acl.wait().is_ok_and(|(acl, _)| acl.is_empty()));
+        if is_keeper { Self::ClickHouseKeeper } else { Self::ZooKeeper }
+    }
+
+    /// The children of the root that belong to the server itself. Keeper has ZooKeeper's as well if its data were converted.
+    pub(super) const fn system_names(self) -> &'static [&'static str] {
+        match self {
+            Self::ZooKeeper => &[SYSTEM_NAME],
+            Self::ClickHouseKeeper => &[SYSTEM_NAME, "keeper"],
+        }
+    }
+
+    /// Keeper does not tell the next sequence number. If its data were converted from ZooKeeper's, the number can be as high as
+    /// `cversion`. So that is taken: a gap in the numbers does no harm, but a number that comes again does.
+    pub(super) fn counters(self, stat: &Stat) -> Counters {
+        let counters = Counters::of_zookeeper(stat);
+        if self == Self::ClickHouseKeeper && (0..=NEXT_SEQUENCE_MAX).contains(&stat.cversion) {
+            Counters { next_sequence: stat.cversion, ..counters }
+        } else {
+            counters
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! The third pass: creates and changes znodes, raises their counters, then sets the ACLs that had to wait.
+
+use std::borrow::Cow;
+use std::collections::VecDeque;
+
+use super::compare::Target;
+use super::connect::explain;
+use super::counters::{RaisedCounters, raise_counters};
+use super::format::{Lifetime, Znode};
+use super::identities::digest_entry;
+use super::import_file::ImportFile;
+use super::path_below;
+use super::survey::{Steps, Survey};
+use crate::client::{Client, ClientError, CreateMode, Op, Pending};
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::progress::Progress;
+use crate::wire::proto::{AclBytes, OPEN_ACL, Perms, Stat};
+
+/// Znodes that are written in one transaction.
+const BATCH_ZNODES: usize = 100;
+/// Servers accept requests of 1 MiB by default. A larger znode is sent alone.
+const BATCH_BYTES: usize = 256 << 10;
+/// Transactions that may wait for their answers.
+const BATCHES_IN_FLIGHT: usize = 32;
+/// ACLs that may wait for their answers.
+const ACLS_IN_FLIGHT: usize = 1000;
+/// With the default jute.maxbuffer, a server closes the connection when a request is longer.
+const REQUEST_BYTES_DEFAULT: usize = 0xf_ffff;
+
+/// What was written before the end or an error.
+#[derive(Default, Debug)]
+pub(super) struct Written {
+    pub(super) znodes: u64,
+    pub(super) counters: RaisedCounters,
+    pub(super) acls: u64,
+}
+
+/// Does what `survey.steps` says. The error comes with what was written before it.
+///
+/// `import_id` is the id that this import adds to ACLs until it is complete. Otherwise it could not create children of znodes whose
+/// ACLs forbid it, nor read them when it is run again.
+pub(super) fn write(
+    file: &mut ImportFile,
+    survey: &Survey,
+    target: &Target<'_>,
+    import_id: &str,
+    (mut progress, interrupt): (Progress, &Interrupt),
+) -> (Written, anyhow::Result<()>) {
+    let mut written = Written::default();
+    let mut writer = Writer { client: target.client, batch: Batch::default(), in_flight: VecDeque::new() };
+    let mut sent = file.each_znode(target.identities, |line, znode| {
+        let steps = survey.steps[line];
+        if steps.has(Steps::CREATE) || steps.has(Steps::SET_DATA) {
+            interrupt.check()?;
+            let change = Change::new(path_below(target.root, &znode.path), znode, steps, import_id);
+            let done = writer.push(change)?;
+            progress.add(done);
+            written.znodes += done;
+        }
+        Ok(())
+    });
+    if sent.is_ok() {
+        writer.send();
+    }
+    // Also after an error, so that the count is right.
+    while let Some(batch) = writer.in_flight.pop_front() {
+        match batch.wait(target.client) {
+            Ok(done) => {
+                progress.add(done);
+                written.znodes += done;
+            }
+            Err(error) if sent.is_ok() => sent = Err(error),
+            Err(_) => {}
+        }
+    }
+    drop(progress);
+    let outcome = sent
+        .and_then(|()| raise_counters(file, survey, target, interrupt, &mut written.counters))
+        .and_then(|()| set_acls(file, survey, target, &mut written.acls));
+    (written, outcome)
+}
+
+/// Sets the ACLs that had to wait. This takes seconds, so it is not interrupted.
+fn set_acls(file: &mut ImportFile, survey: &Survey, target: &Target<'_>, done: &mut u64) -> anyhow::Result<()> {
+    if !survey.steps.iter().any(|steps| steps.has(Steps::SET_ACL)) {
+        return Ok(());
+    }
+    let client = target.client;
+    let mut in_flight = VecDeque::new();
+    let mut wait = |pending: Pending<Stat>| {
+        pending.wait().map_err(|error| explain(client, error))?;
+        *done += 1;
+        anyhow::Ok(())
+    };
+    file.each_znode(target.identities, |line, znode| {
+        if !survey.steps[line].has(Steps::SET_ACL) {
+            return Ok(());
+        }
+        if in_flight.len() >= ACLS_IN_FLIGHT
+            && let Some(oldest) = in_flight.pop_front()
+        {
+            wait(oldest)?;
+        }
+        let acl = znode.acl.unwrap_or_else(|| OPEN_ACL.entries());
+        in_flight.push_back(client.set_acl(&path_below(target.root, &znode.path), &acl, -1));
+        Ok(())
+    })?;
+    in_flight.into_iter().try_for_each(wait)
+}
+
+/// A znode to create or to change.
+struct Change {
+    path: String,
+    data: Option<Vec<u8>>,
+    /// Encoded. `None` is the open ACL.
+    acl: Option<Vec<u8>>,
+    /// `None` changes only the data.
+    create: Option<CreateMode>,
+}
+
+impl Change {
+    fn new(path: String, znode: Znode<'_>, steps: Steps, import_id: &str) -> Self {
+        let create = steps.has(Steps::CREATE).then_some(match znode.lifetime {
+            Lifetime::Persistent | Lifetime::Ephemeral => CreateMode::Persistent,
+            Lifetime::Container => CreateMode::Container,
+            Lifetime::TtlMs(ttl_ms) => CreateMode::PersistentWithTtl(ttl_ms),
+        });
+        let acl = znode.acl.map(|mut acl| {
+            if steps.has(Steps::SET_ACL) {
+                acl.push(digest_entry(import_id.to_owned(), Perms::ALL));
+            }
+            AclBytes::encode_list(&acl)
+        });
+        Self { path, data: znode.data.map(Cow::into_owned), acl, create }
+    }
+
+    fn op(&self) -> Op<'_> {
+        let (path, data) = (self.path.as_str(), self.data.as_deref());
+        match self.create {
+            Some(mode) => {
+                let acl = self.acl.as_deref().map_or(OPEN_ACL, AclBytes::from_valid_bytes);
+                Op::Create { path, data, acl, mode }
+            }
+            None => Op::SetData { path, data, version: -1 },
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        // The rest is the header of the operation, and lengths.
+        self.path.len() + self.data.as_ref().map_or(0, Vec::len) + self.acl.as_ref().map_or(0, Vec::len) + 64
+    }
+}
+
+/// Changes for one transaction.
+#[derive(Default)]
+struct Batch {
+    changes: Vec<Change>,
+    bytes: usize,
+}
+
+/// A transaction without an answer.
+struct SentBatch {
+    answer: Pending<()>,
+    count: u64,
+    bytes: usize,
+    first: String,
+}
+
+impl SentBatch {
+    /// Returns how many znodes were written.
+    fn wait(self, client: &Client) -> anyhow::Result<u64> {
+        let Self { answer, count, bytes, first } = self;
+        answer.wait().map(|()| count).map_err(|error: ClientError| {
+            let is_long = bytes > REQUEST_BYTES_DEFAULT;
+            let error = explain(client, error);
+            if is_long {
+                error.context(format!(
+                    "cannot write {first} with {bytes} bytes; servers accept so much only with a larger jute.maxbuffer"
+                ))
+            } else {
+                error
+            }
+        })
+    }
+}
+
+/// Sends transactions without waiting for each.
+struct Writer<'a> {
+    client: &'a Client,
+    batch: Batch,
+    in_flight: VecDeque<SentBatch>,
+}
+
+impl Writer<'_> {
+    /// Adds a change. Returns how many znodes were written meanwhile.
+    fn push(&mut self, change: Change) -> anyhow::Result<u64> {
+        let bytes = change.bytes();
+        if self.batch.changes.len() >= BATCH_ZNODES || self.batch.bytes + bytes > BATCH_BYTES {
+            self.send();
+        }
+        self.batch.bytes += bytes;
+        self.batch.changes.push(change);
+        match self.in_flight.len() {
+            BATCHES_IN_FLIGHT.. => self.in_flight.pop_front().map_or(Ok(0), |oldest| oldest.wait(self.client)),
+            _ => Ok(0),
+        }
+    }
+
+    fn send(&mut self) {
+        let Batch { changes, bytes } = std::mem::take(&mut self.batch);
+        if let Some(first) = changes.first() {
+            let ops: Vec<_> = changes.iter().map(Change::op).collect();
+            let answer = self.client.multi(&ops);
+            let (count, first) = (changes.len() as u64, first.path.clone());
+            self.in_flight.push_back(SentBatch { answer, count, bytes, first });
+        }
+    }
+}

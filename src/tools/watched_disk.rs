@@ -1,0 +1,16 @@
+//! Shows how much of a database was read, and stops reading when a signal comes.
+
+use std::io;
+
+use crate::database::storage::Disk;
+use crate::disk::ReportingDisk;
+use crate::terminal::interrupt::Interrupt;
+use crate::terminal::progress::{Progress, Unit};
+
+pub(super) fn watch_disk<'d>(disk: &'d dyn Disk, action: &str, interrupt: &Interrupt) -> ReportingDisk<'d> {
+    let (mut progress, interrupt) = (Progress::start(action, Unit::Bytes, None), interrupt.clone());
+    ReportingDisk::new(disk, move |bytes| {
+        progress.add(bytes as u64);
+        interrupt.check().map_err(io::Error::other)
+    })
+}

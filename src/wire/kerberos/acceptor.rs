@@ -1,0 +1,236 @@
+//! The service's side of a login. The client sends a ticket, which only the key of the service opens, and an authenticator, which
+//! proves that the client knows the key inside of the ticket.
+//!
+//! ```text
+//! client                                                              service
+//!   AP-REQ: ticket { client, session key }                ──────────► decrypt the ticket with the keytab's key
+//!           authenticator { client, time, subkey }                    decrypt the authenticator with the session key
+//!   if it asked for it ◄───────────────── AP-REP { time, subkey } ─── prove that the ticket was readable
+//!   both wrap messages with the newest subkey
+//! ```
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::context::{SecurityContext, Side};
+use super::der_types::{Application, Unsigned};
+use super::encryption::{EncryptionKey, KeyUsage};
+use super::error::{EncryptionTypeName, KerberosError};
+use super::keytab::Keytab;
+use super::messages::{
+    ApRepFields, ApReq, ApReqFields, Authenticator, AuthenticatorFields, EncApRepPart, EncApRepPartFields,
+    EncTicketPart, EncTicketPartFields, EncryptedData, KeyFields, TicketFields, VERSION, decode, encode,
+};
+use super::principal::Principal;
+use super::random::RandomBytes;
+use super::replay::{Remembered, ReplayCache};
+use super::time::time_ms;
+use super::token::{self, ContextFlags};
+
+/// The flag of postdated tickets that the KDC has not validated yet.
+const INVALID_TICKET: u32 = 1 << 24;
+
+/// Accepts logins at a service.
+#[derive(Clone, Debug)]
+pub struct Acceptor {
+    keytab: Arc<Keytab>,
+    service: Option<Principal>,
+    clock_skew: Duration,
+}
+
+/// A login that has succeeded.
+#[derive(Debug)]
+pub struct Accepted {
+    /// Who has logged in.
+    pub client: Principal,
+    /// The token for the client, if it wants a proof that this is the service.
+    pub reply: Option<Vec<u8>>,
+    /// For the messages after the login.
+    pub context: SecurityContext,
+}
+
+impl Acceptor {
+    /// Accepts logins at `service`, or if it is `None`, at each principal of the keytab. `clock_skew` is how much the clocks of
+    /// client and server may differ.
+    #[must_use]
+    pub const fn new(keytab: Arc<Keytab>, service: Option<Principal>, clock_skew: Duration) -> Self {
+        Self { keytab, service, clock_skew }
+    }
+
+    /// Checks the first token of a client. `wall_ms` is the time in milliseconds since the Unix epoch, `seed` is random.
+    ///
+    /// # Errors
+    /// See [`KerberosError`].
+    pub fn accept(
+        &self,
+        token: &[u8],
+        wall_ms: i64,
+        seed: [u8; 32],
+        replays: &ReplayCache,
+    ) -> Result<Accepted, KerberosError> {
+        let (id, message) = token::unframe(token)?;
+        if id != token::AP_REQ {
+            return Err(KerberosError::Syntax("first token"));
+        }
+        let Application(request) = decode::<ApReq>("first token", &message)?;
+        let ticket = self.open_ticket(&request.ticket.0)?;
+        let client = ticket.client.principal(&ticket.client_realm)?;
+        let session_key = ticket.key.key().ok_or(KerberosError::Syntax("session key"))?;
+        let authenticator = open_authenticator(&request, &session_key)?;
+        let named = authenticator.client.principal(&authenticator.client_realm)?;
+        if named != client {
+            return Err(KerberosError::Client { ticket: client, authenticator: named });
+        }
+        // First the clock: if it is wrong, the ticket may seem to begin in the future.
+        self.check_clock(&client, &authenticator, wall_ms)?;
+        self.check_times(&client, &ticket, wall_ms)?;
+        let flags = authenticator.checksum.as_ref().and_then(ContextFlags::from_checksum);
+        let flags = flags.ok_or(KerberosError::Syntax("checksum of the authenticator"))?;
+        let subkey = match &authenticator.subkey {
+            Some(subkey) => subkey.key().ok_or(KerberosError::Syntax("subkey"))?,
+            None => session_key.clone(),
+        };
+        self.remember(&client, &request, &authenticator, wall_ms, replays)?;
+
+        let mut random = RandomBytes::new(seed);
+        let first = authenticator.sequence.unwrap_or_default().0;
+        let mut context = SecurityContext {
+            side: Side::Acceptor,
+            key: subkey,
+            is_acceptor_subkey: false,
+            next_sent: first.into(),
+            next_received: flags.has(ContextFlags::SEQUENCE | ContextFlags::REPLAY).then_some(first.into()),
+            random: random.clone(),
+        };
+        let mut reply = None;
+        if flags.has(ContextFlags::MUTUAL) {
+            let subkey = EncryptionKey::random(context.key.encryption_type(), &mut random);
+            let sequence = random.sequence();
+            reply = Some(reply_token(&authenticator, &session_key, &subkey, sequence, &mut random));
+            context = SecurityContext {
+                key: subkey,
+                is_acceptor_subkey: true,
+                next_sent: sequence.into(),
+                random,
+                ..context
+            };
+        }
+        Ok(Accepted { client, reply, context })
+    }
+
+    /// Decrypts the ticket with a key of the keytab.
+    fn open_ticket(&self, ticket: &TicketFields) -> Result<EncTicketPartFields, KerberosError> {
+        let asked = ticket.service.principal(&ticket.realm)?;
+        let version = ticket.encrypted.key_version.unwrap_or_default().0;
+        // Like Java, a service also opens tickets with another name if they are encrypted with its key: in Active Directory several
+        // names can belong to one account.
+        let owner = self.service.as_ref().unwrap_or(&asked);
+        let keys: Vec<_> = self.keytab.entries().iter().filter(|entry| entry.principal == *owner).collect();
+        let of_type: Vec<_> = keys
+            .iter()
+            .filter(|entry| entry.key.encryption_type().number() == ticket.encrypted.encryption_type)
+            .collect();
+        // Some programs write version 0 for "unknown".
+        let mut fitting =
+            of_type.iter().filter(|entry| version == 0 || entry.version == 0 || entry.version == version).peekable();
+        let fits = fitting.peek().is_some();
+        if let Some(plain) = fitting.find_map(|entry| ticket.encrypted.decrypt(&entry.key, KeyUsage::TICKET)) {
+            return decode::<EncTicketPart>("ticket", &plain).map(|Application(ticket)| ticket);
+        }
+        Err(match &self.service {
+            Some(own) if own.realm() != asked.realm() => KerberosError::Realm { asked, own: own.realm().to_owned() },
+            Some(own) if *own != asked => KerberosError::Service { asked, own: own.clone() },
+            _ if keys.is_empty() => KerberosError::NoKey(asked),
+            _ if of_type.is_empty() => KerberosError::KeyType {
+                service: asked,
+                encryption_type: EncryptionTypeName(ticket.encrypted.encryption_type),
+            },
+            _ if !fits => {
+                let mut found: Vec<_> = of_type.iter().map(|entry| entry.version).collect();
+                found.sort_unstable();
+                let found: Vec<_> = found.iter().map(u32::to_string).collect();
+                KerberosError::KeyVersion { service: asked, version, found: found.join(", ") }
+            }
+            _ => KerberosError::WrongKey(asked),
+        })
+    }
+
+    fn check_times(&self, client: &Principal, ticket: &EncTicketPartFields, wall_ms: i64) -> Result<(), KerberosError> {
+        let skew_ms = self.skew_ms();
+        let starts_in_ms = time_ms(ticket.start_time.unwrap_or(ticket.auth_time)) - wall_ms;
+        if starts_in_ms > skew_ms || ticket.flags.0 & INVALID_TICKET != 0 {
+            return Err(KerberosError::NotYetValid { client: client.clone(), seconds: starts_in_ms.max(0) / 1000 });
+        }
+        let ended_ms_ago = wall_ms - time_ms(ticket.end_time);
+        if ended_ms_ago > skew_ms {
+            return Err(KerberosError::Expired { client: client.clone(), seconds: ended_ms_ago / 1000 });
+        }
+        Ok(())
+    }
+
+    fn check_clock(
+        &self,
+        client: &Principal,
+        authenticator: &AuthenticatorFields,
+        wall_ms: i64,
+    ) -> Result<(), KerberosError> {
+        let difference_ms = time_ms(authenticator.time) - wall_ms;
+        if difference_ms.abs() <= self.skew_ms() {
+            return Ok(());
+        }
+        let limit = self.clock_skew.as_secs();
+        Err(KerberosError::ClockSkew { client: client.clone(), seconds: difference_ms / 1000, limit })
+    }
+
+    fn remember(
+        &self,
+        client: &Principal,
+        request: &ApReqFields,
+        authenticator: &AuthenticatorFields,
+        wall_ms: i64,
+        replays: &ReplayCache,
+    ) -> Result<(), KerberosError> {
+        // It was decrypted, so it is longer than a block.
+        let tag = *request.authenticator.cipher.0.last_chunk().ok_or(KerberosError::Syntax("authenticator"))?;
+        match replays.remember(wall_ms, time_ms(authenticator.time) + self.skew_ms(), tag) {
+            Remembered::New => Ok(()),
+            Remembered::Replay => Err(KerberosError::Replay(client.clone())),
+            Remembered::Full => Err(KerberosError::TooManyLogins),
+        }
+    }
+
+    fn skew_ms(&self) -> i64 {
+        i64::try_from(self.clock_skew.as_millis()).unwrap_or(i64::MAX / 4).min(i64::MAX / 4)
+    }
+}
+
+fn open_authenticator(
+    request: &ApReqFields,
+    session_key: &EncryptionKey,
+) -> Result<AuthenticatorFields, KerberosError> {
+    let plain = request.authenticator.decrypt(session_key, KeyUsage::AUTHENTICATOR);
+    let plain = plain.ok_or(KerberosError::SessionKey("authenticator"))?;
+    decode::<Authenticator>("authenticator", &plain).map(|Application(authenticator)| authenticator)
+}
+
+/// Proves with the time from the authenticator that the ticket was readable.
+fn reply_token(
+    authenticator: &AuthenticatorFields,
+    session_key: &EncryptionKey,
+    subkey: &EncryptionKey,
+    sequence: u32,
+    random: &mut RandomBytes,
+) -> Vec<u8> {
+    let proof: EncApRepPart = Application(EncApRepPartFields {
+        time: authenticator.time,
+        microseconds: authenticator.microseconds,
+        subkey: Some(KeyFields::new(subkey)),
+        sequence: Some(Unsigned(sequence)),
+    });
+    let reply = Application::<15, _>(ApRepFields {
+        version: VERSION,
+        message_type: ApRepFields::MESSAGE_TYPE,
+        encrypted: EncryptedData::new(session_key, KeyUsage::ACCEPTOR_REPLY, random.next(), &proof),
+    });
+    token::frame(token::AP_REP, &encode(&reply))
+}
