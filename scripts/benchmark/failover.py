@@ -1,5 +1,5 @@
 """Rows about the time without an acknowledged write when the leader dies, measured by
-tests/compat/failover_time.py."""
+tests/compat/faults/failover_time.py."""
 
 import contextlib
 import signal
@@ -7,7 +7,7 @@ import signal
 from . import servers  # this makes the modules in tests/compat importable
 from support import ports
 from support.ensemble import zkd
-import failover_time
+from faults import failover_time
 
 SIGNALS = {"leader-killed": signal.SIGKILL, "leader-stopped": signal.SIGTERM}
 
