@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use zkd::apache::migrate::{CheckArgs, Report, check};
+use zkd::apache::migrate::{CheckArgs, MigrationReport, check};
 
 /// The names, times and content of all files in a directory.
 fn state(dir: &Path) -> BTreeMap<PathBuf, (i64, i64, Vec<u8>)> {
@@ -37,7 +37,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-fn check_with(root: &Path, lines: &str, overrides: &[(&str, &str)]) -> Report {
+fn check_with(root: &Path, lines: &str, overrides: &[(&str, &str)]) -> MigrationReport {
     let config = root.join("zoo.cfg");
     let text = format!("dataDir={}\nclientPort=2181\n{lines}", root.join("data").display());
     fs::write(&config, text).expect("written");

@@ -9,7 +9,7 @@ use std::task::{Wake, Waker};
 
 use support::standalone::{Client, NO_LIMIT, Server, create, data, get, set};
 use zkd::database::pipeline::{
-    ConnectionPhase, DatabaseBuilder, EarlyRefusalRules, ReceiveRules, SessionRequest, disconnect,
+    ConnectionPhase, DatabaseBuilder, EarlyRefusalConfig, ReceiveConfig, SessionRequest, disconnect,
 };
 use zkd::database::storage::Durable;
 use zkd::database::storage::snapshot_body::{BodyProgress, SnapshotBodyReader};
@@ -307,8 +307,10 @@ fn a_snapshot_begins_after_snap_count_txns_and_only_one_at_a_time() {
 #[test]
 fn a_request_that_was_throttled_for_too_long_is_refused_in_order() {
     let (mut server, mut client) = with_znode();
-    let rules =
-        ReceiveRules { early: EarlyRefusalRules { op_wait_max_ms: Some(10), ..EarlyRefusalRules::NONE }, ..NO_LIMIT };
+    let rules = ReceiveConfig {
+        early: EarlyRefusalConfig { op_wait_max_ms: Some(10), ..EarlyRefusalConfig::NONE },
+        ..NO_LIMIT
+    };
     let late = |client: &mut Client, server: &Server, op, body: &[u8]| client.send_late(server, (op, body), 11, rules);
     assert!(client.send_late(&server, (OpCode::GET_DATA, &get("/z", false)), 10, rules).is_none());
     client.write(&mut server, OpCode::SET_DATA, &set("/z", "1"));
@@ -342,7 +344,8 @@ fn an_early_acl_check_refuses_forbidden_writes_and_forwards_all_others() {
     client.write(&mut server, OpCode::SET_ACL, &closed("/z", 1));
     server.flush();
     client.frames();
-    let rules = ReceiveRules { early: EarlyRefusalRules { check_acls: true, ..EarlyRefusalRules::NONE }, ..NO_LIMIT };
+    let rules =
+        ReceiveConfig { early: EarlyRefusalConfig { check_acls: true, ..EarlyRefusalConfig::NONE }, ..NO_LIMIT };
     let mut asked = |op, body: &[u8]| client.send_late(&server, (op, body), 0, rules).is_some();
     assert!(!asked(OpCode::SET_DATA, &set("/z", "1")) && !asked(OpCode::CREATE, &create("/z/below", 0)));
     assert!(!asked(OpCode::SET_ACL, &closed("/z", 31)));

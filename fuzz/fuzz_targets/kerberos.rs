@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use libfuzzer_sys::fuzz_target;
 use zkd::wire::kerberos::{
-    Acceptor, ConfFile, CredentialCache, Initiator, Keytab, Krb5Conf, Login, Proof, ReplayCache, ServiceTicket,
+    Acceptor, ConfFile, CredentialCache, Initiator, Keytab, KeytabLogin, Krb5Conf, Proof, ReplayCache, ServiceTicket,
     TicketRequest, Wanted,
 };
 
@@ -45,7 +45,7 @@ fuzz_target!(|bytes: &[u8]| {
         3 => {
             let keys = KEYTAB.entries().iter().map(|entry| entry.key.clone()).collect();
             let (_, mut login) =
-                Login::start(TICKET.client.clone(), keys, &conf, now_ms, [1; 32]).expect("it has keys");
+                KeytabLogin::start(TICKET.client.clone(), keys, &conf, now_ms, [1; 32]).expect("it has keys");
             let _ = login.on_answer(bytes);
             let (_, request) = TicketRequest::start(&TICKET, Wanted::Renewal, &conf, now_ms, [1; 32]);
             let _ = request.finish(bytes);

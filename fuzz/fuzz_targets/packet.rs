@@ -5,7 +5,7 @@
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
 use zkd::database::tree::TreeOptions;
-use zkd::replication::zab::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Packet, Reader};
+use zkd::replication::zab::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Packet, Recipient};
 
 const FIELD_BYTES_MAX: usize = 1 << 20;
 
@@ -16,7 +16,7 @@ enum Read {
     Database(Option<u64>),
 }
 
-fn check(packet: &Packet, reader: Reader) {
+fn check(packet: &Packet, reader: Recipient) {
     if let Packet::LearnerInfo(info) = packet
         && info.sid.is_none()
     {
@@ -70,8 +70,8 @@ fuzz_target!(|input: (u8, &[u8])| {
     let (size, data) = input;
     let size = usize::from(size).max(1);
     for (reader, whole, cut) in [
-        (Reader::Leader, from_learner([data].into_iter()), from_learner(data.chunks(size))),
-        (Reader::Learner, from_leader([data].into_iter()), from_leader(data.chunks(size))),
+        (Recipient::Leader, from_learner([data].into_iter()), from_learner(data.chunks(size))),
+        (Recipient::Learner, from_leader([data].into_iter()), from_leader(data.chunks(size))),
     ] {
         assert_eq!(whole, cut);
         for read in &whole.0 {

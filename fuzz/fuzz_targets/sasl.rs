@@ -3,22 +3,22 @@
 
 use libfuzzer_sys::fuzz_target;
 use zkd::config::{Config, Credentials, Secret};
-use zkd::database::auth::sasl::{NonceGenerator, SaslService, ServerExchange, respond_to_challenge};
+use zkd::database::auth::sasl::{DigestExchange, NonceGenerator, SaslService, respond_to_challenge};
 use zkd::replication::zab::AuthPacket;
 
 fuzz_target!(|bytes: &[u8]| {
     let nonces = NonceGenerator::new([1; 32]);
     let credentials = Credentials { user: "bob".to_owned(), password: Secret("secret".to_owned()) };
     let users = [(credentials.user.clone(), credentials.password.clone())].into();
-    let challenge = |server: &mut ServerExchange| {
+    let challenge = |server: &mut DigestExchange| {
         let _ = server.step(SaslService::CLIENTS, &users, b"", || nonces.nonce(1));
     };
-    let mut server = ServerExchange::default();
+    let mut server = DigestExchange::default();
     challenge(&mut server);
     let _ = server.step(SaslService::CLIENTS, &users, bytes, || nonces.nonce(2));
     if let Ok((response, expected)) = respond_to_challenge(SaslService::CLIENTS, &credentials, bytes, &nonces.nonce(3))
     {
-        let mut server = ServerExchange::default();
+        let mut server = DigestExchange::default();
         challenge(&mut server);
         let _ = server.step(SaslService::CLIENTS, &users, &response, || nonces.nonce(2));
         let _ = expected.accept(bytes);

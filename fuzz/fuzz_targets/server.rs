@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use libfuzzer_sys::fuzz_target;
 use parking_lot::RwLock;
-use zkd::database::auth::AuthRules;
+use zkd::database::auth::AuthConfig;
 use zkd::database::pipeline::{
-    ClientConnection, Database, EarlyRefusalRules, FrameArrival, LargeRequestRules, PrepareRules, ReceiveRules,
+    ClientConnection, Database, EarlyRefusalConfig, FrameArrival, LargeRequestConfig, PrepareConfig, ReceiveConfig,
     Received, ServerStatistics, SessionRequest, SharedDatabase, receive,
 };
 use zkd::database::session::SessionTimeoutBounds;
@@ -17,13 +17,13 @@ use zkd::database::storage::epochs::Epochs;
 use zkd::database::storage::recovery::RecoveryOptions;
 use zkd::database::tree::{Tree, TreeOptions, TtlEncoding};
 use zkd::replication::peer::{
-    Input, Output, PeerRules, QuorumPeer, ReaperRules, RecoveredState, SnapshotRules, StateMachine,
+    Input, Output, PeerConfig, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig, StateMachine,
 };
 use zkd::replication::zab::EnsembleRecord;
 use zkd::wire::ids::{ConnectionId, Now, Sid, Zxid};
 
-const RULES: ReceiveRules =
-    ReceiveRules { large: LargeRequestRules { threshold: None, bytes_max: 0 }, early: EarlyRefusalRules::NONE };
+const RULES: ReceiveConfig =
+    ReceiveConfig { large: LargeRequestConfig { threshold: None, bytes_max: 0 }, early: EarlyRefusalConfig::NONE };
 
 struct Server {
     peer: QuorumPeer,
@@ -33,15 +33,15 @@ struct Server {
 
 impl Server {
     fn new() -> Self {
-        let auth = Arc::new(AuthRules::default());
+        let auth = Arc::new(AuthConfig::default());
         let tree = Tree::new(TreeOptions { hash_seed: 1, ttl_encoding: TtlEncoding::TopByte, digest: true });
         let database = Database::new(tree, BTreeMap::new(), Zxid::ZERO, Arc::clone(&auth));
         let database: SharedDatabase = Arc::new(RwLock::new(database));
-        let rules = PeerRules {
+        let rules = PeerConfig {
             sid: Sid(1),
             tick_ms: 2000,
             session_timeouts: SessionTimeoutBounds { min_ms: 4000, max_ms: 40_000 },
-            prepare: PrepareRules {
+            prepare: PrepareConfig {
                 auth,
                 extended_types: true,
                 namespaces: Arc::default(),
@@ -52,8 +52,8 @@ impl Server {
                 epoch_rolls_over: true,
                 record_bytes_max: RecoveryOptions::default().body_bytes_max,
             },
-            snapshots: SnapshotRules { txns: 100, bytes: 0 },
-            reaper: ReaperRules { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
+            snapshots: SnapshotConfig { txns: 100, bytes: 0 },
+            reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
             seed: 1,
             ensemble: None,
             metrics: Arc::default(),

@@ -7,7 +7,7 @@ use clap::Args;
 
 use crate::config::{Config, NoteLevel, key_value};
 use crate::server::config_files::load;
-use crate::server::logging::{self, LogArgs};
+use crate::server::logging::{self, LoggingArgs};
 use crate::server::process;
 
 #[derive(Debug, Args)]
@@ -27,7 +27,7 @@ pub(super) struct ServeArgs {
     #[arg(long, hide = true)]
     own_session: bool,
     #[command(flatten)]
-    log: LogArgs,
+    log: LoggingArgs,
 }
 
 pub(super) fn run(args: &ServeArgs) -> ExitCode {

@@ -14,7 +14,7 @@ use crate::wire::kerberos::{Krb5Conf, Principal, PrincipalError};
 use crate::wire::proto::{ErrorCode, OpCode, ReplyHeader};
 
 /// Logs in on connections.
-pub(super) struct Login {
+pub(super) struct ClientLogin {
     shown: Shown,
     nonces: NonceGenerator,
     /// The number of the next login. Its random parts come from it.
@@ -36,13 +36,13 @@ struct TicketSource {
     service: String,
 }
 
-impl fmt::Debug for Login {
+impl fmt::Debug for ClientLogin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Login")
     }
 }
 
-impl Login {
+impl ClientLogin {
     /// # Errors
     /// When the configuration of Kerberos cannot be used, or the system has no random numbers.
     pub(super) fn new(own: OwnLogin, config: &ClientSaslConfig) -> Result<Self, SecurityError> {

@@ -66,7 +66,7 @@ pub use watched_event::{EventKind, KeeperState, WatchedEvent};
 
 use crate::config::ClientConfig;
 use crate::wire::proto::ErrorCode;
-use session::{COMMANDS_MAX, Command, Credentials, Session, SharedState};
+use session::{AuthInfo, COMMANDS_MAX, SessionCommand, SessionThread, SharedState};
 
 /// Where a client connects, and how.
 #[derive(Clone, Debug)]
@@ -152,7 +152,7 @@ impl SessionState {
 pub struct Client {
     options: Options,
     state: Arc<SharedState>,
-    commands: mpsc::Sender<Command>,
+    commands: mpsc::Sender<SessionCommand>,
 }
 
 impl Client {
@@ -167,7 +167,7 @@ impl Client {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
         let state = Arc::new(SharedState::new());
-        let session = Session::new(options.clone(), Arc::clone(&state), receiver, Box::new(on_event));
+        let session = SessionThread::new(options.clone(), Arc::clone(&state), receiver, Box::new(on_event));
         std::thread::Builder::new().name("session".to_owned()).spawn(move || runtime.block_on(session.run()))?;
         Ok(Self { options, state, commands })
     }
@@ -200,16 +200,16 @@ impl Client {
     /// Adds an identity to the session, on this connection and all later ones. If the server refuses it, the session ends
     /// with [`SessionState::AuthFailed`].
     pub fn authenticate(&self, scheme: &str, auth: Option<&[u8]>) {
-        let credentials = Credentials { scheme: scheme.to_owned(), auth: auth.map(<[u8]>::to_vec) };
+        let credentials = AuthInfo { scheme: scheme.to_owned(), auth: auth.map(<[u8]>::to_vec) };
         // A session that has ended needs no identity.
-        let _ = self.commands.blocking_send(Command::Authenticate(credentials));
+        let _ = self.commands.blocking_send(SessionCommand::Authenticate(credentials));
     }
 
     /// Ends the session after all earlier requests are answered. The server then deletes its ephemeral znodes. Without a connection,
     /// this returns at once, and the session expires on the servers after its timeout.
     pub fn close(&self) {
         let (done, closed) = oneshot::channel();
-        if self.commands.blocking_send(Command::Close(done)).is_ok() {
+        if self.commands.blocking_send(SessionCommand::Close(done)).is_ok() {
             // The session's thread drops the sender when the session has ended.
             let _dropped = closed.blocking_recv();
         }

@@ -11,8 +11,8 @@ use super::error::ClientError;
 use super::multi::{Op, decode_results};
 use super::path::validate;
 use super::pending::Pending;
-use super::session::{Answer, Command, REQUEST_BYTES_MAX, Request, WatchChange};
-use super::watches::WatchKind;
+use super::session::{REQUEST_BYTES_MAX, Reply, SessionCommand, UnsentRequest, WatchChange};
+use super::watches::ClientWatchKind;
 use crate::wire::jute::{JuteWrite, buffer, int, text, vector};
 use crate::wire::path::{CONFIG, STORED_OWNER};
 use crate::wire::proto::{
@@ -142,17 +142,17 @@ impl Client {
     /// The Stat of a znode, `None` if it does not exist. A watch is left in both cases.
     pub fn exists(&self, path: &str, watch: Watch) -> Pending<Option<Stat>> {
         let stat = |record: &[u8]| Ok(Some(Stat::decode(record)?.1));
-        self.read(OpCode::EXISTS, path, watch, WatchKind::Exists, stat).or_if_missing(None)
+        self.read(OpCode::EXISTS, path, watch, ClientWatchKind::Exists, stat).or_if_missing(None)
     }
 
     /// The data of a znode, and its Stat.
     pub fn get_data(&self, path: &str, watch: Watch) -> Pending<DataAndStat> {
-        self.read(OpCode::GET_DATA, path, watch, WatchKind::Data, data_and_stat)
+        self.read(OpCode::GET_DATA, path, watch, ClientWatchKind::Data, data_and_stat)
     }
 
     /// The configuration of the ensemble. It is the same below every chroot.
     pub fn get_config(&self, watch: Watch) -> Pending<DataAndStat> {
-        let answer = self.send(OpCode::GET_DATA, leave_watch(watch, WatchKind::Data, CONFIG), |out| {
+        let answer = self.send(OpCode::GET_DATA, leave_watch(watch, ClientWatchKind::Data, CONFIG), |out| {
             out.ustring(CONFIG);
             out.boolean(watch == Watch::OneShot);
         });
@@ -170,7 +170,7 @@ impl Client {
 
     /// The names of a znode's children, sorted, and its Stat.
     pub fn get_children(&self, path: &str, watch: Watch) -> Pending<(Vec<String>, Stat)> {
-        self.read(OpCode::GET_CHILDREN2, path, watch, WatchKind::Children, |record| {
+        self.read(OpCode::GET_CHILDREN2, path, watch, ClientWatchKind::Children, |record| {
             let (rest, names) = vector(text)(record)?;
             let mut names = owned(names);
             names.sort_unstable();
@@ -252,8 +252,8 @@ impl Client {
     /// Watches a znode, or all below it as well, until the watch is removed.
     pub fn add_watch(&self, path: &str, mode: AddWatchMode) -> Pending<()> {
         let (kind, number) = match mode {
-            AddWatchMode::Persistent => (WatchKind::Persistent, 0),
-            AddWatchMode::PersistentRecursive => (WatchKind::PersistentRecursive, 1),
+            AddWatchMode::Persistent => (ClientWatchKind::Persistent, 0),
+            AddWatchMode::PersistentRecursive => (ClientWatchKind::PersistentRecursive, 1),
         };
         let change = WatchChange::Add { kind, path: path.to_owned() };
         self.ask(OpCode::ADD_WATCH, change, path, |out| out.int(number), |_| Ok(()))
@@ -306,7 +306,7 @@ impl Client {
         op: OpCode,
         path: &str,
         watch: Watch,
-        kind: WatchKind,
+        kind: ClientWatchKind,
         decode: impl FnOnce(&[u8]) -> Result<T, ClientError> + Send + 'static,
     ) -> Pending<T> {
         let body = |out: &mut Vec<u8>| out.boolean(watch == Watch::OneShot);
@@ -333,25 +333,20 @@ impl Client {
     }
 
     /// Hands a request to the session's thread. If too many wait there, this waits as well.
-    fn send(
-        &self,
-        op: OpCode,
-        watch_change: WatchChange,
-        body: impl FnOnce(&mut Vec<u8>),
-    ) -> oneshot::Receiver<Answer> {
+    fn send(&self, op: OpCode, watch_change: WatchChange, body: impl FnOnce(&mut Vec<u8>)) -> oneshot::Receiver<Reply> {
         let (answer, receiver) = oneshot::channel();
         let mut frame = Vec::new();
         put_request(&mut frame, 0, op, body);
-        let refuse = |answer: oneshot::Sender<Answer>| {
-            let _ = answer.send(Answer { error: self.state().error(), record: Vec::new() });
+        let refuse = |answer: oneshot::Sender<Reply>| {
+            let _ = answer.send(Reply { error: self.state().error(), record: Vec::new() });
         };
         if frame.len() > REQUEST_BYTES_MAX {
             refuse(answer);
             return receiver;
         }
         let deadline = self.options.request_timeout.map(|time| Instant::now() + time);
-        let request = Command::Request(Request { frame, watch_change, deadline, answer });
-        if let Err(mpsc::error::SendError(Command::Request(request))) = self.commands.blocking_send(request) {
+        let request = SessionCommand::Request(UnsentRequest { frame, watch_change, deadline, answer });
+        if let Err(mpsc::error::SendError(SessionCommand::Request(request))) = self.commands.blocking_send(request) {
             refuse(request.answer);
         }
         receiver
@@ -364,7 +359,7 @@ impl Client {
     }
 }
 
-fn leave_watch(watch: Watch, kind: WatchKind, path: &str) -> WatchChange {
+fn leave_watch(watch: Watch, kind: ClientWatchKind, path: &str) -> WatchChange {
     match watch {
         Watch::No => WatchChange::None,
         Watch::OneShot => WatchChange::Add { kind, path: path.to_owned() },

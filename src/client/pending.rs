@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::error::ClientError;
-use super::session::Answer;
+use super::session::Reply;
 use crate::wire::proto::ErrorCode;
 
 /// The future answer to a request. Answers arrive in the order of the requests.
@@ -18,10 +18,10 @@ pub struct Pending<T>(State<T>);
 enum State<T> {
     /// The request was refused before it was sent.
     Refused(ClientError),
-    Sent(oneshot::Receiver<Answer>, Decode<T>),
+    Sent(oneshot::Receiver<Reply>, Decode<T>),
 }
 
-type Decode<T> = Box<dyn FnOnce(Answer) -> Result<T, ClientError> + Send>;
+type Decode<T> = Box<dyn FnOnce(Reply) -> Result<T, ClientError> + Send>;
 
 impl<T> Pending<T> {
     pub(super) const fn refused(error: ClientError) -> Self {
@@ -30,12 +30,12 @@ impl<T> Pending<T> {
 
     /// `path` is the one that an error names; `decode` reads the record of a successful answer.
     pub(super) fn new(
-        answer: oneshot::Receiver<Answer>,
+        answer: oneshot::Receiver<Reply>,
         path: Option<&str>,
         decode: impl FnOnce(&[u8]) -> Result<T, ClientError> + Send + 'static,
     ) -> Self {
         let path = path.map(str::to_owned);
-        let decode = |answer: Answer| match answer.error {
+        let decode = |answer: Reply| match answer.error {
             ErrorCode::OK => decode(&answer.record),
             code => Err(ClientError::Code { code, path }),
         };
@@ -48,7 +48,7 @@ impl<T> Pending<T> {
         T: Send + 'static,
     {
         let State::Sent(answer, decode) = self.0 else { return self };
-        let decode = |answer: Answer| if answer.error == ErrorCode::NO_NODE { Ok(value) } else { decode(answer) };
+        let decode = |answer: Reply| if answer.error == ErrorCode::NO_NODE { Ok(value) } else { decode(answer) };
         Self(State::Sent(answer, Box::new(decode)))
     }
 
@@ -82,7 +82,7 @@ impl<T> Pending<T> {
             State::Refused(error) => Err(error),
             State::Sent(answer, decode) => {
                 // The session's thread answers every request, unless it has panicked.
-                let lost = Answer { error: ErrorCode::CONNECTION_LOSS, record: Vec::new() };
+                let lost = Reply { error: ErrorCode::CONNECTION_LOSS, record: Vec::new() };
                 decode(answer.blocking_recv().unwrap_or(lost))
             }
         }

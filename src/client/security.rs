@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 
 use super::connection::Connection;
 use super::error::ConnectionError;
-use super::login::Login;
+use super::login::ClientLogin;
 use crate::config::{ClientConfig, ConfigError, decode};
 use crate::security::{ClientTls, Stream, TlsError, explain_for_user};
 
@@ -16,7 +16,7 @@ use crate::security::{ClientTls, Stream, TlsError, explain_for_user};
 #[derive(Clone, Debug, Default)]
 pub struct Security {
     tls: Option<Arc<ClientTls>>,
-    login: Option<Arc<Login>>,
+    login: Option<Arc<ClientLogin>>,
 }
 
 /// Why the settings for TLS and SASL cannot be used.
@@ -64,7 +64,7 @@ impl Security {
             ));
             return Ok(Self { tls, login: None });
         };
-        let login = Login::new(own, &config.sasl)?;
+        let login = ClientLogin::new(own, &config.sasl)?;
         Ok(Self { tls, login: Some(Arc::new(login)) })
     }
 

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::connection::{Connection, REPLY_BYTES_MAX, put_request};
 use super::error::{ConnectionError, ConnectionFailure};
 use super::watched_event::{EventKind, KeeperState, WatchedEvent};
-use super::watches::{WatchKind, Watches};
+use super::watches::{ClientWatchKind, Watches};
 use super::writable_server::find_writable;
 use super::{Options, Security, SessionState};
 use crate::wire::ids::{SessionId, Zxid};
@@ -27,39 +27,39 @@ use crate::wire::proto::{
 };
 
 /// A message from a caller to the session's thread.
-pub(super) enum Command {
-    Request(Request),
-    Authenticate(Credentials),
+pub(super) enum SessionCommand {
+    Request(UnsentRequest),
+    Authenticate(AuthInfo),
     /// The sender is dropped when the session has ended.
     Close(oneshot::Sender<()>),
 }
 
 /// A request that was not sent yet.
-pub(super) struct Request {
+pub(super) struct UnsentRequest {
     /// The whole frame. The session's thread writes the xid into it.
     pub(super) frame: Vec<u8>,
     pub(super) watch_change: WatchChange,
     /// When the answer must be there, if the caller does not wait forever.
     pub(super) deadline: Option<Instant>,
-    pub(super) answer: oneshot::Sender<Answer>,
+    pub(super) answer: oneshot::Sender<Reply>,
 }
 
 /// What the answer to a request changes about the watches. Paths are the client's.
 pub(super) enum WatchChange {
     None,
-    Add { kind: WatchKind, path: String },
+    Add { kind: ClientWatchKind, path: String },
     Remove { which: WatcherType, local: bool, path: String },
 }
 
 /// The answer to a request: the server's, or an error without a record.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct Reply {
     pub(super) error: ErrorCode,
     pub(super) record: Vec<u8>,
 }
 
 /// What addauth sends.
-pub(super) struct Credentials {
+pub(super) struct AuthInfo {
     pub(super) scheme: String,
     pub(super) auth: Option<Vec<u8>>,
 }
@@ -108,14 +108,14 @@ struct SentRequest {
     xid: i32,
     watch_change: WatchChange,
     deadline: Option<Instant>,
-    answer: oneshot::Sender<Answer>,
+    answer: oneshot::Sender<Reply>,
 }
 
 /// The state of the session's thread.
-pub(super) struct Session {
+pub(super) struct SessionThread {
     options: Options,
     state: Arc<SharedState>,
-    commands: mpsc::Receiver<Command>,
+    commands: mpsc::Receiver<SessionCommand>,
     on_event: Box<dyn FnMut(WatchedEvent) + Send>,
     id: SessionId,
     password: [u8; PASSWORD_LENGTH],
@@ -131,8 +131,8 @@ pub(super) struct Session {
     /// The oldest first.
     sent: VecDeque<SentRequest>,
     /// Requests that wait for a connection, the oldest first.
-    unsent: VecDeque<Request>,
-    credentials: Vec<Credentials>,
+    unsent: VecDeque<UnsentRequest>,
+    credentials: Vec<AuthInfo>,
     watches: Watches,
     /// The last state that was reported in an event.
     reported: KeeperState,
@@ -157,11 +157,11 @@ const PING_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// all clients of a stopped server connect to the next one at the same time.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-impl Session {
+impl SessionThread {
     pub(super) fn new(
         options: Options,
         state: Arc<SharedState>,
-        commands: mpsc::Receiver<Command>,
+        commands: mpsc::Receiver<SessionCommand>,
         on_event: Box<dyn FnMut(WatchedEvent) + Send>,
     ) -> Self {
         Self {
@@ -195,7 +195,7 @@ impl Session {
         // From here on, new commands are refused at once. These ones were sent before.
         self.commands.close();
         while let Ok(command) = self.commands.try_recv() {
-            if let Command::Request(request) = command {
+            if let SessionCommand::Request(request) = command {
                 self.unsent.push_back(request);
             }
         }
@@ -213,7 +213,7 @@ impl Session {
             if self.id != SessionId::NONE && self.last_received.elapsed() >= self.timeout * 4 / 3 {
                 return self.end(KeeperState::Expired);
             }
-            let opening = open(host, *port, self.connect_request(), self.options.security.clone(), self.patience());
+            let opening = open(host, *port, self.connect_request(), self.options.security.clone(), self.time_limit());
             let Some(opened) = self.while_disconnected(opening).await else { return };
             self.state.set_failure(opened.as_ref().err().map(|error| ConnectionFailure {
                 text: format!("{host}:{port}: {error}"),
@@ -251,7 +251,7 @@ impl Session {
     }
 
     /// How long each step of a new connection may take. One session timeout is shared by all servers.
-    fn patience(&self) -> Duration {
+    fn time_limit(&self) -> Duration {
         (self.timeout / self.options.connect_string.servers.len() as u32).max(Duration::from_millis(1))
     }
 
@@ -273,9 +273,9 @@ impl Session {
             tokio::select! {
                 done = &mut work => return Some(done),
                 command = self.commands.recv(), if self.unsent.len() < REQUESTS_MAX => match command {
-                    Some(Command::Request(request)) => self.unsent.push_back(request),
-                    Some(Command::Authenticate(credentials)) => self.credentials.push(credentials),
-                    Some(Command::Close(done)) => {
+                    Some(SessionCommand::Request(request)) => self.unsent.push_back(request),
+                    Some(SessionCommand::Authenticate(credentials)) => self.credentials.push(credentials),
+                    Some(SessionCommand::Close(done)) => {
                         self.closing = Some(done);
                         return None;
                     }
@@ -315,12 +315,12 @@ impl Session {
         }
     }
 
-    fn send(&mut self, connection: &mut Connection, mut request: Request) {
+    fn send(&mut self, connection: &mut Connection, mut request: UnsentRequest) {
         let xid = self.next_xid;
         self.next_xid = xid.checked_add(1).unwrap_or(1);
         request.frame[FRAME_XID].copy_from_slice(&xid.to_be_bytes());
         connection.queue(|out| out.extend_from_slice(&request.frame));
-        let Request { watch_change, deadline, answer, .. } = request;
+        let UnsentRequest { watch_change, deadline, answer, .. } = request;
         self.sent.push_back(SentRequest { xid, watch_change, deadline, answer });
     }
 
@@ -385,19 +385,19 @@ impl Session {
     }
 
     /// Carries out a command while there is a connection.
-    fn carry_out(&mut self, connection: &mut Connection, command: Command) {
+    fn carry_out(&mut self, connection: &mut Connection, command: SessionCommand) {
         match command {
-            Command::Request(request) => self.send(connection, request),
-            Command::Authenticate(credentials) => {
+            SessionCommand::Request(request) => self.send(connection, request),
+            SessionCommand::Authenticate(credentials) => {
                 connection.queue(|out| put_auth(out, &credentials));
                 self.credentials.push(credentials);
             }
-            Command::Close(done) => {
+            SessionCommand::Close(done) => {
                 let mut frame = Vec::new();
                 put_request(&mut frame, 0, OpCode::CLOSE_SESSION, |_| ());
                 let deadline = self.options.request_timeout.map(|time| Instant::now() + time);
                 let (answer, _nobody_waits) = oneshot::channel();
-                self.send(connection, Request { frame, watch_change: WatchChange::None, deadline, answer });
+                self.send(connection, UnsentRequest { frame, watch_change: WatchChange::None, deadline, answer });
                 self.closing = Some(done);
             }
         }
@@ -447,7 +447,7 @@ impl Session {
     }
 
     /// Updates the watches, then passes the answer to the caller.
-    fn answer(&mut self, change: WatchChange, to: oneshot::Sender<Answer>, error: ErrorCode, record: Vec<u8>) {
+    fn answer(&mut self, change: WatchChange, to: oneshot::Sender<Reply>, error: ErrorCode, record: Vec<u8>) {
         let error = match change {
             WatchChange::None => error,
             WatchChange::Add { kind, path } => {
@@ -469,7 +469,7 @@ impl Session {
             }
         };
         // This fails if the caller has dropped its `Pending`.
-        let _ = to.send(Answer { error, record });
+        let _ = to.send(Reply { error, record });
     }
 
     fn lose_connection(&mut self) {
@@ -544,7 +544,7 @@ async fn open(
     port: u16,
     session: NextSession,
     security: Security,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<(Connection, ConnectResponse), ConnectionError> {
     let request = ConnectRequest {
         protocol_version: 0,
@@ -557,7 +557,7 @@ async fn open(
     let addresses = tokio::net::lookup_host((host, port)).await.map_err(ConnectionError::socket("look up the host"))?;
     let mut last = ConnectionError::Silent;
     for address in addresses {
-        match timeout(patience, TcpStream::connect(address)).await {
+        match timeout(time_limit, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => {
                 let opening = async {
                     let stream = security.secure(stream, host).await?;
@@ -565,7 +565,7 @@ async fn open(
                     security.log_in(&mut connection, host).await?;
                     Ok((connection, response))
                 };
-                return timeout(patience, opening).await.unwrap_or(Err(ConnectionError::Silent));
+                return timeout(time_limit, opening).await.unwrap_or(Err(ConnectionError::Silent));
             }
             Ok(Err(error)) => last = ConnectionError::Socket { doing: "connect", error },
             Err(_) => last = ConnectionError::Silent,
@@ -574,7 +574,7 @@ async fn open(
     Err(last)
 }
 
-fn put_auth(out: &mut Vec<u8>, credentials: &Credentials) {
+fn put_auth(out: &mut Vec<u8>, credentials: &AuthInfo) {
     put_request(out, AUTH_XID, OpCode::AUTH, |out| {
         out.int(0);
         out.ustring(&credentials.scheme);

@@ -9,7 +9,7 @@ use crate::wire::proto::{ErrorCode, EventType, OpCode, WatcherType};
 
 /// The kinds of watch, in the order in which setWatches2 lists their paths.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum WatchKind {
+pub(super) enum ClientWatchKind {
     /// One-shot, on the data of a znode that exists.
     Data,
     /// One-shot, on a znode that does not exist.
@@ -22,14 +22,19 @@ pub(super) enum WatchKind {
     PersistentRecursive,
 }
 
-const KINDS: [WatchKind; 5] =
-    [WatchKind::Data, WatchKind::Exists, WatchKind::Children, WatchKind::Persistent, WatchKind::PersistentRecursive];
+const KINDS: [ClientWatchKind; 5] = [
+    ClientWatchKind::Data,
+    ClientWatchKind::Exists,
+    ClientWatchKind::Children,
+    ClientWatchKind::Persistent,
+    ClientWatchKind::PersistentRecursive,
+];
 
 /// Which event tells that watches of which kinds were removed, in the order in which Apache's client reports them.
-const REMOVAL_EVENTS: [(EventKind, &[WatchKind]); 3] = [
-    (EventKind::ChildWatchRemoved, &[WatchKind::Children]),
-    (EventKind::DataWatchRemoved, &[WatchKind::Data, WatchKind::Exists]),
-    (EventKind::PersistentWatchRemoved, &[WatchKind::Persistent, WatchKind::PersistentRecursive]),
+const REMOVAL_EVENTS: [(EventKind, &[ClientWatchKind]); 3] = [
+    (EventKind::ChildWatchRemoved, &[ClientWatchKind::Children]),
+    (EventKind::DataWatchRemoved, &[ClientWatchKind::Data, ClientWatchKind::Exists]),
+    (EventKind::PersistentWatchRemoved, &[ClientWatchKind::Persistent, ClientWatchKind::PersistentRecursive]),
 ];
 
 /// The watched paths, a set for each kind of watch.
@@ -41,10 +46,10 @@ pub(super) struct Watches {
 impl Watches {
     /// Adds the watch that a request has left, by the error of its answer. A request that failed leaves none. `exists` leaves
     /// a watch on the data if the znode exists, and one on its creation if not.
-    pub(super) fn add_after_answer(&mut self, kind: WatchKind, path: &str, error: ErrorCode) {
+    pub(super) fn add_after_answer(&mut self, kind: ClientWatchKind, path: &str, error: ErrorCode) {
         let kind = match (kind, error) {
-            (WatchKind::Exists, ErrorCode::OK) => WatchKind::Data,
-            (WatchKind::Exists, ErrorCode::NO_NODE) => WatchKind::Exists,
+            (ClientWatchKind::Exists, ErrorCode::OK) => ClientWatchKind::Data,
+            (ClientWatchKind::Exists, ErrorCode::NO_NODE) => ClientWatchKind::Exists,
             (kind, ErrorCode::OK) => kind,
             _ => return,
         };
@@ -53,12 +58,12 @@ impl Watches {
 
     /// Whether an event meets a watch. One-shot watches end with it.
     pub(super) fn trigger(&mut self, event: EventType, path: &str) -> bool {
-        let one_shot: &[WatchKind] = match event {
-            EventType::Created | EventType::DataChanged => &[WatchKind::Data, WatchKind::Exists],
-            EventType::ChildrenChanged => &[WatchKind::Children],
-            EventType::Deleted => &[WatchKind::Data, WatchKind::Exists, WatchKind::Children],
+        let one_shot: &[ClientWatchKind] = match event {
+            EventType::Created | EventType::DataChanged => &[ClientWatchKind::Data, ClientWatchKind::Exists],
+            EventType::ChildrenChanged => &[ClientWatchKind::Children],
+            EventType::Deleted => &[ClientWatchKind::Data, ClientWatchKind::Exists, ClientWatchKind::Children],
         };
-        let mut watched = self.has(WatchKind::Persistent, path);
+        let mut watched = self.has(ClientWatchKind::Persistent, path);
         for kind in one_shot {
             watched |= self.paths[*kind as usize].remove(path);
         }
@@ -66,7 +71,7 @@ impl Watches {
         let mut path_and_ancestors = std::iter::once(path).chain(path::ancestors(path));
         watched
             || event != EventType::ChildrenChanged
-                && path_and_ancestors.any(|path| self.has(WatchKind::PersistentRecursive, path))
+                && path_and_ancestors.any(|path| self.has(ClientWatchKind::PersistentRecursive, path))
     }
 
     /// Removes watches, by the error of the answer to removeWatches. Returns the events that tell of it.
@@ -82,11 +87,11 @@ impl Watches {
         local: bool,
         error: ErrorCode,
     ) -> Result<Vec<EventKind>, ErrorCode> {
-        let wanted: &[WatchKind] = match which {
-            WatcherType::Children => &[WatchKind::Children],
-            WatcherType::Data => &[WatchKind::Data, WatchKind::Exists],
-            WatcherType::Persistent => &[WatchKind::Persistent],
-            WatcherType::PersistentRecursive => &[WatchKind::PersistentRecursive],
+        let wanted: &[ClientWatchKind] = match which {
+            WatcherType::Children => &[ClientWatchKind::Children],
+            WatcherType::Data => &[ClientWatchKind::Data, ClientWatchKind::Exists],
+            WatcherType::Persistent => &[ClientWatchKind::Persistent],
+            WatcherType::PersistentRecursive => &[ClientWatchKind::PersistentRecursive],
             WatcherType::Any => &KINDS,
         };
         if !wanted.iter().any(|kind| self.has(*kind, path)) {
@@ -95,7 +100,7 @@ impl Watches {
         if error != ErrorCode::OK && !local {
             return Err(error);
         }
-        let mut remove = |kinds: &[WatchKind]| {
+        let mut remove = |kinds: &[ClientWatchKind]| {
             let kinds = kinds.iter().filter(|kind| wanted.contains(kind));
             // `any` would stop after the first.
             kinds.filter(|kind| self.paths[**kind as usize].remove(path)).count() > 0
@@ -121,7 +126,7 @@ impl Watches {
                 bytes += path.len();
                 lists[kind as usize].push(path);
             }
-            let has_persistent = lists[WatchKind::Persistent as usize..].iter().any(|list| !list.is_empty());
+            let has_persistent = lists[ClientWatchKind::Persistent as usize..].iter().any(|list| !list.is_empty());
             // Servers before 3.6 know only setWatches, which has no lists for persistent watches.
             let (op, count) = if has_persistent { (OpCode::SET_WATCHES2, 5) } else { (OpCode::SET_WATCHES, 3) };
             let mut body = Vec::new();
@@ -135,7 +140,7 @@ impl Watches {
         requests
     }
 
-    fn has(&self, kind: WatchKind, path: &str) -> bool {
+    fn has(&self, kind: ClientWatchKind, path: &str) -> bool {
         self.paths[kind as usize].contains(path)
     }
 }
@@ -150,12 +155,12 @@ mod tests {
     #[test]
     fn one_shot_watches_trigger_once_and_persistent_ones_always() {
         let mut watches = Watches::default();
-        watches.add_after_answer(WatchKind::Exists, "/a", ErrorCode::NO_NODE);
-        watches.add_after_answer(WatchKind::Data, "/x", ErrorCode::NO_AUTH);
+        watches.add_after_answer(ClientWatchKind::Exists, "/a", ErrorCode::NO_NODE);
+        watches.add_after_answer(ClientWatchKind::Data, "/x", ErrorCode::NO_AUTH);
         assert!(watches.trigger(EventType::Created, "/a") && !watches.trigger(EventType::Created, "/a"));
         assert!(!watches.trigger(EventType::DataChanged, "/x"), "a refused read leaves no watch");
-        watches.add_after_answer(WatchKind::PersistentRecursive, "/t", ErrorCode::OK);
-        watches.add_after_answer(WatchKind::Persistent, "/p", ErrorCode::OK);
+        watches.add_after_answer(ClientWatchKind::PersistentRecursive, "/t", ErrorCode::OK);
+        watches.add_after_answer(ClientWatchKind::Persistent, "/p", ErrorCode::OK);
         for _ in 0..2 {
             assert!(watches.trigger(EventType::Created, "/t/b/c") && watches.trigger(EventType::Deleted, "/t"));
             assert!(watches.trigger(EventType::ChildrenChanged, "/p"));
@@ -184,8 +189,8 @@ mod tests {
     fn watches_are_set_again_in_requests_that_a_server_accepts() {
         let mut watches = Watches::default();
         let long = "x".repeat(REQUEST_BYTES);
-        watches.add_after_answer(WatchKind::Data, &format!("/{long}"), ErrorCode::OK);
-        watches.add_after_answer(WatchKind::PersistentRecursive, "/r", ErrorCode::OK);
+        watches.add_after_answer(ClientWatchKind::Data, &format!("/{long}"), ErrorCode::OK);
+        watches.add_after_answer(ClientWatchKind::PersistentRecursive, "/r", ErrorCode::OK);
         let ops: Vec<_> = watches.set_again(7, |path| format!("/root{path}")).into_iter().map(|(op, _)| op).collect();
         assert_eq!(ops, [OpCode::SET_WATCHES, OpCode::SET_WATCHES2]);
     }

@@ -47,8 +47,8 @@ enum Rule {
 struct PatternRule {
     /// How many components a name must have.
     components: usize,
-    /// How to make a text from the name. [`Part::Group`] is a component, 0 is the realm.
-    format: Vec<Part>,
+    /// How to make a text from the name. [`TemplatePart::Group`] is a component, 0 is the realm.
+    format: Vec<TemplatePart>,
     /// What the whole text must match.
     condition: Option<Regex>,
     substitution: Option<Substitution>,
@@ -58,13 +58,13 @@ struct PatternRule {
 #[derive(Debug)]
 struct Substitution {
     pattern: Regex,
-    replacement: Vec<Part>,
+    replacement: Vec<TemplatePart>,
     is_repeated: bool,
 }
 
 /// A part of a text that is put together.
 #[derive(Debug)]
-enum Part {
+enum TemplatePart {
     Text(String),
     Group(usize),
 }
@@ -185,33 +185,33 @@ fn group_text<'t>(captures: &Captures<'t>, group: usize) -> &'t str {
     captures.get(group).map_or("", |found| found.as_str())
 }
 
-fn join<'t>(parts: &'t [Part], group: impl Fn(usize) -> &'t str) -> String {
-    let text = |part: &'t Part| match part {
-        Part::Text(text) => text,
-        Part::Group(number) => group(*number),
+fn join<'t>(parts: &'t [TemplatePart], group: impl Fn(usize) -> &'t str) -> String {
+    let text = |part: &'t TemplatePart| match part {
+        TemplatePart::Text(text) => text,
+        TemplatePart::Group(number) => group(*number),
     };
     parts.iter().map(text).collect()
 }
 
 /// Parses the text in brackets, in which `$` and a number stand for a component.
-fn parse_format(format: &str, components: usize) -> Result<Vec<Part>, String> {
+fn parse_format(format: &str, components: usize) -> Result<Vec<TemplatePart>, String> {
     let mut pieces = format.split('$');
-    let mut parts = vec![Part::Text(pieces.next().unwrap_or_default().to_owned())];
+    let mut parts = vec![TemplatePart::Text(pieces.next().unwrap_or_default().to_owned())];
     for piece in pieces {
         let digits = piece.len() - piece.trim_start_matches(|letter: char| letter.is_ascii_digit()).len();
         let (number, text) = piece.split_at(digits);
         match number.parse() {
-            Ok(number) if number <= components => parts.push(Part::Group(number)),
+            Ok(number) if number <= components => parts.push(TemplatePart::Group(number)),
             _ => return Err(format!("a $ is not followed by a number from 0 to {components}")),
         }
-        parts.push(Part::Text(text.to_owned()));
+        parts.push(TemplatePart::Text(text.to_owned()));
     }
     Ok(parts)
 }
 
 /// Parses a replacement, in which `$1` or `${name}` stands for a group of the pattern, and a backslash makes the next letter
 /// ordinary.
-fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<Part>, String> {
+fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<TemplatePart>, String> {
     const NO_GROUP: &str =
         "a $ in the replacement is not followed by a group of the pattern; write \\$ for the sign itself";
     let mut parts = Vec::new();
@@ -220,12 +220,12 @@ fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<Part>, String> {
         match letter {
             '\\' => {
                 let ordinary = letters.next().ok_or("the replacement ends with a backslash")?;
-                parts.push(Part::Text(ordinary.to_string()));
+                parts.push(TemplatePart::Text(ordinary.to_string()));
             }
             '$' if letters.next_if_eq(&'{').is_some() => {
                 let name: String = letters.by_ref().take_while(|letter| *letter != '}').collect();
                 let group = pattern.capture_names().position(|known| known == Some(name.as_str()));
-                parts.push(Part::Group(group.ok_or(NO_GROUP)?));
+                parts.push(TemplatePart::Group(group.ok_or(NO_GROUP)?));
             }
             '$' => {
                 let digit = |letter: char| letter.to_digit(10).map(|digit| digit as usize);
@@ -237,9 +237,9 @@ fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<Part>, String> {
                     group = Some(tens * 10 + ones);
                     letters.next();
                 }
-                parts.push(Part::Group(group.ok_or(NO_GROUP)?));
+                parts.push(TemplatePart::Group(group.ok_or(NO_GROUP)?));
             }
-            letter => parts.push(Part::Text(letter.to_string())),
+            letter => parts.push(TemplatePart::Text(letter.to_string())),
         }
     }
     Ok(parts)

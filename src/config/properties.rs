@@ -27,7 +27,7 @@ pub fn parse_properties(file: &str, text: &str) -> Result<Vec<(String, String)>,
 
 /// Returns `text` without the settings whose keys `is_dropped` selects. Everything else stays unchanged, with comments.
 pub(super) fn without(text: &str, is_dropped: impl Fn(&str) -> bool) -> String {
-    let stays = |line: &Line<'_>| match &line.logical {
+    let stays = |line: &PropertyLine<'_>| match &line.logical {
         Some(logical) => !unescape(split(logical).0).is_ok_and(|key| is_dropped(&key)),
         None => true,
     };
@@ -36,7 +36,7 @@ pub(super) fn without(text: &str, is_dropped: impl Fn(&str) -> bool) -> String {
 
 /// Returns `text` with empty comments, because a comment may have an old password. The line numbers stay the same.
 pub(super) fn without_comments(text: &str) -> String {
-    let shown = |line: Line<'_>| match line.raw.trim_start().chars().next() {
+    let shown = |line: PropertyLine<'_>| match line.raw.trim_start().chars().next() {
         Some(mark) if line.logical.is_none() => {
             format!("{mark}{}", if line.raw.ends_with(['\n', '\r']) { "\n" } else { "" })
         }
@@ -46,7 +46,7 @@ pub(super) fn without_comments(text: &str) -> String {
 }
 
 /// A setting with all its continuation lines, or a line without a setting.
-struct Line<'a> {
+struct PropertyLine<'a> {
     /// The number of the first line, from 1.
     number: usize,
     /// The unchanged text with its line ends.
@@ -55,7 +55,7 @@ struct Line<'a> {
     logical: Option<String>,
 }
 
-fn lines(text: &str) -> impl Iterator<Item = Line<'_>> {
+fn lines(text: &str) -> impl Iterator<Item = PropertyLine<'_>> {
     let mut rest = text;
     let mut next = 1;
     std::iter::from_fn(move || {
@@ -82,7 +82,7 @@ fn lines(text: &str) -> impl Iterator<Item = Line<'_>> {
         }
         let raw;
         (raw, rest) = rest.split_at(end);
-        Some(Line { number, raw, logical })
+        Some(PropertyLine { number, raw, logical })
     })
 }
 

@@ -15,7 +15,7 @@ use crate::wire::ids::Zxid;
 
 /// Txns that are written and flushed together.
 #[derive(Debug)]
-pub(super) struct Batch {
+pub(super) struct LogBatch {
     /// Padding, a file header, which is used if the batch begins a file, and the records.
     bytes: Vec<u8>,
     /// The length of the padding.
@@ -26,7 +26,7 @@ pub(super) struct Batch {
     last: Zxid,
 }
 
-impl Batch {
+impl LogBatch {
     pub(super) fn new() -> Self {
         let mut batch = Self { bytes: Vec::new(), padding: 0, starts: Vec::new(), first: Zxid::ZERO, last: Zxid::ZERO };
         batch.clear(0);
@@ -76,7 +76,7 @@ impl Batch {
 
 /// Why a batch was not written.
 #[derive(Debug)]
-pub(super) enum WriteError {
+pub(super) enum BatchError {
     /// There is no space or no file descriptor. The same batch can be tried again.
     Full(io::Error),
     /// The content of the file is not known. Nothing more may be written.
@@ -128,7 +128,7 @@ impl LogSegments {
     }
 
     /// Writes and flushes a batch. Creates a file if none is open.
-    pub(super) fn append(&mut self, batch: &Batch) -> Result<(), WriteError> {
+    pub(super) fn append(&mut self, batch: &LogBatch) -> Result<(), BatchError> {
         let segment = match &mut self.open {
             Some(segment) => segment,
             None => self.open.insert(Segment::create(&mut *self.dir, batch.first)?),
@@ -146,7 +146,7 @@ impl LogSegments {
     }
 
     /// Closes the open file, if any, and frees the space that it has not used. The next batch creates another file.
-    pub(super) fn roll(&mut self) -> Result<(), WriteError> {
+    pub(super) fn roll(&mut self) -> Result<(), BatchError> {
         match self.open.take() {
             // No txn of this file was acknowledged. It is replaced by the next file of this name, or removed at the
             // next start.
@@ -174,7 +174,7 @@ impl LogSegments {
     }
 
     /// Where the first txn is of the batch that was just appended.
-    pub(super) fn position_of(&self, batch: &Batch) -> Option<RecordPosition> {
+    pub(super) fn position_of(&self, batch: &LogBatch) -> Option<RecordPosition> {
         let segment = self.open.as_ref()?;
         Some(RecordPosition {
             zxid: batch.first,
@@ -190,7 +190,7 @@ impl LogSegments {
 }
 
 impl Segment {
-    fn create(dir: &mut dyn LogDir, first: Zxid) -> Result<Self, WriteError> {
+    fn create(dir: &mut dyn LogDir, first: Zxid) -> Result<Self, BatchError> {
         let name = LogFile::new(first).name;
         // With its final name it would be a log without a header for a moment. Apache 3.8 does not start with such a
         // file.
@@ -198,7 +198,7 @@ impl Segment {
         Ok(Self { out, name, published: false, end: 0, size: 0 })
     }
 
-    fn grow(&mut self, batch: &Batch, unit: u64) -> Result<(), WriteError> {
+    fn grow(&mut self, batch: &LogBatch, unit: u64) -> Result<(), BatchError> {
         let mut size = self.size;
         for start in &batch.starts {
             size = grown(self.end + (start - self.skipped()) as u64, size, unit);
@@ -211,7 +211,7 @@ impl Segment {
     }
 
     /// Writes the batch at the end of the file. Returns how many bytes were written.
-    fn write(&mut self, batch: &Batch) -> Result<u64, WriteError> {
+    fn write(&mut self, batch: &LogBatch) -> Result<u64, BatchError> {
         let bytes = &batch.bytes[batch.padding + self.skipped()..];
         let mut done = 0;
         while done < bytes.len() {
@@ -236,13 +236,13 @@ impl Segment {
 
     /// Removes everything after the last complete record: an incomplete record must not stay, and unused space is not
     /// needed.
-    fn cut_to_last_record(&mut self) -> Result<(), WriteError> {
+    fn cut_to_last_record(&mut self) -> Result<(), BatchError> {
         self.out.truncate(self.end).map_err(failed("truncate", &self.name))?;
         self.size = self.end;
         Ok(())
     }
 
-    fn publish(&mut self, dir: &mut dyn LogDir, force_sync: bool) -> Result<(), WriteError> {
+    fn publish(&mut self, dir: &mut dyn LogDir, force_sync: bool) -> Result<(), BatchError> {
         dir.rename(&temporary_name(&self.name), &self.name).map_err(full_or_failed("rename", &self.name))?;
         if force_sync {
             dir.sync().map_err(failed("flush the directory of", &self.name))?;
@@ -272,12 +272,12 @@ fn grown(position: u64, size: u64, unit: u64) -> u64 {
     }
 }
 
-fn full_or_failed(what: &str, name: &str) -> impl FnOnce(io::Error) -> WriteError {
-    move |error| if is_full(&error) { WriteError::Full(error) } else { failed(what, name)(error) }
+fn full_or_failed(what: &str, name: &str) -> impl FnOnce(io::Error) -> BatchError {
+    move |error| if is_full(&error) { BatchError::Full(error) } else { failed(what, name)(error) }
 }
 
-fn failed(what: &str, name: &str) -> impl FnOnce(io::Error) -> WriteError {
-    move |error| WriteError::Failed(format!("cannot {what} {name}: {error}"))
+fn failed(what: &str, name: &str) -> impl FnOnce(io::Error) -> BatchError {
+    move |error| BatchError::Failed(format!("cannot {what} {name}: {error}"))
 }
 
 /// The file grows when fewer free bytes than these are left, as in Apache.
@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn records_have_the_same_place_in_a_block_of_memory_as_in_the_file() {
-        let mut batch = Batch::new();
+        let mut batch = LogBatch::new();
         batch.push(Zxid(1), &[0; 3 * BLOCK_BYTES]);
         for offset in [16, 17, 4095, 4096, 1_000_003] {
             batch.clear(offset as u64);

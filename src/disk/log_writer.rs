@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::direct_io::BLOCK_BYTES;
-use super::log_segment::{Batch, LogDir, LogSegments, WriteError};
+use super::log_segment::{BatchError, LogBatch, LogDir, LogSegments};
 use super::real_log_file::RealLogDir;
 use crate::database::storage::Durable;
 use crate::database::storage::txns_after::RecordPosition;
@@ -34,12 +34,12 @@ pub struct LogOptions {
     /// `zookeeper.txnLogSizeLimitInKb` in bytes, including padding; `None`: no limit.
     pub size_limit_bytes: Option<u64>,
     /// When a batch is complete.
-    pub flush: FlushRules,
+    pub flush: FlushConfig,
 }
 
 /// When a batch is written and flushed. Without these settings that is as soon as no more txns wait.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct FlushRules {
+pub struct FlushConfig {
     /// `zookeeper.flushDelay`: a batch gathers txns until this long after the last flush. 0: it does not wait.
     pub delay: Duration,
     /// `zookeeper.maxWriteQueuePollTime`: the batch is complete earlier if no txn comes for this long.
@@ -56,7 +56,7 @@ impl Default for LogOptions {
             force_sync: true,
             fsync_warning_ms: 1000,
             size_limit_bytes: None,
-            flush: FlushRules { delay: Duration::ZERO, poll: Duration::ZERO, txns_max: Some(1000) },
+            flush: FlushConfig { delay: Duration::ZERO, poll: Duration::ZERO, txns_max: Some(1000) },
         }
     }
 }
@@ -164,7 +164,7 @@ impl LogWriter {
             waiting_bytes: Arc::clone(&waiting_bytes),
             taken_bytes: 0,
             segments: LogSegments::new(dir, options.prealloc_bytes, options.force_sync),
-            batch: Batch::new(),
+            batch: LogBatch::new(),
             appended: Vec::new(),
             options,
             full_retry,
@@ -226,7 +226,7 @@ struct LogThread {
     /// The part of `waiting_bytes` that is in the batch.
     taken_bytes: usize,
     segments: LogSegments,
-    batch: Batch,
+    batch: LogBatch,
     /// When the txns of the batch were appended, and how many each time.
     appended: Vec<(Instant, usize)>,
     options: LogOptions,
@@ -320,12 +320,12 @@ impl LogThread {
     }
 
     /// Tries the batch again until there is space, or the writer is stopped.
-    fn wait_for_space(&mut self, mut error: WriteError) -> Result<(), ThreadEnds> {
+    fn wait_for_space(&mut self, mut error: BatchError) -> Result<(), ThreadEnds> {
         let mut reported = false;
         loop {
             let full = match error {
-                WriteError::Full(full) => full,
-                WriteError::Failed(text) => return self.fail(text),
+                BatchError::Full(full) => full,
+                BatchError::Failed(text) => return self.fail(text),
             };
             if self.stopping.load(Ordering::Acquire) {
                 return self
@@ -350,8 +350,8 @@ impl LogThread {
         self.size_limit_reported = false;
         match self.segments.roll() {
             Ok(()) => Ok(()),
-            Err(WriteError::Full(error)) => self.fail(error.to_string()),
-            Err(WriteError::Failed(text)) => self.fail(text),
+            Err(BatchError::Full(error)) => self.fail(error.to_string()),
+            Err(BatchError::Failed(text)) => self.fail(text),
         }
     }
 

@@ -231,7 +231,7 @@ const LONG: Duration = Duration::from_secs(3600);
 #[test]
 fn a_flush_waits_for_more_txns() {
     let root = tempfile::tempdir().expect("a directory");
-    let flush = FlushRules { delay: LONG, poll: LONG, txns_max: Some(3) };
+    let flush = FlushConfig { delay: LONG, poll: LONG, txns_max: Some(3) };
     let (writer, reports) = start(database(root.path()).log_dir(), LogOptions { flush, ..small() });
     for zxid in 1..=3 {
         writer.append(vec![txn(zxid)]).expect("room");
@@ -243,7 +243,7 @@ fn a_flush_waits_for_more_txns() {
 #[test]
 fn a_flush_does_not_wait_if_no_txn_comes() {
     let root = tempfile::tempdir().expect("a directory");
-    let flush = FlushRules { delay: LONG, poll: Duration::ZERO, txns_max: Some(3) };
+    let flush = FlushConfig { delay: LONG, poll: Duration::ZERO, txns_max: Some(3) };
     let (writer, reports) = start(database(root.path()).log_dir(), LogOptions { flush, ..small() });
     writer.append(vec![txn(1)]).expect("room");
     assert!(matches!(reports.recv(), Ok(LogReport::Durable { txns: 1, .. })));
@@ -253,7 +253,7 @@ fn a_flush_does_not_wait_if_no_txn_comes() {
 #[test]
 fn a_flush_never_waits_longer_than_the_delay() {
     let root = tempfile::tempdir().expect("a directory");
-    let flush = FlushRules { delay: Duration::from_millis(50), poll: LONG, txns_max: None };
+    let flush = FlushConfig { delay: Duration::from_millis(50), poll: LONG, txns_max: None };
     let (writer, reports) = start(database(root.path()).log_dir(), LogOptions { flush, ..small() });
     let began = Instant::now();
     for zxid in 1..=2 {
@@ -268,7 +268,7 @@ fn a_flush_never_waits_longer_than_the_delay() {
 fn a_batch_has_at_most_the_configured_number_of_txns() {
     let faulty = Faulty::default();
     faulty.state().space = Some(0);
-    let flush = FlushRules { txns_max: Some(2), ..LogOptions::default().flush };
+    let flush = FlushConfig { txns_max: Some(2), ..LogOptions::default().flush };
     let (writer, reports) = start_faulty(&faulty, LogOptions { flush, ..small() });
     writer.append(vec![txn(1)]).expect("room");
     assert!(matches!(reports.recv(), Ok(LogReport::Full(_))));

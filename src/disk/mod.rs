@@ -19,7 +19,7 @@ pub(crate) use atomic_file::sync_dir;
 pub use atomic_file::{NewFile, replace_file};
 pub use background_pace::{BackgroundPace, BackgroundSpeed};
 pub use load_database::{load_database, load_database_timed, load_database_until};
-pub use log_writer::{FlushRules, LogOptions, LogReport, LogWriter, LogWriterStopped, WaitedTxns};
+pub use log_writer::{FlushConfig, LogOptions, LogReport, LogWriter, LogWriterStopped, WaitedTxns};
 pub use read_only_disk::ReadOnlyDisk;
 pub use real_disk::{Directories, OpenError, RealDisk};
 pub(crate) use real_disk::{VERSION_DIR, is_same};

@@ -21,7 +21,7 @@ use crate::metrics::Counter;
 use crate::security::tls::{Stream, TlsMode, explain_for_client};
 
 /// A connection on its way from the accepting thread to the thread that serves it.
-pub(super) struct Accepted {
+pub(super) struct IncomingConnection {
     pub(super) socket: AcceptedSocket,
     pub(super) client: SocketAddr,
     pub(super) tls_mode: TlsMode,
@@ -42,14 +42,18 @@ impl AcceptedSocket {
 }
 
 /// Serves the connections of one thread. Open connections go on after the port has been closed.
-pub(super) async fn serve_accepted(context: Arc<ClientContext>, words: WordThread, accepted: mpsc::Receiver<Accepted>) {
+pub(super) async fn serve_accepted(
+    context: Arc<ClientContext>,
+    words: WordThread,
+    accepted: mpsc::Receiver<IncomingConnection>,
+) {
     let group = ConnectionGroup::new(Arc::clone(&context.owner), words);
     group.run(accepted, |accepted| begin(&context, &group, accepted)).await;
 }
 
 /// Starts to serve a connection; `None` if it is closed instead.
-fn begin(context: &Arc<ClientContext>, group: &Arc<ConnectionGroup>, accepted: Accepted) -> Option<Served> {
-    let Accepted { socket, client, tls_mode } = accepted;
+fn begin(context: &Arc<ClientContext>, group: &Arc<ConnectionGroup>, accepted: IncomingConnection) -> Option<Served> {
+    let IncomingConnection { socket, client, tls_mode } = accepted;
     let client = SocketAddr::new(client.ip().to_canonical(), client.port());
     let port = if matches!(tls_mode, TlsMode::Secure(_)) { ClientPortKind::Secure } else { ClientPortKind::Plain };
     let (limits, now) = (&context.limits, context.clock.now());

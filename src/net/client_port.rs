@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use super::ClientContext;
-use super::accepted::{Accepted, AcceptedSocket, count_plaintext, serve_accepted};
+use super::accepted::{AcceptedSocket, IncomingConnection, count_plaintext, serve_accepted};
 use super::descriptors::{DescriptorReserve, PortKind};
 use super::word_thread::WordThread;
 use crate::security::tls::{Tls, TlsMode};
@@ -130,7 +130,7 @@ pub fn listen(
 }
 
 /// Lets `thread` serve the connections that are sent to the returned queue.
-fn serve_on(thread: &Handle, context: &Arc<ClientContext>, words: &WordThread) -> mpsc::Sender<Accepted> {
+fn serve_on(thread: &Handle, context: &Arc<ClientContext>, words: &WordThread) -> mpsc::Sender<IncomingConnection> {
     let (sender, receiver) = mpsc::channel(HANDOVER_MAX);
     thread.spawn(serve_accepted(Arc::clone(context), words.clone(), receiver));
     sender
@@ -158,7 +158,7 @@ struct Port {
     context: Arc<ClientContext>,
     backlog: i32,
     /// One queue for each thread that serves connections; they take turns.
-    queues: Vec<mpsc::Sender<Accepted>>,
+    queues: Vec<mpsc::Sender<IncomingConnection>>,
     next_queue: usize,
     /// Whether the accepting thread is the only one that serves connections.
     serves_itself: bool,
@@ -222,7 +222,7 @@ impl Port {
                     count_plaintext(&self.context, client);
                 }
                 self.next_queue = (self.next_queue + 1) % self.queues.len();
-                let accepted = Accepted { socket, client, tls_mode: self.tls_mode.clone() };
+                let accepted = IncomingConnection { socket, client, tls_mode: self.tls_mode.clone() };
                 let _server_has_stopped = self.queues[self.next_queue].send(accepted).await;
             }
             Err(error) => {

@@ -70,7 +70,7 @@ pub(super) struct ConnectionIo {
 }
 
 /// What one step has achieved.
-enum Progress {
+enum StepResult {
     /// Something was read or processed: another step may follow.
     More,
     /// The connection has ended.
@@ -99,16 +99,16 @@ impl ConnectionIo {
         }
     }
 
-    fn step(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Progress>> {
+    fn step(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<StepResult>> {
         let is_all_sent = self.flush(cx)?.is_ready();
         self.report_unread(is_all_sent);
         if is_all_sent && self.is_finished() {
             let is_over = self.stream.poll_goodbye(cx)?.is_ready() || self.last_output_timed_out(cx);
-            return if is_over { Poll::Ready(Ok(Progress::Closed)) } else { Poll::Pending };
+            return if is_over { Poll::Ready(Ok(StepResult::Closed)) } else { Poll::Pending };
         }
         if !is_all_sent && self.must_close(cx) {
             let is_over = self.connection.lock().is_cut() || self.last_output_timed_out(cx);
-            return if is_over { Poll::Ready(Ok(Progress::Closed)) } else { Poll::Pending };
+            return if is_over { Poll::Ready(Ok(StepResult::Closed)) } else { Poll::Pending };
         }
         if self.must_not_read() {
             return Poll::Pending;
@@ -118,7 +118,7 @@ impl ConnectionIo {
             ready!(stall.poll(cx));
         }
         if !self.input.is_empty() && (self.process_input() || self.stall.is_some()) {
-            return Poll::Ready(Ok(Progress::More));
+            return Poll::Ready(Ok(StepResult::More));
         }
         self.read(cx)
     }
@@ -217,7 +217,7 @@ impl ConnectionIo {
             || (waiting > 0 && self.context.statistics.outstanding.load(Relaxed) >= self.context.limits.outstanding_max)
     }
 
-    fn read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Progress>> {
+    fn read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<StepResult>> {
         let received = if self.input.is_empty() {
             SHARED_BUFFER.with_borrow_mut(|shared| {
                 let mut buffer = ReadBuf::new(shared);
@@ -239,11 +239,11 @@ impl ConnectionIo {
         match ready!(received)? {
             0 => {
                 self.context.throttles.metrics.count(Counter::connection_drop_count, 1);
-                Poll::Ready(Ok(Progress::Closed))
+                Poll::Ready(Ok(StepResult::Closed))
             }
             received => {
                 self.context.connections.bytes_received.fetch_add(received as u64, Relaxed);
-                Poll::Ready(Ok(Progress::More))
+                Poll::Ready(Ok(StepResult::More))
             }
         }
     }
@@ -286,8 +286,8 @@ impl Future for ConnectionIo {
         for _ in 0..steps {
             match self.step(cx) {
                 Poll::Pending => return Poll::Pending,
-                Poll::Ready(Ok(Progress::More)) => {}
-                Poll::Ready(Ok(Progress::Closed)) => return Poll::Ready(()),
+                Poll::Ready(Ok(StepResult::More)) => {}
+                Poll::Ready(Ok(StepResult::Closed)) => return Poll::Ready(()),
                 Poll::Ready(Err(error)) => {
                     tracing::debug!(client = %self.connection.address(), %error, "a client connection has failed");
                     return Poll::Ready(());

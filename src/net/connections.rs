@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use parking_lot::Mutex;
 
 use crate::database::auth::{Identities, Identity};
-use crate::database::pipeline::{ClientConnection, ClientPortKind, ConnectionPhase, ReceiveRules, ServerStatistics};
+use crate::database::pipeline::{ClientConnection, ClientPortKind, ConnectionPhase, ReceiveConfig, ServerStatistics};
 use crate::wire::id_table::IdTable;
 use crate::wire::ids::ConnectionId;
 
@@ -24,7 +24,7 @@ pub struct ConnectionLimits {
     /// `globalOutstandingLimit`: with more requests in process, the server reads only connections that have none in process.
     pub outstanding_max: i64,
     /// Rules for a request that arrives: large requests, early checks.
-    pub receive: ReceiveRules,
+    pub receive: ReceiveConfig,
     /// `unreadAnswersMaxBytes`: bytes of answers that all clients together may leave unread.
     pub unread_bytes_max: usize,
     /// `zookeeper.nio.sessionlessCnxnTimeout`, ms: a connection that has not asked for a session by then is closed.
@@ -45,7 +45,7 @@ pub(super) const UNSENT_BYTES_MAX: usize = 1 << 20;
 /// All client connections of a server.
 #[derive(Debug, Default)]
 pub struct Connections {
-    table: Mutex<Table>,
+    table: Mutex<ConnectionTable>,
     next_id: AtomicU64,
     /// Connections refused because a limit was reached.
     pub rejected: AtomicU64,
@@ -62,7 +62,7 @@ pub struct Connections {
 }
 
 #[derive(Debug, Default)]
-struct Table {
+struct ConnectionTable {
     connections: IdTable<Arc<ClientConnection>>,
     /// Connections that may not have asked for a session yet, the oldest first, with the time they were accepted, ms.
     newcomers: VecDeque<(u64, ConnectionId)>,
@@ -144,7 +144,7 @@ impl Connections {
     /// checked once, because one that has asked for a session never goes back to the state before.
     pub fn expire_sessionless(&self, limits: &ConnectionLimits, steady_ms: u64) {
         let overdue: Vec<_> = {
-            let Table { connections, newcomers, .. } = &mut *self.table.lock();
+            let ConnectionTable { connections, newcomers, .. } = &mut *self.table.lock();
             let is_old = |(since, _): &(u64, _)| steady_ms.saturating_sub(*since) > limits.sessionless_ms;
             let old = newcomers.iter().take_while(|newcomer| is_old(newcomer)).count();
             let overdue = newcomers.drain(..old).filter_map(|(_, id)| connections.get(id).cloned()).collect();
@@ -174,7 +174,7 @@ impl Connections {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::database::pipeline::{EarlyRefusalRules, LargeRequestRules};
+    use crate::database::pipeline::{EarlyRefusalConfig, LargeRequestConfig};
     use crate::wire::ids::Now;
 
     const LIMITS: ConnectionLimits = ConnectionLimits {
@@ -182,9 +182,9 @@ mod tests {
         per_address_max: 0,
         total_max: 0,
         outstanding_max: 1000,
-        receive: ReceiveRules {
-            large: LargeRequestRules { threshold: None, bytes_max: 0 },
-            early: EarlyRefusalRules::NONE,
+        receive: ReceiveConfig {
+            large: LargeRequestConfig { threshold: None, bytes_max: 0 },
+            early: EarlyRefusalConfig::NONE,
         },
         unread_bytes_max: usize::MAX,
         sessionless_ms: 10_000,

@@ -56,10 +56,10 @@ pub struct ElectionPortConfig {
 /// The election port of a running server.
 #[derive(Clone)]
 pub struct ElectionPort {
-    shared: Arc<Shared>,
+    shared: Arc<ElectionShared>,
 }
 
-struct Shared {
+struct ElectionShared {
     config: ElectionPortConfig,
     /// Where this server listens.
     listen_addresses: watch::Sender<Vec<String>>,
@@ -103,7 +103,7 @@ impl ElectionPort {
         let count = listen_at.len();
         let (listen_addresses, wanted) = watch::channel(listen_at);
         let (runtime, servers) = (Handle::current(), Mutex::default());
-        let shared = Arc::new(Shared { config, listen_addresses, addresses, inputs, runtime, servers });
+        let shared = Arc::new(ElectionShared { config, listen_addresses, addresses, inputs, runtime, servers });
         let (report, mut results) = mpsc::unbounded_channel();
         let listener = Arc::clone(&shared);
         let serve = move |address| accept(Arc::clone(&listener), address, report.clone());
@@ -192,7 +192,7 @@ async fn bind(address: &str, tries: Option<u32>, report: &BindReport) -> TcpList
     std::future::pending().await
 }
 
-async fn accept(shared: Arc<Shared>, address: String, report: BindReport) {
+async fn accept(shared: Arc<ElectionShared>, address: String, report: BindReport) {
     let listener = bind(&address, shared.config.bind_tries, &report).await;
     let _port_is_open = report.send(Ok(()));
     tracing::info!(address, "listening for elections");
@@ -217,7 +217,7 @@ async fn accept(shared: Arc<Shared>, address: String, report: BindReport) {
     }
 }
 
-impl Shared {
+impl ElectionShared {
     /// Another server has connected. If its id is larger than this server's, the connection is kept. Otherwise this server
     /// closes it and connects itself.
     async fn receive(self: &Arc<Self>, socket: TcpStream) -> io::Result<()> {

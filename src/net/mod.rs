@@ -25,8 +25,8 @@ pub(crate) use descriptors::{DescriptorReserve, PortKind};
 pub use election::{ElectionPort, ElectionPortConfig};
 pub use ensemble_addresses::EnsembleAddresses;
 pub use quorum::{QuorumPort, QuorumPortConfig};
-pub use quorum_sasl::{QuorumSasl, QuorumSaslRules, ShownLogin};
-pub use throttle::{ConnectionThrottleRules, RequestThrottleRules, Throttles};
+pub use quorum_sasl::{QuorumLoginConfig, QuorumSasl, ShownLogin};
+pub use throttle::{ConnectionThrottleConfig, RequestThrottleConfig, Throttles};
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

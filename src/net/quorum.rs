@@ -119,7 +119,7 @@ impl QuorumPort {
     ) -> Self {
         let (listen_addresses, wanted) = watch::channel(Vec::new());
         let learners: Arc<Learners> = Arc::default();
-        let acceptor = learners::Acceptor {
+        let acceptor = learners::LearnerAcceptor {
             config: config.clone(),
             addresses: Arc::clone(&addresses),
             database: Arc::clone(&database),
@@ -211,8 +211,8 @@ impl QuorumPort {
         self.learners.links.lock().remove(&link);
     }
 
-    /// Sends the queued bytes to all learners, for at most `patience`, and closes all connections and the port.
-    pub async fn flush_and_close(&mut self, patience: Duration) {
+    /// Sends the queued bytes to all learners, for at most `time_limit`, and closes all connections and the port.
+    pub async fn flush_and_close(&mut self, time_limit: Duration) {
         self.listen_addresses.send_replace(Vec::new());
         self.leader = None;
         let links = std::mem::take(&mut *self.learners.links.lock());
@@ -222,7 +222,7 @@ impl QuorumPort {
                 link.queue.closed().await;
             }
         };
-        let _timed_out = timeout(patience, all_sent).await;
+        let _timed_out = timeout(time_limit, all_sent).await;
     }
 
     /// Connects to a leader or observer master. Closes the connection to the one before.

@@ -26,7 +26,7 @@ use crate::wire::kerberos::{Krb5Conf, Principal, PrincipalError};
 
 /// Which logins this server accepts, and how it logs in itself.
 #[derive(Debug)]
-pub struct QuorumSaslRules {
+pub struct QuorumLoginConfig {
     /// How other servers may log in.
     pub accepted: SaslLogins,
     /// `quorum.auth.serverRequireSasl`: refuse servers without a valid login.
@@ -61,11 +61,11 @@ impl fmt::Debug for ShownLogin {
 
 /// Authenticates connections between servers. Does nothing without `quorum.auth.enableSasl`, which is the default.
 #[derive(Clone, Debug, Default)]
-pub struct QuorumSasl(Option<Arc<Shared>>);
+pub struct QuorumSasl(Option<Arc<SaslShared>>);
 
 #[derive(Debug)]
-struct Shared {
-    rules: QuorumSaslRules,
+struct SaslShared {
+    rules: QuorumLoginConfig,
     /// How many logins have begun. The random parts of each come from its number.
     logins: AtomicU64,
 }
@@ -73,8 +73,8 @@ struct Shared {
 impl QuorumSasl {
     /// With `quorum.auth.enableSasl=true`.
     #[must_use]
-    pub fn new(rules: QuorumSaslRules) -> Self {
-        Self(Some(Arc::new(Shared { rules, logins: AtomicU64::new(0) })))
+    pub fn new(rules: QuorumLoginConfig) -> Self {
+        Self(Some(Arc::new(SaslShared { rules, logins: AtomicU64::new(0) })))
     }
 
     /// Whether servers without a valid login are refused.
@@ -86,15 +86,15 @@ impl QuorumSasl {
     /// returns the bytes read so far: they belong to the protocol that follows.
     ///
     /// # Errors
-    /// When a login is required, and the other server has no valid one within `patience`.
+    /// When a login is required, and the other server has no valid one within `time_limit`.
     pub(super) async fn accept(
         &self,
         stream: &mut Stream,
         members: &EnsembleAddresses,
-        patience: Duration,
+        time_limit: Duration,
     ) -> io::Result<Vec<u8>> {
         let Some(shared) = &self.0 else { return Ok(Vec::new()) };
-        let Err(failure) = with_timeout(patience, shared.check_login(stream, members)).await else {
+        let Err(failure) = with_timeout(time_limit, shared.check_login(stream, members)).await else {
             return Ok(Vec::new());
         };
         let from = stream.peer_address().ok().map(tracing::field::display);
@@ -116,8 +116,8 @@ impl QuorumSasl {
                 }
                 Err(failure.into())
             }
-            Failure::NoLogin(received) => Ok(received),
-            Failure::Disconnected(_) => Ok(Vec::new()),
+            QuorumLoginError::NoLogin(received) => Ok(received),
+            QuorumLoginError::Disconnected(_) => Ok(Vec::new()),
             failure => {
                 match &shared.rules.accepted.mechanism {
                     SaslMechanism::DigestMd5(_) => tracing::warn!(
@@ -142,21 +142,21 @@ impl QuorumSasl {
     /// Logs in at a server that this one has connected to. `addresses`, `host:port` each, are those of that server.
     ///
     /// # Errors
-    /// When the other server does not accept the login within `patience`, or does not prove who it is.
+    /// When the other server does not accept the login within `time_limit`, or does not prove who it is.
     pub(super) async fn authenticate_to(
         &self,
         stream: &mut Stream,
         addresses: &[String],
-        patience: Duration,
+        time_limit: Duration,
     ) -> io::Result<()> {
         let Some(shared) = &self.0 else { return Ok(()) };
         let Some(own) = &shared.rules.own else { return Ok(()) };
         let to = stream.peer_address().ok().map(tracing::field::display);
-        with_timeout(patience, shared.log_in(own, stream, addresses)).await.map_err(|failure| {
+        with_timeout(time_limit, shared.log_in(own, stream, addresses)).await.map_err(|failure| {
             match (&failure, own) {
                 // The other server has refused this server's certificate. That is in the log already.
-                (Failure::Io(error), _) if is_refusal(error) => {}
-                (Failure::Io(error), _) => tracing::warn!(
+                (QuorumLoginError::Io(error), _) if is_refusal(error) => {}
+                (QuorumLoginError::Io(error), _) => tracing::warn!(
                     to,
                     %error,
                     "the connection to another server has ended while this server was logging in; trying again. The log of the \
@@ -181,18 +181,18 @@ impl QuorumSasl {
     }
 }
 
-impl Shared {
+impl SaslShared {
     /// The side that was connected to: sends challenges until the login has succeeded or failed.
-    async fn check_login(&self, stream: &mut Stream, members: &EnsembleAddresses) -> Result<(), Failure> {
+    async fn check_login(&self, stream: &mut Stream, members: &EnsembleAddresses) -> Result<(), QuorumLoginError> {
         let mut first = [0; AUTH_MAGIC.len()];
         if let Err(error) = stream.read_exact(&mut first).await {
             // On the election port this is normal: a server with a smaller id connects only to be called back.
-            return Err(Failure::Disconnected(error));
+            return Err(QuorumLoginError::Disconnected(error));
         }
         if first != AUTH_MAGIC {
-            return Err(Failure::NoLogin(first.to_vec()));
+            return Err(QuorumLoginError::NoLogin(first.to_vec()));
         }
-        let mut token = read_packet(stream, &first).await?.1.ok_or(Failure::NoToken)?;
+        let mut token = read_packet(stream, &first).await?.1.ok_or(QuorumLoginError::NoToken)?;
         let (mut exchange, number) = (LoginExchange::default(), self.next_number());
         loop {
             let moment = LoginMoment { wall_ms: now_ms(), number };
@@ -200,7 +200,7 @@ impl Shared {
             let result = match step {
                 Ok(LoginStep::Challenge(challenge)) => {
                     write_packet(stream, AuthStatus::InProgress, Some(&challenge)).await?;
-                    token = read_packet(stream, &[]).await?.1.ok_or(Failure::NoToken)?;
+                    token = read_packet(stream, &[]).await?.1.ok_or(QuorumLoginError::NoToken)?;
                     continue;
                 }
                 Ok(LoginStep::Done { user, acts_as, token }) => check_user(&user, &acts_as, members).map(|()| token),
@@ -217,7 +217,12 @@ impl Shared {
     }
 
     /// The side that has connected.
-    async fn log_in(&self, own: &ShownLogin, stream: &mut Stream, addresses: &[String]) -> Result<(), Failure> {
+    async fn log_in(
+        &self,
+        own: &ShownLogin,
+        stream: &mut Stream,
+        addresses: &[String],
+    ) -> Result<(), QuorumLoginError> {
         match own {
             ShownLogin::Password(own) => self.show_password(own, stream).await,
             ShownLogin::Ticket { login, conf, service } => {
@@ -230,20 +235,20 @@ impl Shared {
                 write_packet(stream, AuthStatus::InProgress, Some(&answer)).await?;
                 match read_packet(stream, &[]).await?.0 {
                     AuthStatus::Success => Ok(()),
-                    AuthStatus::InProgress | AuthStatus::Error => Err(Failure::Refused),
+                    AuthStatus::InProgress | AuthStatus::Error => Err(QuorumLoginError::Refused),
                 }
             }
         }
     }
 
-    async fn show_password(&self, own: &Credentials, stream: &mut Stream) -> Result<(), Failure> {
+    async fn show_password(&self, own: &Credentials, stream: &mut Stream) -> Result<(), QuorumLoginError> {
         let challenge = exchange(stream, b"").await?;
         let nonce = self.rules.accepted.nonces.nonce(self.next_number());
         let (response, expected) = respond_to_challenge(SaslService::SERVERS, own, &challenge, &nonce)?;
         write_packet(stream, AuthStatus::InProgress, Some(&response)).await?;
         match read_packet(stream, &[]).await? {
-            (AuthStatus::Success, token) => Ok(expected.accept(&token.ok_or(Failure::NoToken)?)?),
-            (AuthStatus::InProgress | AuthStatus::Error, _) => Err(Failure::Refused),
+            (AuthStatus::Success, token) => Ok(expected.accept(&token.ok_or(QuorumLoginError::NoToken)?)?),
+            (AuthStatus::InProgress | AuthStatus::Error, _) => Err(QuorumLoginError::Refused),
         }
     }
 
@@ -254,12 +259,12 @@ impl Shared {
 
 /// Whether this user is a server of the ensemble. With passwords, each that is known belongs to one. With Kerberos, every user of
 /// the realm gets a ticket, so the name must be `service/host`, with the host of a server.
-fn check_user(user: &SaslUser, acts_as: &str, members: &EnsembleAddresses) -> Result<(), Failure> {
+fn check_user(user: &SaslUser, acts_as: &str, members: &EnsembleAddresses) -> Result<(), QuorumLoginError> {
     match user {
         SaslUser::Name(name) if name == acts_as => Ok(()),
         SaslUser::Principal(principal) if principal.to_string() == acts_as => match principal.components() {
             [_, host] if members.hosts().iter().any(|known| known.eq_ignore_ascii_case(host)) => Ok(()),
-            _ => Err(Failure::NotAMember(acts_as.to_owned())),
+            _ => Err(QuorumLoginError::NotAMember(acts_as.to_owned())),
         },
         SaslUser::Name(_) | SaslUser::Principal(_) => Err(SaslError::Authorization.into()),
     }
@@ -280,7 +285,7 @@ fn service_at(service: &str, addresses: &[String], conf: &Krb5Conf) -> Result<Pr
 
 /// Why a login between two servers has failed.
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+enum QuorumLoginError {
     /// The other server has sent these bytes instead of a login.
     #[error("it has not logged in")]
     NoLogin(Vec<u8>),
@@ -304,30 +309,33 @@ enum Failure {
     Io(#[from] io::Error),
 }
 
-impl From<Failure> for io::Error {
-    fn from(failure: Failure) -> Self {
+impl From<QuorumLoginError> for io::Error {
+    fn from(failure: QuorumLoginError) -> Self {
         match failure {
-            Failure::Io(error) | Failure::Disconnected(error) => error,
+            QuorumLoginError::Io(error) | QuorumLoginError::Disconnected(error) => error,
             failure => Self::new(io::ErrorKind::PermissionDenied, failure.to_string()),
         }
     }
 }
 
-async fn with_timeout<T>(patience: Duration, login: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    timeout(patience, login).await.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
+async fn with_timeout<T>(
+    time_limit: Duration,
+    login: impl Future<Output = Result<T, QuorumLoginError>>,
+) -> Result<T, QuorumLoginError> {
+    timeout(time_limit, login).await.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
 }
 
 /// Sends a token, and returns the next one of the other server.
-async fn exchange(stream: &mut Stream, token: &[u8]) -> Result<Vec<u8>, Failure> {
+async fn exchange(stream: &mut Stream, token: &[u8]) -> Result<Vec<u8>, QuorumLoginError> {
     write_packet(stream, AuthStatus::InProgress, Some(token)).await?;
     match read_packet(stream, &[]).await? {
-        (AuthStatus::InProgress, token) => token.ok_or(Failure::NoToken),
-        (AuthStatus::Success | AuthStatus::Error, _) => Err(Failure::Refused),
+        (AuthStatus::InProgress, token) => token.ok_or(QuorumLoginError::NoToken),
+        (AuthStatus::Success | AuthStatus::Error, _) => Err(QuorumLoginError::Refused),
     }
 }
 
 /// Reads one packet, whose first bytes `first` have been read already. What follows the packet stays in the socket.
-async fn read_packet(stream: &mut Stream, first: &[u8]) -> Result<(AuthStatus, Option<Vec<u8>>), Failure> {
+async fn read_packet(stream: &mut Stream, first: &[u8]) -> Result<(AuthStatus, Option<Vec<u8>>), QuorumLoginError> {
     let mut head = [0; AUTH_HEAD_BYTES];
     let (known, rest) = head.split_at_mut(first.len());
     known.copy_from_slice(first);

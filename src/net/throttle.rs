@@ -11,9 +11,9 @@ use std::task::Waker;
 
 use parking_lot::Mutex;
 
-pub use self::requests::RequestThrottleRules;
+pub use self::requests::RequestThrottleConfig;
 pub(super) use self::requests::Stall;
-pub use self::sessions::ConnectionThrottleRules;
+pub use self::sessions::ConnectionThrottleConfig;
 use self::sessions::TokenBucket;
 use crate::database::pipeline::ServerStatistics;
 use crate::metrics::{BasicSummary, Counter, Metrics};
@@ -23,7 +23,7 @@ use crate::wire::ids::SessionId;
 #[derive(Debug)]
 pub struct Throttles {
     bucket: Mutex<TokenBucket>,
-    pub(super) requests: RequestThrottleRules,
+    pub(super) requests: RequestThrottleConfig,
     statistics: Arc<ServerStatistics>,
     pub(super) metrics: Arc<Metrics>,
     /// Connections whose requests wait, in the order in which they began to wait.
@@ -37,8 +37,8 @@ impl Throttles {
     /// The bucket for new sessions is full at first.
     #[must_use]
     pub fn new(
-        connections: ConnectionThrottleRules,
-        requests: RequestThrottleRules,
+        connections: ConnectionThrottleConfig,
+        requests: RequestThrottleConfig,
         statistics: Arc<ServerStatistics>,
         metrics: Arc<Metrics>,
     ) -> Self {

@@ -37,19 +37,19 @@ const ROUNDS_OVER_TCP: [(Protocol, Duration); 2] =
 pub(super) async fn ask(kdcs: &[KdcAddress], request: &[u8], preferred: Protocol) -> Result<Vec<u8>, String> {
     let rounds = if preferred == Protocol::Udp { &ROUNDS[..] } else { &ROUNDS_OVER_TCP };
     let mut failures = String::new();
-    for &(protocol, patience) in rounds {
+    for &(protocol, time_limit) in rounds {
         for kdc in kdcs {
             let protocol = if kdc.only_tcp { Protocol::Tcp } else { protocol };
             let answer = async {
                 match protocol {
                     Protocol::Udp => ask_over_udp(&kdc.address, request).await,
-                    Protocol::Tcp => ask_over_tcp(&kdc.address, request, patience).await,
+                    Protocol::Tcp => ask_over_tcp(&kdc.address, request, time_limit).await,
                 }
             };
-            let failure = match timeout(patience, answer).await {
+            let failure = match timeout(time_limit, answer).await {
                 Ok(Ok(answer)) => return Ok(answer),
                 Ok(Err(error)) => error.to_string(),
-                Err(_) => format!("no answer within {} s", patience.as_secs()),
+                Err(_) => format!("no answer within {} s", time_limit.as_secs()),
             };
             let separator = if failures.is_empty() { "" } else { "; " };
             let protocol = if protocol == Protocol::Udp { "UDP" } else { "TCP" };
@@ -77,8 +77,8 @@ async fn ask_over_udp(address: &str, request: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 /// Each message comes after its length in 32 bits.
-async fn ask_over_tcp(address: &str, request: &[u8], patience: Duration) -> io::Result<Vec<u8>> {
-    let mut stream = connect(&[address.to_owned()], patience).await?;
+async fn ask_over_tcp(address: &str, request: &[u8], time_limit: Duration) -> io::Result<Vec<u8>> {
+    let mut stream = connect(&[address.to_owned()], time_limit).await?;
     let length = u32::try_from(request.len()).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_be_bytes(), request].concat()).await?;
     let length = stream.read_u32().await? as usize;

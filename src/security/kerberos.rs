@@ -15,7 +15,7 @@ use super::random::secret_bytes;
 use crate::config::decode;
 use crate::wire::kerberos::{
     CREDENTIAL_CACHE_BYTES_MAX, ConfFile, CredentialCache, EncryptionKey, Include, Initiator, KEYTAB_BYTES_MAX,
-    KdcError, Keytab, Krb5Conf, Krb5ConfError, Login, LoginStep, Principal, Proof, ServiceTicket, TicketRequest,
+    KdcError, KdcStep, Keytab, KeytabLogin, Krb5Conf, Krb5ConfError, Principal, Proof, ServiceTicket, TicketRequest,
     Wanted, is_included_name,
 };
 
@@ -238,13 +238,13 @@ impl KerberosLogin {
             service: Principal::ticket_granting(client.realm(), client.realm()),
             reason: Box::new(reason),
         };
-        let started = Login::start(client.clone(), keys, &self.conf, now_ms(), random()?);
+        let started = KeytabLogin::start(client.clone(), keys, &self.conf, now_ms(), random()?);
         let (mut request, mut login) = started.map_err(refused)?;
         loop {
             let answer = self.ask(client.realm(), &request, |answer| login.on_answer(answer)).await?;
             match answer.map_err(refused)? {
-                LoginStep::Send(next) => request = next,
-                LoginStep::Done(ticket) => return Ok(*ticket),
+                KdcStep::Send(next) => request = next,
+                KdcStep::Done(ticket) => return Ok(*ticket),
             }
         }
     }

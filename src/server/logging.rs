@@ -11,7 +11,7 @@ use tracing_subscriber::{EnvFilter, Layer};
 use crate::server::recent_events::{RecentEvents, is_kept};
 
 #[derive(Debug, Args)]
-pub(crate) struct LogArgs {
+pub(crate) struct LoggingArgs {
     /// Format of log lines.
     #[arg(long, value_enum, default_value_t = LogFormat::Text, global = true)]
     log_format: LogFormat,
@@ -31,7 +31,7 @@ enum LogFormat {
 ///
 /// # Errors
 /// When the filter is invalid.
-pub(crate) fn start(args: &LogArgs) -> anyhow::Result<()> {
+pub(crate) fn start(args: &LoggingArgs) -> anyhow::Result<()> {
     let filter = match std::env::var("RUST_LOG") {
         Ok(filter) if !filter.is_empty() => EnvFilter::try_new(filter)?,
         _ => EnvFilter::try_new(&args.log_level)?,

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::node::{Server, ServerError, ServiceManager, Settings};
+use super::node::{Server, ServerError, ServerSettings, ServiceManager};
 use crate::config::Config;
 use crate::database::pipeline::audit_server;
 use crate::terminal::signals::{self, HangUp, Signals, StartupSignals};
@@ -25,7 +25,7 @@ pub(crate) fn run(own_session: bool, configure: impl FnOnce() -> anyhow::Result<
         // This fails if the process already leads a process group. Then there is no terminal that it could lose.
         let _has_one = rustix::process::setsid();
     }
-    let settings = match configure().and_then(|config| Ok(Settings::from_config(&config)?)) {
+    let settings = match configure().and_then(|config| Ok(ServerSettings::from_config(&config)?)) {
         Ok(settings) => settings,
         Err(error) => {
             report_error(&error);
@@ -68,7 +68,7 @@ fn take_small_pages() {
 }
 
 /// Runs the server. Until it serves, `early` handles signals.
-fn serve(settings: &Settings, early: StartupSignals, hang_up: HangUp) -> Result<(), ServerError> {
+fn serve(settings: &ServerSettings, early: StartupSignals, hang_up: HangUp) -> Result<(), ServerError> {
     let runtime = signals::runtime()?;
     let service_manager = ServiceManager::from_environment();
     let server = Server::start(settings).inspect_err(|_| {

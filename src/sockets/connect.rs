@@ -22,14 +22,14 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 /// Tries the addresses, `host:port` each, side by side and returns the first connection. Earlier addresses have a head start.
 ///
 /// # Errors
-/// The error of the last address that failed, or a timeout after `patience`.
-pub(crate) async fn connect(addresses: &[String], patience: Duration) -> io::Result<TcpStream> {
-    let lookup_max = LOOKUP_MAX.min(patience / 2);
-    connect_with(move |address| resolve(address, lookup_max), addresses, patience).await
+/// The error of the last address that failed, or a timeout after `time_limit`.
+pub(crate) async fn connect(addresses: &[String], time_limit: Duration) -> io::Result<TcpStream> {
+    let lookup_max = LOOKUP_MAX.min(time_limit / 2);
+    connect_with(move |address| resolve(address, lookup_max), addresses, time_limit).await
 }
 
 /// Like [`connect`], with `resolve` in place of the name service.
-async fn connect_with<R, F>(resolve: R, addresses: &[String], patience: Duration) -> io::Result<TcpStream>
+async fn connect_with<R, F>(resolve: R, addresses: &[String], time_limit: Duration) -> io::Result<TcpStream>
 where
     R: Fn(String) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'static,
@@ -44,7 +44,7 @@ where
             let mut resolved = resolve(address.clone()).await?;
             loop {
                 tokio::select! {
-                    connected = connect_to_one(resolved.clone(), patience) => return connected,
+                    connected = connect_to_one(resolved.clone(), time_limit) => return connected,
                     new = new_addresses(&resolve, &address, &resolved) => resolved = new,
                 }
             }
@@ -64,12 +64,12 @@ where
                 Some(Err(error)) => failure = error,
                 None => return Err(failure),
             }
-            // If one address refuses, its server may be starting and is tried again soon. So do not spend all of `patience` on
+            // If one address refuses, its server may be starting and is tried again soon. So do not spend all of `time_limit` on
             // an address that does not answer at all.
             until = until.or_else(|| Some(Instant::now() + OTHERS_MAX));
         }
     };
-    let stream = timeout(patience, first).await??;
+    let stream = timeout(time_limit, first).await??;
     stream.set_nodelay(true)?;
     Ok(stream)
 }
@@ -88,12 +88,12 @@ where
     }
 }
 
-/// Tries the addresses of one name in turn. Each gets an equal share of `patience`.
-async fn connect_to_one(resolved: Vec<SocketAddr>, patience: Duration) -> io::Result<TcpStream> {
-    let patience = patience / u32::try_from(resolved.len().max(1)).unwrap_or(u32::MAX);
+/// Tries the addresses of one name in turn. Each gets an equal share of `time_limit`.
+async fn connect_to_one(resolved: Vec<SocketAddr>, time_limit: Duration) -> io::Result<TcpStream> {
+    let time_limit = time_limit / u32::try_from(resolved.len().max(1)).unwrap_or(u32::MAX);
     let mut failure = no_address();
     for address in resolved {
-        match timeout(patience, TcpStream::connect(address)).await {
+        match timeout(time_limit, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => failure = error,
             Err(late) => failure = late.into(),
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
     use crate::sockets::listen::tests::free_address;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     async fn listener() -> (TcpListener, SocketAddr) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");
@@ -137,7 +137,7 @@ mod tests {
                 async move { found.ok_or_else(no_address) }
             };
             let addresses: Vec<_> = addresses.iter().map(|&address| address.to_owned()).collect();
-            connect_with(resolve, &addresses, PATIENCE).await?.peer_addr()
+            connect_with(resolve, &addresses, TIMEOUT).await?.peer_addr()
         }
     }
 

@@ -19,8 +19,8 @@ const CACHED_NAMES_MAX: usize = 1024;
 /// What is known of each name.
 static CACHE: NameCache = NameCache(Mutex::new(BTreeMap::new()));
 
-/// Resolves `host:port`. If the name was resolved before, waits for at most `patience` and then uses those addresses.
-pub(crate) async fn resolve(address: String, patience: Duration) -> io::Result<Vec<SocketAddr>> {
+/// Resolves `host:port`. If the name was resolved before, waits for at most `time_limit` and then uses those addresses.
+pub(crate) async fn resolve(address: String, time_limit: Duration) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = address.parse() {
         return Ok(vec![address]);
     }
@@ -30,7 +30,7 @@ pub(crate) async fn resolve(address: String, patience: Duration) -> io::Result<V
         // An IPv6 address with its interface, as in `fe80::1%eth0`. It is not cached: the cache would lose the interface.
         return lookup_host((host.trim_matches(['[', ']']), port)).await.map(Iterator::collect);
     }
-    let found = CACHE.resolve(look_up(host.to_owned()), host, patience).await;
+    let found = CACHE.resolve(look_up(host.to_owned()), host, time_limit).await;
     let hosts = found.map_err(|error| io::Error::new(error.kind(), format!("cannot resolve {address}: {error}")))?;
     Ok(hosts.into_iter().map(|host| SocketAddr::new(host, port)).collect())
 }
@@ -64,14 +64,14 @@ impl NameCache {
         &'static self,
         look_up: impl Future<Output = io::Result<Vec<IpAddr>>> + Send + 'static,
         host: &str,
-        patience: Duration,
+        time_limit: Duration,
     ) -> io::Result<Vec<IpAddr>> {
         let cached = self.0.lock().get(host).map(|cached| cached.addresses.clone());
         let name = host.to_owned();
         // The lookup goes on in its own task: an answer that comes too late for this call is cached for the next one.
         let lookup = tokio::spawn(async move { look_up.await.inspect(|found| self.insert(name, found)) });
         let Some(cached) = cached else { return lookup.await.map_err(io::Error::other)? };
-        let found = timeout(patience, lookup).await.map_err(io::Error::from);
+        let found = timeout(time_limit, lookup).await.map_err(io::Error::from);
         found.and_then(|found| found.map_err(io::Error::other)?).or_else(|error| {
             let mut names = self.0.lock();
             let was_failing = names.get_mut(host).is_some_and(|name| std::mem::replace(&mut name.is_failing, true));

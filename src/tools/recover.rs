@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 
 use super::moment_args::show_time;
-use super::restore::{Existing, Target, TargetArgs, load_database, read_history, write_to_all};
+use super::restore::{Existing, RestoreTarget, TargetArgs, load_database, read_history, write_to_all};
 use super::watched_disk::watch_disk;
 use crate::database::storage::epochs::{EpochFile, read_epoch};
 use crate::database::storage::last_logged::read_last_logged;
@@ -40,7 +40,7 @@ pub(crate) struct RecoverArgs {
 
 /// What one directory has.
 struct Survivor {
-    target: Target,
+    target: RestoreTarget,
     /// The epoch that the member has joined, and its last txn: whoever has more is newer, as in an election.
     history: (Epoch, Zxid),
     last_time_ms: Option<i64>,
@@ -52,7 +52,7 @@ struct Survivor {
 }
 
 impl Survivor {
-    fn find(target: Target) -> anyhow::Result<Self> {
+    fn find(target: RestoreTarget) -> anyhow::Result<Self> {
         let disk = ReadOnlyDisk::open(&Directories { autocreate: false, ..target.directories.clone() })?;
         let newest_snapshot = list_snapshots(&disk)?.first().map(|file| file.zxid);
         let newest_snapshot = newest_snapshot.context("there is no snapshot")?;

@@ -44,7 +44,7 @@ pub(crate) struct StatusArgs {
 /// The server that is asked if no other is named.
 const LOCAL_SERVER: &str = "localhost:2181";
 /// How long the server may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) fn run(args: &StatusArgs) -> ExitCode {
     if !args.targets.is_empty() || args.json || args.watch || args.wait.is_some() {
@@ -113,9 +113,9 @@ fn client_port_of(config: &Config) -> anyhow::Result<Endpoint> {
 
 /// The TLS settings for asking the server that `file` and the settings `own` configure. The stores that the settings `client`
 /// name come first. For the rest the server's own stores are used, but its key is not shown to a server that asks for none.
-pub(crate) fn tls_for_status(file: &Path, mut own: Settings, client: Settings) -> anyhow::Result<Tls> {
+pub(crate) fn tls_for_status(file: &Path, mut own: Overrides, client: Overrides) -> anyhow::Result<Tls> {
     let is_tls = |(key, _): &(String, String)| key.strip_prefix("zookeeper.").unwrap_or(key).starts_with("ssl.");
-    let client: Settings = client.into_iter().filter(is_tls).collect();
+    let client: Overrides = client.into_iter().filter(is_tls).collect();
     let shown = Config::parse_embedded(&client)?.tls.client;
     let (shows_key, trusts) = (shown.key_store.location.is_some(), shown.trust_store.location.is_some());
     own.extend(client);
@@ -137,7 +137,7 @@ pub(crate) fn tls_for_status(file: &Path, mut own: Settings, client: Settings) -
 }
 
 /// Pairs of key and value.
-type Settings = Vec<(String, String)>;
+type Overrides = Vec<(String, String)>;
 
 fn secure_port_of(config: &Config) -> anyhow::Result<Endpoint> {
     let port = config.tls.client_port.context("the configuration file names no client port")?;
@@ -153,7 +153,7 @@ fn here(host: &Option<String>) -> String {
 /// Asks a server for its mode. Returns the line `Mode: …`, or `None` if the answer has none.
 pub(crate) fn ask_mode(server: &Endpoint) -> anyhow::Result<Option<String>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let answer = runtime.block_on(four_letter_word(server, b"srvr", PATIENCE));
+    let answer = runtime.block_on(four_letter_word(server, b"srvr", TIMEOUT));
     let answer = answer.with_context(|| format!("ask {server} for its mode"))?;
     Ok(answer.lines().find(|line| line.starts_with("Mode")).map(str::to_owned))
 }

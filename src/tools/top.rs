@@ -37,10 +37,10 @@ pub(crate) struct TopArgs {
 }
 
 /// A list of the answer: its name, its title, and its columns by name and title.
-type List = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
+type TopSection = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
 
 const CLIENT: &[(&str, &str)] = &[("address", "CLIENT"), ("session", "SESSION"), ("user", "USER")];
-const LISTS: [List; 9] = [
+const LISTS: [TopSection; 9] = [
     ("clients", "Busiest clients", &[("requests", "REQUESTS/S"), ("latency_ms", "LATENCY MS")]),
     ("paths", "Busiest paths", &[("path", "PATH"), ("requests", "REQUESTS/S"), ("bytes", "BYTES/S")]),
     ("prefixes", "Busiest subtrees", &[("path", "PATH"), ("requests", "REQUESTS/S"), ("bytes", "BYTES/S")]),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use zkd::database::auth::AuthRules;
+use zkd::database::auth::AuthConfig;
 use zkd::database::pipeline::DatabaseBuilder;
 use zkd::database::storage::snapshot_body::{
     BodyProgress, SnapshotBodyReader, SnapshotSink, put_acl, put_count, put_session, put_terminator, put_znode,
@@ -53,7 +53,7 @@ impl Body {
 
     /// The records that zkd sends for a loaded database.
     pub(crate) fn of(load: DatabaseBuilder) -> Self {
-        let mut database = load.finish(Arc::new(AuthRules::default()));
+        let mut database = load.finish(Arc::new(AuthConfig::default()));
         let mut bytes = Vec::new();
         let walk = database.begin_snapshot(&mut bytes).expect("no other snapshot is being written");
         while database.continue_snapshot(walk, 100, &mut bytes) != WalkProgress::Done {}

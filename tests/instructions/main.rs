@@ -19,8 +19,8 @@ use std::hint::black_box;
 use std::process::ExitCode;
 
 use bytes::Bytes;
-use support::standalone::{Client, NO_LIMIT, Server, create, get, prepare_rules};
-use zkd::database::auth::AuthRules;
+use support::standalone::{Client, NO_LIMIT, Server, create, get, prepare_config};
+use zkd::database::auth::AuthConfig;
 use zkd::database::pipeline::{FrameArrival, Prepared, Requester, TxnPreparer};
 use zkd::database::storage::txn_log::put_record;
 use zkd::replication::peer::Input;
@@ -174,7 +174,7 @@ fn prepare(times: u64) {
 
 fn preparing(server: &Server) -> TxnPreparer {
     let database = server.database.read();
-    let rules = prepare_rules(AuthRules::default().into());
+    let rules = prepare_config(AuthConfig::default().into());
     TxnPreparer::new(rules, database.tree(), database.last_zxid())
 }
 

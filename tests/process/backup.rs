@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use zkd::database::auth::AuthRules;
+use zkd::database::auth::AuthConfig;
 use zkd::database::storage::Disk;
 use zkd::database::tree::TreeOptions;
 use zkd::disk::{Directories, ReadOnlyDisk, load_database_until};
@@ -20,7 +20,7 @@ use zkd::tools::backup::store::Location;
 use zkd::tools::offline::Moment;
 use zkd::wire::ids::Zxid;
 
-use crate::support::{self, Client, PATIENCE, Server, eventually};
+use crate::support::{self, Client, Server, TIMEOUT, eventually};
 
 /// A server with an admin server, whose port stays the same after a restart.
 fn with_admin() -> (Server, String) {
@@ -58,7 +58,7 @@ fn list(location: &str) -> Vec<Value> {
 fn numbers(disk: &dyn Disk, until: Option<Zxid>) -> (Zxid, u64, usize) {
     let mut loader = DatabaseLoader::new(TreeOptions::default(), 0);
     load_database_until(disk, until, &mut loader).expect("sound").expect("a snapshot");
-    let (database, _) = loader.finish(Arc::new(AuthRules::default()));
+    let (database, _) = loader.finish(Arc::new(AuthConfig::default()));
     (database.last_zxid(), database.tree().digest(), database.tree().len())
 }
 
@@ -184,7 +184,7 @@ fn a_continuous_backup_misses_nothing_whatever_is_killed() {
     let (address, done) = (server.client_address(), AtomicBool::new(false));
     let mut seen = Vec::new();
     // If the test fails, nobody ends the load.
-    let end = Instant::now() + 3 * PATIENCE;
+    let end = Instant::now() + 3 * TIMEOUT;
     let is_over = || done.load(Ordering::Relaxed) || Instant::now() > end;
     server.connect().create("/counter", "").expect("created");
     thread::scope(|scope| {

@@ -12,7 +12,7 @@ use regex_lite::Regex;
 use serde_json::Value;
 use zkd::config::{Config, SettingEffect};
 
-use crate::support::{ADMIN_SERVER, Ensemble, PATIENCE, Server, admin_address, command, eventually, succeed, zkd};
+use crate::support::{ADMIN_SERVER, Ensemble, Server, TIMEOUT, admin_address, command, eventually, succeed, zkd};
 
 /// Recorded lines that do not apply, by release.
 const EXCEPTIONS: [(&str, &str); 2] = [
@@ -182,7 +182,7 @@ fn reports_keep_their_fields() {
 /// The status and the body of the response to a GET without a login.
 fn get(address: SocketAddr, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).expect("connected");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout above 0");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout above 0");
     write!(stream, "GET {path} HTTP/1.0\r\nHost: x\r\n\r\n").expect("sent");
     let mut response = String::new();
     stream.read_to_string(&mut response).expect("a response");

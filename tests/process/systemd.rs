@@ -6,7 +6,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use zkd::wire::ids::Sid;
 
-use crate::support::{PATIENCE, Server};
+use crate::support::{Server, TIMEOUT};
 
 /// Reads messages until one begins with `start`. Returns it, and those before it.
 fn read_until(systemd: &UnixDatagram, start: &str) -> (String, Vec<String>) {
@@ -26,7 +26,7 @@ fn read_until(systemd: &UnixDatagram, start: &str) -> (String, Vec<String>) {
 fn launch(server: &mut Server) -> UnixDatagram {
     let name = format!("zkd-test-{}", server.client_address());
     let systemd = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).expect("a name")).expect("a socket");
-    systemd.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    systemd.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     server.set_variable("NOTIFY_SOCKET", format!("@{name}"));
     server.set_variable("WATCHDOG_USEC", "1000000");
     server.launch();

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use zkd::database::auth::AuthRules;
+use zkd::database::auth::AuthConfig;
 use zkd::database::pipeline::Database;
 use zkd::database::storage::epochs::{EpochFile, write_epoch};
 use zkd::database::storage::recovery::RecoveryTarget;
@@ -68,7 +68,7 @@ pub(crate) fn database(txns: &[Zxid]) -> Database {
         let (_, body) = txn(*zxid);
         loading.apply(&LogEntry::decode(&body).expect("a txn"), &body).expect("a txn that fits");
     }
-    loading.finish(Arc::new(AuthRules::default())).0
+    loading.finish(Arc::new(AuthConfig::default())).0
 }
 
 /// Writes a snapshot that includes the txns `before`, and a log with the txns `logged`.

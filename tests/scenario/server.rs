@@ -5,14 +5,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use zkd::config::ServerSpec;
-use zkd::database::auth::AuthRules;
-use zkd::database::pipeline::PrepareRules;
+use zkd::database::auth::AuthConfig;
+use zkd::database::pipeline::PrepareConfig;
 use zkd::database::session::SessionTimeoutBounds;
 use zkd::database::storage::recovery::RecoveryOptions;
 use zkd::replication::peer::{
-    EnsembleRules, Input, Mode, PeerRules, QuorumPeer, ReaperRules, RecoveredState, SnapshotRules, StateMachine,
+    EnsembleConfig, Input, Mode, PeerConfig, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig, StateMachine,
 };
-use zkd::replication::zab::{ElectionRules, Ensemble, Membership};
+use zkd::replication::zab::{ElectionConfig, Ensemble, Membership};
 use zkd::wire::ids::{Epoch, Sid, Zxid};
 
 use super::initial_files::TREE;
@@ -148,13 +148,13 @@ impl World {
         written.unwrap_or_else(|| Membership::settled(self.ensemble(node)))
     }
 
-    fn rules(&self, node: Node, auth: &Arc<AuthRules>) -> PeerRules {
+    fn rules(&self, node: Node, auth: &Arc<AuthConfig>) -> PeerConfig {
         let settings = &self.settings;
-        PeerRules {
+        PeerConfig {
             sid: Sid(node),
             tick_ms: TICK_MS,
             session_timeouts: SessionTimeoutBounds { min_ms: 1000, max_ms: 10_000 },
-            prepare: PrepareRules {
+            prepare: PrepareConfig {
                 auth: Arc::clone(auth),
                 extended_types: false,
                 enforce_quota: false,
@@ -166,17 +166,17 @@ impl World {
                 epoch_rolls_over: settings.standalone,
             },
             metrics: Arc::default(),
-            snapshots: SnapshotRules { txns: settings.snapshot_txns, bytes: 0 },
-            reaper: ReaperRules { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
+            snapshots: SnapshotConfig { txns: settings.snapshot_txns, bytes: 0 },
+            reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
             seed: node.into(),
-            ensemble: (!settings.standalone).then(|| EnsembleRules {
+            ensemble: (!settings.standalone).then(|| EnsembleConfig {
                 membership: self.members(node),
                 standalone_enabled: settings.standalone_enabled,
                 several_addresses: false,
                 init_limit: 10,
                 sync_limit: 5,
                 connect_limit: 0,
-                election: ElectionRules { resend_min_ms: 200, resend_max_ms: 2000, finalize_ms: 200 },
+                election: ElectionConfig { resend_min_ms: 200, resend_max_ms: 2000, finalize_ms: 200 },
                 leader_serves: settings.leader_serves,
                 history_txns: settings.history_txns,
                 force_snapshot: false,
@@ -208,7 +208,7 @@ impl World {
     /// Starts a server, as `node::server` does.
     pub(crate) fn start(&mut self, node: Node) -> Result<(), String> {
         let disk = self.disk(node);
-        let auth = Arc::new(AuthRules { skip_acl: self.settings.reconfig_enabled, ..AuthRules::default() });
+        let auth = Arc::new(AuthConfig { skip_acl: self.settings.reconfig_enabled, ..AuthConfig::default() });
         let options = OpenOptions {
             recovery: RecoveryOptions {
                 autocreate: self.settings.autocreate,

@@ -197,8 +197,8 @@ impl World {
         stream.held.push_back(chunk);
         if stream.held.len() == 1 {
             // TCP gives up after some time.
-            let patience = self.random.u64(ms(1000)..TCP_TIMEOUT_MAX);
-            self.schedule.at(self.now + patience, Event::Broken { conn, end: from_end });
+            let timeout = self.random.u64(ms(1000)..TCP_TIMEOUT_MAX);
+            self.schedule.at(self.now + timeout, Event::Broken { conn, end: from_end });
         }
     }
 

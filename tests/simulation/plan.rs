@@ -2,7 +2,7 @@
 //! leaves out some kinds of faults, because a fault that happens all the time hides the effects of others.
 
 use zkd::config::{ServerRole, ServerSpec};
-use zkd::replication::zab::{ElectionRules, Ensemble};
+use zkd::replication::zab::{ElectionConfig, Ensemble};
 use zkd::wire::ids::Sid;
 
 use super::schedule::{Us, ms};
@@ -37,7 +37,7 @@ pub(crate) struct Timing {
     pub(crate) connect_retry_ms: u64,
     pub(crate) observer_reconnect_ms: u64,
     pub(crate) observer_delay_ms: u64,
-    pub(crate) election: ElectionRules,
+    pub(crate) election: ElectionConfig,
 }
 
 impl Timing {
@@ -52,7 +52,7 @@ impl Timing {
             connect_retry_ms: scaled(random, 1, 1000) - 1,
             observer_reconnect_ms: scaled(random, 1, 1000) - 1,
             observer_delay_ms: scaled(random, 1, 1000) - 1,
-            election: ElectionRules {
+            election: ElectionConfig {
                 resend_min_ms,
                 resend_max_ms: scaled(random, 50, 120_000),
                 finalize_ms: scaled(random, 10, 400),

@@ -42,7 +42,7 @@ impl World {
             }
             Phase::Over => {}
         }
-        let patience = match self.phase {
+        let timeout = match self.phase {
             Phase::Survival => self.survival_bound(),
             Phase::Faults => 20 * self.plan.faults_until,
             Phase::Calm | Phase::Quiet | Phase::Over => {
@@ -50,9 +50,9 @@ impl World {
             }
         };
         assert!(
-            self.now - self.phase_since < patience || self.phase == Phase::Over,
+            self.now - self.phase_since < timeout || self.phase == Phase::Over,
             "[liveness] {} ms of {:?}, and not well: {}",
-            patience / 1000,
+            timeout / 1000,
             self.phase,
             self.describe_state()
         );

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use zkd::database::auth::AuthRules;
-use zkd::database::pipeline::PrepareRules;
+use zkd::database::auth::AuthConfig;
+use zkd::database::pipeline::PrepareConfig;
 use zkd::database::session::SessionTimeoutBounds;
 use zkd::database::storage::recovery::RecoveryOptions;
 use zkd::database::tree::{TreeOptions, TtlEncoding};
 use zkd::replication::peer::{
-    EnsembleRules, Input, OracleAnswer, PeerRules, QuorumPeer, ReaperRules, RecoveredState, SnapshotRules, StateMachine,
+    EnsembleConfig, Input, OracleAnswer, PeerConfig, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig,
+    StateMachine,
 };
 use zkd::replication::zab::Membership;
 use zkd::wire::ids::{Sid, Zxid};
@@ -112,14 +113,14 @@ impl Server {
     }
 }
 
-fn rules(plan: &Plan, server: &Server, auth: &Arc<AuthRules>, seed: u64) -> PeerRules {
+fn rules(plan: &Plan, server: &Server, auth: &Arc<AuthConfig>, seed: u64) -> PeerConfig {
     let tick = i32::try_from(plan.tick_ms).expect("a short tick");
     let timing = plan.timing;
-    PeerRules {
+    PeerConfig {
         sid: sid(server.node),
         tick_ms: plan.tick_ms,
         session_timeouts: SessionTimeoutBounds { min_ms: tick * 2, max_ms: tick * 20 },
-        prepare: PrepareRules {
+        prepare: PrepareConfig {
             auth: Arc::clone(auth),
             extended_types: false,
             enforce_quota: false,
@@ -131,10 +132,10 @@ fn rules(plan: &Plan, server: &Server, auth: &Arc<AuthRules>, seed: u64) -> Peer
             epoch_rolls_over: server.is_standalone,
         },
         metrics: Arc::default(),
-        snapshots: SnapshotRules { txns: plan.snapshot_txns, bytes: 0 },
-        reaper: ReaperRules { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
+        snapshots: SnapshotConfig { txns: plan.snapshot_txns, bytes: 0 },
+        reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
         seed,
-        ensemble: (!server.is_standalone).then(|| EnsembleRules {
+        ensemble: (!server.is_standalone).then(|| EnsembleConfig {
             membership: server.members.clone(),
             standalone_enabled: plan.standalone_enabled,
             several_addresses: false,
@@ -168,7 +169,7 @@ impl World {
             return;
         }
         let seed = self.random.u64(..);
-        let auth = Arc::new(AuthRules { skip_acl: self.plan.reconfigures, ..AuthRules::default() });
+        let auth = Arc::new(AuthConfig { skip_acl: self.plan.reconfigures, ..AuthConfig::default() });
         let tree = TreeOptions { hash_seed: seed, ttl_encoding: TtlEncoding::None, digest: true };
         let server = &mut self.servers[node];
         (server.powered, server.paused, server.starting) = (true, false, false);

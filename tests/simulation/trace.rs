@@ -1,7 +1,7 @@
 //! Prints the inputs and outputs of all servers, for `--trace`.
 
 use zkd::replication::peer::{Input, Output};
-use zkd::replication::zab::{Packet, Reader};
+use zkd::replication::zab::{Packet, Recipient};
 
 use super::world::World;
 
@@ -30,8 +30,10 @@ impl World {
         self.trace(|world| {
             let text = match output {
                 Output::Append(txns) => format!("append {:?}", txns.iter().map(|(zxid, _)| *zxid).collect::<Vec<_>>()),
-                Output::ToLearner(link, bytes) => format!("to learner {}: {}", link.0, packets(bytes, Reader::Learner)),
-                Output::ToLeader(_, bytes) => format!("to the leader: {}", packets(bytes, Reader::Leader)),
+                Output::ToLearner(link, bytes) => {
+                    format!("to learner {}: {}", link.0, packets(bytes, Recipient::Learner))
+                }
+                Output::ToLeader(_, bytes) => format!("to the leader: {}", packets(bytes, Recipient::Leader)),
                 Output::WriteSnapshot(start) => format!("snapshot {} walk {}", start.zxid, start.walk),
                 Output::SnapshotToLearner(link, start) => format!("database {} to learner {}", start.zxid, link.0),
                 Output::Notify(to, notification) => {
@@ -44,7 +46,7 @@ impl World {
     }
 }
 
-fn packets(bytes: &[u8], reader: Reader) -> String {
+fn packets(bytes: &[u8], reader: Recipient) -> String {
     let mut rest = bytes::Bytes::copy_from_slice(bytes);
     let mut said = Vec::new();
     while let Ok(Some((length, packet))) = Packet::decode(&rest, reader, 2 << 20) {

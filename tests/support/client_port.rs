@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
 use zkd::database::pipeline::{
-    ClientConnection, ConnectionPhase, EarlyRefusalRules, FrameArrival, LargeRequestRules, ReceiveRules, Received,
+    ClientConnection, ConnectionPhase, EarlyRefusalConfig, FrameArrival, LargeRequestConfig, ReceiveConfig, Received,
     ServerStatistics, SharedDatabase, disconnect, receive, receive_connect_request,
 };
 use zkd::replication::peer::Input;
 use zkd::wire::ids::ConnectionId;
 
 /// Requests are not limited.
-pub(crate) const NO_LIMIT: ReceiveRules =
-    ReceiveRules { large: LargeRequestRules { threshold: None, bytes_max: 0 }, early: EarlyRefusalRules::NONE };
+pub(crate) const NO_LIMIT: ReceiveConfig =
+    ReceiveConfig { large: LargeRequestConfig { threshold: None, bytes_max: 0 }, early: EarlyRefusalConfig::NONE };
 
 struct Connection {
     client: Arc<ClientConnection>,

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::Bytes;
-use zkd::database::auth::AuthRules;
+use zkd::database::auth::AuthConfig;
 use zkd::database::pipeline::{
-    ClientConnection, FrameArrival, PrepareRules, ReceiveRules, Received, ServerStatistics, SessionRequest,
+    ClientConnection, FrameArrival, PrepareConfig, ReceiveConfig, Received, ServerStatistics, SessionRequest,
     SharedDatabase, WriteRequest, receive,
 };
 use zkd::database::session::SessionTimeoutBounds;
 use zkd::database::storage::recovery::RecoveryOptions;
 use zkd::database::tree::TreeOptions;
 use zkd::replication::peer::{
-    Input, Output, PeerRules, QuorumPeer, ReaperRules, RecoveredState, SnapshotRules, StateMachine,
+    Input, Output, PeerConfig, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig, StateMachine,
 };
 use zkd::wire::ids::{ConnectionId, Now, SessionId, Sid};
 use zkd::wire::jute::JuteWrite;
@@ -27,8 +27,8 @@ use super::log_writer::LogFiles;
 use super::storage::{OpenOptions, Storage};
 
 /// The rules for preparing txns on a standalone server.
-pub(crate) fn prepare_rules(auth: Arc<AuthRules>) -> PrepareRules {
-    PrepareRules {
+pub(crate) fn prepare_config(auth: Arc<AuthConfig>) -> PrepareConfig {
+    PrepareConfig {
         auth,
         extended_types: false,
         enforce_quota: false,
@@ -96,13 +96,13 @@ impl Server {
         Self::with(|rules| rules.snapshots.txns = txns)
     }
 
-    pub(crate) fn with(change: impl FnOnce(&mut PeerRules)) -> Self {
+    pub(crate) fn with(change: impl FnOnce(&mut PeerConfig)) -> Self {
         Self::after_replay(0, change)
     }
 
     /// A server that replayed this many txns when it started.
-    pub(crate) fn after_replay(replayed_txns: u64, change: impl FnOnce(&mut PeerRules)) -> Self {
-        let auth = Arc::new(AuthRules::default());
+    pub(crate) fn after_replay(replayed_txns: u64, change: impl FnOnce(&mut PeerConfig)) -> Self {
+        let auth = Arc::new(AuthConfig::default());
         let options = OpenOptions {
             recovery: RecoveryOptions::default(),
             is_member: false,
@@ -112,14 +112,14 @@ impl Server {
         };
         let (storage, recovered_state) =
             Storage::open(&Rc::default(), &options, Arc::clone(&auth)).expect("an empty disk");
-        let mut rules = PeerRules {
+        let mut rules = PeerConfig {
             sid: Sid(1),
             tick_ms: 2000,
             session_timeouts: SessionTimeoutBounds { min_ms: 4000, max_ms: 40_000 },
-            prepare: prepare_rules(auth),
+            prepare: prepare_config(auth),
             metrics: Arc::default(),
-            snapshots: SnapshotRules { txns: 100_000, bytes: 0 },
-            reaper: ReaperRules { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
+            snapshots: SnapshotConfig { txns: 100_000, bytes: 0 },
+            reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
             seed: 1,
             ensemble: None,
         };
@@ -207,7 +207,7 @@ impl Client {
         server: &Server,
         (op, body): (OpCode, &[u8]),
         waited_ms: u64,
-        rules: ReceiveRules,
+        rules: ReceiveConfig,
     ) -> Option<Input> {
         self.xid += 1;
         let mut frame = Vec::new();
@@ -223,7 +223,7 @@ impl Client {
         server: &Server,
         frame: &[u8],
         arrival: FrameArrival,
-        rules: ReceiveRules,
+        rules: ReceiveConfig,
     ) -> Option<WriteRequest> {
         let database = server.database.read();
         match receive(&database, &self.connection, &mut self.connection.lock(), frame, arrival, rules) {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use zkd::database::auth::AuthRules;
+use zkd::database::auth::AuthConfig;
 use zkd::database::pipeline::{Database, SharedDatabase};
 use zkd::database::storage::compression::Compression;
 use zkd::database::storage::epochs::{open_epochs, standalone_epochs};
@@ -69,7 +69,7 @@ impl Storage {
     pub(crate) fn open(
         disk: &Rc<SimDisk>,
         options: &OpenOptions,
-        auth: Arc<AuthRules>,
+        auth: Arc<AuthConfig>,
     ) -> Result<(Self, RecoveredState), String> {
         let mut loading = DatabaseLoader::new(options.tree, options.history_txns);
         let recovered = recover(&**disk, &options.recovery, &mut loading).map_err(|error| error.to_string())?;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use anyhow::Context;
 use clap::Args;
 
-use super::report::{Data, Keys, Report};
+use super::report::{Data, KeysByEffect, MigrationReport};
 use crate::apache::script::settings_beside;
 use crate::config::{Config, NoteLevel, ServerRole, SettingEffect, is_secret, key_value};
-use crate::database::auth::AuthRules;
+use crate::database::auth::AuthConfig;
 use crate::database::storage::epochs::{EpochFile, open_epochs, read_epoch};
 use crate::database::storage::log_files::list_logs;
 use crate::database::storage::recovery::{DatabaseOrigin, recover};
@@ -20,7 +20,7 @@ use crate::disk::{Directories, OpenError, ReadOnlyDisk};
 use crate::replication::peer::DatabaseLoader;
 use crate::security::{Tls, TlsError};
 use crate::server::config_files::{load, read};
-use crate::server::node::{Settings, recovery_advice};
+use crate::server::node::{ServerSettings, recovery_advice};
 use crate::wire::ids::SessionId;
 
 /// The arguments of `zkd migrate check`.
@@ -41,10 +41,10 @@ pub struct CheckArgs {
 ///
 /// # Errors
 /// When the configuration file cannot be read, or is not a zoo.cfg.
-pub fn check(args: &CheckArgs) -> anyhow::Result<Report> {
+pub fn check(args: &CheckArgs) -> anyhow::Result<MigrationReport> {
     let file = args.config.display().to_string();
     let survey = Config::setting_effects(&file, &read(&args.config)?).context("read the configuration")?;
-    let mut report = Report { config: file, ..Report::default() };
+    let mut report = MigrationReport { config: file, ..MigrationReport::default() };
     sort_keys_by_effect(&survey, &mut report);
     let beside = settings_beside(&args.config).unwrap_or_else(|why| {
         report.problems.push(why);
@@ -59,7 +59,7 @@ pub fn check(args: &CheckArgs) -> anyhow::Result<Report> {
     }
     let overrides = [beside, args.overrides.clone()].concat();
     let configured = load(Some(&args.config), &overrides)
-        .and_then(|config| Ok((Settings::from_config(&config)?, config)))
+        .and_then(|config| Ok((ServerSettings::from_config(&config)?, config)))
         .map_err(|error| report.problems.push(format!("{error:#}")));
     if let Ok((settings, config)) = configured {
         report.server = Some(describe_server(&config));
@@ -93,8 +93,8 @@ const BARE: [&str; 9] = [
     "znode.container.maxNeverUsedIntervalMs",
 ];
 
-fn sort_keys_by_effect(survey: &[(String, SettingEffect)], report: &mut Report) {
-    let Keys { understood, ignored, refused } = &mut report.keys;
+fn sort_keys_by_effect(survey: &[(String, SettingEffect)], report: &mut MigrationReport) {
+    let KeysByEffect { understood, ignored, refused } = &mut report.keys;
     for (key, verdict) in survey {
         match verdict {
             SettingEffect::Full => understood.push(key.clone()),
@@ -152,7 +152,7 @@ fn check_certificates(config: &Config) -> Result<(), TlsError> {
     Ok(())
 }
 
-fn check_data(settings: &Settings, config: &Config, report: &mut Report) -> anyhow::Result<()> {
+fn check_data(settings: &ServerSettings, config: &Config, report: &mut MigrationReport) -> anyhow::Result<()> {
     let directories = Directories {
         data_dir: settings.data_dir.clone(),
         data_log_dir: settings.data_log_dir.clone(),
@@ -181,7 +181,7 @@ fn check_data(settings: &Settings, config: &Config, report: &mut Report) -> anyh
         .map_err(|error| anyhow::anyhow!("{error}; {}", recovery_advice(&error, settings)))?;
     report.notes.extend(recovered.notes.iter().map(|note| format!("when zkd starts: {note}")));
     (data.digests_compared, data.digests_wrong) = loading.digests();
-    let (database, _) = loading.finish(Arc::new(AuthRules::default()));
+    let (database, _) = loading.finish(Arc::new(AuthConfig::default()));
     data.loaded_snapshot = match &recovered.origin {
         DatabaseOrigin::Snapshot(file, _) => Some(file.name.clone()),
         DatabaseOrigin::New | DatabaseOrigin::Lost | DatabaseOrigin::TrustedLogs => None,
@@ -219,7 +219,7 @@ fn check_data(settings: &Settings, config: &Config, report: &mut Report) -> anyh
 }
 
 /// The commands for the next steps, with the names of Debian's package; see docs/migration.md.
-fn next_steps(config: &Config, report: &Report) -> Vec<String> {
+fn next_steps(config: &Config, report: &MigrationReport) -> Vec<String> {
     if !report.problems.is_empty() {
         return vec!["solve the problems above, and check again".to_owned()];
     }

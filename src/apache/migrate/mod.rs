@@ -8,25 +8,25 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 
 pub use check::{CheckArgs, check};
-pub use report::Report;
+pub use report::MigrationReport;
 
 use crate::terminal::{INVOCATION_ERROR, print_text, report_error};
 
 #[derive(Debug, Args)]
 pub(crate) struct MigrateArgs {
     #[command(subcommand)]
-    step: Step,
+    step: MigrateCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Step {
+enum MigrateCommand {
     /// Check whether zkd can replace the Apache server with this configuration. Changes nothing. Exit code 0: it can; 2: it
     /// cannot, or the configuration cannot be read.
     Check(CheckArgs),
 }
 
 pub(crate) fn run(args: &MigrateArgs) -> ExitCode {
-    let Step::Check(args) = &args.step;
+    let MigrateCommand::Check(args) = &args.step;
     let report = match check(args) {
         Ok(report) => report,
         Err(error) => {

@@ -7,13 +7,13 @@ use serde::Serialize;
 
 /// The result of a check.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
-pub struct Report {
+pub struct MigrationReport {
     /// Whether zkd can replace the Apache server now.
     pub ready: bool,
     /// The configuration file.
     pub config: String,
     /// The keys of the file, by their effect in zkd.
-    pub keys: Keys,
+    pub keys: KeysByEffect,
     /// Settings that the server gets from zookeeper-env.sh, java.env and the environment, as KEY=VALUE without secrets.
     pub flags: Vec<String>,
     /// The place of the server in its ensemble; `None` when the configuration cannot be used.
@@ -32,7 +32,7 @@ pub struct Report {
 
 /// The keys of a configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
-pub struct Keys {
+pub struct KeysByEffect {
     /// Keys with the same effect as in Apache.
     pub understood: Vec<String>,
     /// Keys with no effect, or only a part of it; with the reason.
@@ -78,7 +78,7 @@ pub struct Data {
     pub changes_at_start: usize,
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for MigrationReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ready = if self.ready { "ready: zkd can take over" } else { "NOT READY" };
         writeln!(f, "{}: {ready}", self.config)?;

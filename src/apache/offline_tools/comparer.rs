@@ -10,8 +10,8 @@ use anyhow::Context;
 
 use super::options::{ToolOption, int, parse};
 use super::snapshot_tree::SnapshotTree;
-use super::summary::Sums;
-use super::{Failure, INVALID, Outcome, file_name};
+use super::summary::SubtreeSums;
+use super::{INVALID, ToolExit, ToolResult, file_name};
 
 pub(super) const USAGE: &str = "\
 usage: java -cp <classPath> org.apache.zookeeper.server.SnapshotComparer
@@ -36,8 +36,8 @@ const OPTIONS: [ToolOption; 6] = [
     option('i', "interactive", false),
 ];
 
-pub(super) fn run(args: &[String], out: &mut dyn Write) -> Outcome {
-    let parsed = parse(&OPTIONS, args).map_err(|message| Failure::Usage { message: Some(message), code: INVALID })?;
+pub(super) fn run(args: &[String], out: &mut dyn Write) -> ToolResult {
+    let parsed = parse(&OPTIONS, args).map_err(|message| ToolExit::Usage { message: Some(message), code: INVALID })?;
     let value = |short| parsed.value(short).unwrap_or_default();
     let (bytes, nodes) = (int(value('b'))?, int(value('n'))?);
     writeln!(out, "Successfully parsed options!")?;
@@ -45,7 +45,7 @@ pub(super) fn run(args: &[String], out: &mut dyn Write) -> Outcome {
     let right = Levels::read(value('r'), out)?;
     write!(out, "{}\n{}\n", left.text(), right.text())?;
     let is_interactive = parsed.has('i');
-    let mut comparison = Comparison {
+    let mut comparison = SnapshotComparison {
         left,
         right,
         bytes: bytes.into(),
@@ -82,7 +82,7 @@ struct Levels {
 }
 
 impl Levels {
-    fn read(path: &str, out: &mut dyn Write) -> Outcome<Self> {
+    fn read(path: &str, out: &mut dyn Write) -> ToolResult<Self> {
         let began = Instant::now();
         let tree = SnapshotTree::read(path)?;
         writeln!(out, "Deserialized snapshot in {} in {:.6} seconds", file_name(path), began.elapsed().as_secs_f64())?;
@@ -93,7 +93,7 @@ impl Levels {
     }
 
     fn new(tree: &SnapshotTree) -> Self {
-        let sums = Sums::new(tree);
+        let sums = SubtreeSums::new(tree);
         let (mut levels, mut depths) = (Vec::<Vec<Item>>::new(), HashMap::new());
         let _infallible = tree.walk(0, "", |path, depth, at| {
             if levels.len() == depth {
@@ -128,7 +128,7 @@ impl Levels {
     }
 }
 
-struct Comparison<'a> {
+struct SnapshotComparison<'a> {
     left: Levels,
     right: Levels,
     /// Smaller differences are not printed.
@@ -140,7 +140,7 @@ struct Comparison<'a> {
     out: &'a mut dyn Write,
 }
 
-impl Comparison<'_> {
+impl SnapshotComparison<'_> {
     fn depth(&self) -> usize {
         self.left.levels.len().max(self.right.levels.len())
     }
@@ -158,7 +158,7 @@ impl Comparison<'_> {
         )
     }
 
-    fn ask(&mut self) -> Outcome {
+    fn ask(&mut self) -> ToolResult {
         let (mut depth, last) = (0, self.depth() - 1);
         while depth <= last {
             writeln!(

@@ -6,12 +6,12 @@ use std::io::{self, BufWriter, Write};
 use anyhow::{Context, bail};
 
 use super::raw_log::{RawLog, checksum};
-use super::{Outcome, file_name};
+use super::{ToolResult, file_name};
 use crate::terminal::print_error_line;
 use crate::wire::ids::Zxid;
 use crate::wire::txn::LogEntry;
 
-pub(super) fn run(path: &str, zxid: i64, out: &mut dyn Write) -> Outcome {
+pub(super) fn run(path: &str, zxid: i64, out: &mut dyn Write) -> ToolResult {
     let chopped = chop(path, zxid, out);
     if let Err(error) = chopped {
         writeln!(out, "Got exception: {error:#}")?;

@@ -24,7 +24,7 @@ use crate::terminal::print_error_line;
 
 /// How a tool ends before its work is done.
 #[derive(Debug)]
-enum Failure {
+enum ToolExit {
     /// Apache's message and exit code.
     Apache { message: String, code: u8 },
     /// Apache's usage on standard output, after a message.
@@ -33,29 +33,29 @@ enum Failure {
     Other(anyhow::Error),
 }
 
-impl From<anyhow::Error> for Failure {
+impl From<anyhow::Error> for ToolExit {
     fn from(error: anyhow::Error) -> Self {
         Self::Other(error)
     }
 }
 
-impl From<io::Error> for Failure {
+impl From<io::Error> for ToolExit {
     fn from(error: io::Error) -> Self {
         Self::Other(error.into())
     }
 }
 
-fn apache(message: impl Into<String>, code: u8) -> Failure {
-    Failure::Apache { message: message.into(), code }
+fn apache(message: impl Into<String>, code: u8) -> ToolExit {
+    ToolExit::Apache { message: message.into(), code }
 }
 
-type Outcome<T = ()> = Result<T, Failure>;
+type ToolResult<T = ()> = Result<T, ToolExit>;
 
 /// Runs a tool with buffered output.
-fn run(usage: &str, tool: impl FnOnce(&mut dyn Write) -> Outcome) -> ExitCode {
+fn run(usage: &str, tool: impl FnOnce(&mut dyn Write) -> ToolResult) -> ExitCode {
     let mut out = io::BufWriter::with_capacity(OUTPUT_BYTES, io::stdout().lock());
     let ended = tool(&mut out);
-    if let Err(Failure::Usage { message, .. }) = &ended {
+    if let Err(ToolExit::Usage { message, .. }) = &ended {
         message.iter().for_each(print_error_line);
         let _closed = out.write_all(usage.as_bytes());
     }
@@ -63,13 +63,13 @@ fn run(usage: &str, tool: impl FnOnce(&mut dyn Write) -> Outcome) -> ExitCode {
     let _closed = out.flush();
     match ended {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Failure::Apache { message, code }) => {
+        Err(ToolExit::Apache { message, code }) => {
             print_error_line(message);
             ExitCode::from(code)
         }
-        Err(Failure::Usage { code, .. }) => ExitCode::from(code),
-        Err(Failure::Other(error)) if is_closed(&error) => ExitCode::SUCCESS,
-        Err(Failure::Other(error)) => {
+        Err(ToolExit::Usage { code, .. }) => ExitCode::from(code),
+        Err(ToolExit::Other(error)) if is_closed(&error) => ExitCode::SUCCESS,
+        Err(ToolExit::Other(error)) => {
             crate::terminal::report_error(&error);
             ExitCode::FAILURE
         }

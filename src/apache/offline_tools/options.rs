@@ -1,7 +1,7 @@
 //! Parses the command line of a tool by the rules of Apache Commons CLI. Options may be anywhere, `-ry` are two of them, and long
 //! names may be shortened, with one or two dashes.
 
-use super::{Failure, Outcome};
+use super::{ToolExit, ToolResult};
 
 /// An option.
 pub(super) struct ToolOption {
@@ -13,12 +13,12 @@ pub(super) struct ToolOption {
 
 /// The options that were found, in their order, and the other words.
 #[derive(Default, Debug, PartialEq, Eq)]
-pub(super) struct Parsed {
+pub(super) struct ToolArguments {
     options: Vec<(char, Option<String>)>,
     pub(super) words: Vec<String>,
 }
 
-impl Parsed {
+impl ToolArguments {
     pub(super) fn has(&self, short: char) -> bool {
         self.options.iter().any(|(option, _)| *option == short)
     }
@@ -33,8 +33,8 @@ impl Parsed {
 ///
 /// # Errors
 /// The message of Apache Commons CLI.
-pub(super) fn parse(options: &[ToolOption], args: &[String]) -> Result<Parsed, String> {
-    let mut parser = Parser { options, found: Parsed::default(), waits: false };
+pub(super) fn parse(options: &[ToolOption], args: &[String]) -> Result<ToolArguments, String> {
+    let mut parser = Parser { options, found: ToolArguments::default(), waits: false };
     let mut words = args.iter();
     for word in words.by_ref() {
         if word == "--" {
@@ -63,7 +63,7 @@ pub(super) fn parse(options: &[ToolOption], args: &[String]) -> Result<Parsed, S
 
 struct Parser<'a> {
     options: &'a [ToolOption],
-    found: Parsed,
+    found: ToolArguments,
     /// Whether the last option still needs its argument.
     waits: bool,
 }
@@ -157,8 +157,8 @@ impl<'a> Parser<'a> {
 }
 
 /// Parses an `int` as Java does.
-pub(super) fn int(text: &str) -> Outcome<i32> {
-    text.parse().map_err(|_| Failure::Other(anyhow::anyhow!("{text:?} is no number")))
+pub(super) fn int(text: &str) -> ToolResult<i32> {
+    text.parse().map_err(|_| ToolExit::Other(anyhow::anyhow!("{text:?} is no number")))
 }
 
 #[cfg(test)]
@@ -172,7 +172,7 @@ mod tests {
         ToolOption { short: 'x', long: "yellow", takes_value: false, required: false },
     ];
 
-    fn parsed(line: &str) -> Result<Parsed, String> {
+    fn parsed(line: &str) -> Result<ToolArguments, String> {
         parse(&OPTIONS, &line.split(' ').map(str::to_owned).collect::<Vec<_>>())
     }
 

@@ -12,7 +12,7 @@ use jiff::tz::TimeZone;
 
 use super::java_text::absolute;
 use super::snapshot_tree::{Node, SnapshotTree};
-use super::{INVALID, Outcome, apache, file_name};
+use super::{INVALID, ToolResult, apache, file_name};
 use crate::apache::shell::print::date;
 use crate::wire::ids::SessionId;
 
@@ -21,7 +21,7 @@ USAGE: SnapshotFormatter [-d|-json] snapshot_file
        -d dump the data for each znode
        -json dump znode info in json format";
 
-pub(super) fn run(args: &[String], out: &mut dyn Write) -> Outcome {
+pub(super) fn run(args: &[String], out: &mut dyn Write) -> ToolResult {
     let options = args.iter().take_while(|word| ["-d", "-json"].contains(&word.as_str())).count();
     let [path] = &args[options..] else { return Err(apache(USAGE, INVALID)) };
     if let Some(problem) = problem(path) {

@@ -6,7 +6,7 @@ use anyhow::Context;
 
 use super::options::int;
 use super::snapshot_tree::{Node, SnapshotTree};
-use super::{INVALID, Outcome, apache};
+use super::{INVALID, ToolResult, apache};
 
 const USAGE: &str = "\
 USAGE:
@@ -21,12 +21,12 @@ max_depth:        defines the depth where the tool still writes to the output. 0
 node's stats will be displayed, 1 means it will only contain the starting node's and it's children's stats, 2 ads another level \
 and so on. This ONLY affects the level of details displayed, NOT the calculation.";
 
-pub(super) fn run(args: &[String], out: &mut dyn Write) -> Outcome {
+pub(super) fn run(args: &[String], out: &mut dyn Write) -> ToolResult {
     let [path, top, depth] = args else { return Err(apache(USAGE, INVALID)) };
     let depth = int(depth).map_err(|_| apache(USAGE, INVALID))?;
     let tree = SnapshotTree::read(path)?;
     let start = tree.find(top).with_context(|| format!("{path} has no znode {}", top.escape_debug()))?;
-    let sums = Sums::new(&tree);
+    let sums = SubtreeSums::new(&tree);
     tree.walk(start, top, |path, level, at| {
         if tree.nodes[at].num_children() == 0 || (depth != 0 && i64::from(depth) < level as i64) {
             return Ok(());
@@ -39,12 +39,12 @@ pub(super) fn run(args: &[String], out: &mut dyn Write) -> Outcome {
 }
 
 /// The number of znodes in each subtree, including its first one, and their data in bytes.
-pub(super) struct Sums {
+pub(super) struct SubtreeSums {
     pub(super) znodes: Vec<u64>,
     pub(super) bytes: Vec<u64>,
 }
 
-impl Sums {
+impl SubtreeSums {
     pub(super) fn new(tree: &SnapshotTree) -> Self {
         let mut sums = Self { znodes: vec![1; tree.nodes.len()], bytes: Vec::new() };
         sums.bytes.extend(tree.nodes.iter().map(Node::data_length));

@@ -11,7 +11,7 @@ use super::java_text::decode_long;
 use super::options::{ToolOption, parse};
 use super::raw_log::{FileHeader, RawLog, checksum};
 use super::txn_text::txn_line;
-use super::{FAILED, Failure, INVALID, Outcome, apache, file_name, log_chopper};
+use super::{FAILED, INVALID, ToolExit, ToolResult, apache, file_name, log_chopper};
 
 pub(super) const USAGE: &str = "\
 usage: TxnLogToolkit [-dhrvc] <txn_log_file_name> (-z <zxid>)
@@ -38,13 +38,13 @@ const OPTIONS: [ToolOption; 7] = [
     ToolOption { short: 'z', long: "zxid", takes_value: true, required: false },
 ];
 
-pub(super) fn run(args: &[String], out: &mut dyn Write) -> Outcome {
+pub(super) fn run(args: &[String], out: &mut dyn Write) -> ToolResult {
     let parsed = parse(&OPTIONS, args)
-        .map_err(|message| Failure::Usage { message: Some(format!("{message}\n")), code: FAILED })?;
+        .map_err(|message| ToolExit::Usage { message: Some(format!("{message}\n")), code: FAILED })?;
     if parsed.has('h') {
-        return Err(Failure::Usage { message: None, code: 0 });
+        return Err(ToolExit::Usage { message: None, code: 0 });
     }
-    let Some(path) = parsed.words.first() else { return Err(Failure::Usage { message: None, code: FAILED }) };
+    let Some(path) = parsed.words.first() else { return Err(ToolExit::Usage { message: None, code: FAILED }) };
     // A directory can be opened as well, and fails later.
     if File::open(path).is_err() {
         return Err(apache(format!("File doesn't exist or not readable: {path}"), FAILED));
@@ -80,7 +80,7 @@ struct Dump<'a> {
 }
 
 impl Dump<'_> {
-    fn run(&mut self, log: &mut RawLog) -> Outcome {
+    fn run(&mut self, log: &mut RawLog) -> ToolResult {
         let header = log.header()?;
         if !header.is_log() {
             return Err(apache(format!("Invalid magic number for {}", file_name(self.path)), INVALID));
@@ -119,7 +119,7 @@ impl Dump<'_> {
         Ok(())
     }
 
-    fn print(&mut self, prefix: &str, body: &[u8]) -> Outcome {
+    fn print(&mut self, prefix: &str, body: &[u8]) -> ToolResult {
         let line = txn_line(body, &self.zone).with_context(|| format!("{}: a txn cannot be read", self.path))?;
         write!(self.out, "{prefix}{line}")?;
         Ok(())
@@ -168,7 +168,7 @@ impl Recovery {
 }
 
 /// Asks on the terminal until the answer is one of the three.
-fn ask_for_fix(out: &mut dyn Write) -> Outcome<bool> {
+fn ask_for_fix(out: &mut dyn Write) -> ToolResult<bool> {
     loop {
         write!(out, "Would you like to fix it (Yes/No/Abort) ? ")?;
         out.flush()?;

@@ -38,7 +38,7 @@ pub(crate) fn run(called: &str, mut args: Vec<String>) -> ExitCode {
     }
     match initialize(&env.config, &options) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Refusal::Message(text)) => {
+        Err(InitializeError::Message(text)) => {
             print_text(&format!("{text}\n"));
             ExitCode::FAILURE
         }
@@ -66,7 +66,7 @@ fn usage(called: &str) -> ExitCode {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Refusal {
+enum InitializeError {
     #[error("{0}")]
     Message(String),
     #[error("{}: {error}", path.display())]
@@ -75,14 +75,14 @@ enum Refusal {
     InUse(OpenError),
 }
 
-fn initialize(config: &str, options: &InitializeOptions) -> Result<(), Refusal> {
+fn initialize(config: &str, options: &InitializeOptions) -> Result<(), InitializeError> {
     if !Path::new(config).exists() {
-        return Err(Refusal::Message(format!("Unable to find config file at {config}")));
+        return Err(InitializeError::Message(format!("Unable to find config file at {config}")));
     }
     let text = fs::read(config).map_err(|error| at(Path::new(config), error))?;
     let text = crate::config::decode(&text);
     let Some(data_dir) = setting(&text, "dataDir") else {
-        return Err(Refusal::Message(format!("Unable to determine dataDir from {config}")));
+        return Err(InitializeError::Message(format!("Unable to determine dataDir from {config}")));
     };
     let log_dir = setting(&text, "dataLogDir");
     if options.force {
@@ -92,7 +92,7 @@ fn initialize(config: &str, options: &InitializeOptions) -> Result<(), Refusal> 
     for (what, dir) in dirs {
         let Some(dir) = dir.filter(|dir| Path::new(dir).join("version-2").is_dir()) else { continue };
         if !options.force {
-            return Err(Refusal::Message(format!(
+            return Err(InitializeError::Message(format!(
                 "ZooKeeper {what} directory already exists at {dir} (or use --force to force re-initialization)"
             )));
         }
@@ -119,16 +119,16 @@ fn initialize(config: &str, options: &InitializeOptions) -> Result<(), Refusal> 
 }
 
 /// Refuses a directory that a running zkd has locked. Apache servers do not lock their directories.
-fn refuse_in_use(dir: &str) -> Result<(), Refusal> {
+fn refuse_in_use(dir: &str) -> Result<(), InitializeError> {
     let dir = PathBuf::from(dir);
     match RealDisk::lock(&Directories { data_dir: dir.clone(), data_log_dir: dir, autocreate: false }) {
-        Err(error @ OpenError::Locked(_)) => Err(Refusal::InUse(error)),
+        Err(error @ OpenError::Locked(_)) => Err(InitializeError::InUse(error)),
         _ => Ok(()),
     }
 }
 
 /// Removes the data in a directory. If a directory is a mount point, it stays and is empty.
-fn remove(dir: &Path) -> Result<(), Refusal> {
+fn remove(dir: &Path) -> Result<(), InitializeError> {
     let (my_id, data) = (dir.join("myid"), dir.join("version-2"));
     accept_missing(&my_id, fs::remove_file(&my_id))?;
     match fs::symlink_metadata(&data) {
@@ -146,7 +146,7 @@ fn remove(dir: &Path) -> Result<(), Refusal> {
 }
 
 /// Accepts that a file is already gone, or that a directory is a mount point.
-fn accept_missing(path: &Path, removed: io::Result<()>) -> Result<(), Refusal> {
+fn accept_missing(path: &Path, removed: io::Result<()>) -> Result<(), InitializeError> {
     use io::ErrorKind::{DirectoryNotEmpty, NotFound, ResourceBusy};
     match removed {
         Err(error) if !matches!(error.kind(), NotFound | ResourceBusy | DirectoryNotEmpty) => Err(at(path, error)),
@@ -154,8 +154,8 @@ fn accept_missing(path: &Path, removed: io::Result<()>) -> Result<(), Refusal> {
     }
 }
 
-fn at(path: &Path, error: io::Error) -> Refusal {
-    Refusal::Io { path: path.to_owned(), error }
+fn at(path: &Path, error: io::Error) -> InitializeError {
+    InitializeError::Io { path: path.to_owned(), error }
 }
 
 #[cfg(test)]

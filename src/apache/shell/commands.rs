@@ -7,7 +7,7 @@ use super::{Shell, quota, read, session, write};
 use crate::terminal::print_error_line;
 
 /// A command that needs a session.
-struct Command {
+struct ShellCommand {
     name: &'static str,
     usage: &'static str,
     options: &'static [CommandOption],
@@ -41,8 +41,8 @@ const fn command(
     options: &'static [CommandOption],
     fits: fn(&ParsedCommand) -> bool,
     run: fn(&mut Shell, &ParsedCommand) -> Result<(), CommandError>,
-) -> Command {
-    Command { name, usage, options, group: OptionGroup::Any, fits, run }
+) -> ShellCommand {
+    ShellCommand { name, usage, options, group: OptionGroup::Any, fits, run }
 }
 
 fn any(_: &ParsedCommand) -> bool {
@@ -62,7 +62,7 @@ const RECONFIG_USAGE: &str = "[-s] [-v version] [[-file path] | [-members server
 const ADD_WATCH_USAGE: &str =
     "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - default is PERSISTENT_RECURSIVE";
 
-static COMMANDS: [Command; 23] = [
+static COMMANDS: [ShellCommand; 23] = [
     command("addWatch", ADD_WATCH_USAGE, &[value("m")], fits_add_watch, session::add_watch),
     command("addauth", "scheme auth", &[], one, session::add_auth),
     command("close", "", &[], any, session::close),
@@ -76,7 +76,7 @@ static COMMANDS: [Command; 23] = [
     ),
     command("delete", "[-v version] path", &[value("v")], one, write::delete),
     command("deleteall", "path [-b batch size]", &[value("b")], one, write::delete_all),
-    Command {
+    ShellCommand {
         group: OptionGroup::AtMostOne,
         ..command("delquota", "[-n|-b|-N|-B] path", &NO_LIMITS, one, quota::delete)
     },
@@ -102,7 +102,10 @@ static COMMANDS: [Command; 23] = [
     ),
     command("set", "path data [-s] [-v version] [-b]", &[flag("s"), value("v"), flag("b")], two, write::set),
     command("setAcl", "[-s] [-v version] [-R] path acl", &[flag("s"), value("v"), flag("R")], two, write::set_acl),
-    Command { group: OptionGroup::ExactlyOne, ..command("setquota", "-n|-b|-N|-B val path", &LIMITS, one, quota::set) },
+    ShellCommand {
+        group: OptionGroup::ExactlyOne,
+        ..command("setquota", "-n|-b|-N|-B val path", &LIMITS, one, quota::set)
+    },
     command("stat", "[-w] path", &[flag("w")], one, read::stat),
     command("sync", "path", &[], one, session::sync),
     command("version", "", &[], |words| words.words.len() == 1, session::version),
@@ -166,7 +169,7 @@ pub(super) fn run(shell: &mut Shell, words: &[String]) -> Result<(), CommandErro
     (command.run)(shell, &parsed)
 }
 
-impl Command {
+impl ShellCommand {
     /// The usage text of a command. Only `get` and `set` also describe their options.
     fn help(&self) -> String {
         let options = match self.name {

@@ -16,7 +16,7 @@ pub(super) struct CommandEditor(Editor<ShellCompleter, MemHistory>);
 
 /// What the user has entered.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) enum Input {
+pub(super) enum UserInput {
     /// A command, or an empty line.
     Line(String),
     /// Ctrl-D, or the terminal is closed.
@@ -51,7 +51,7 @@ impl CommandEditor {
     }
 
     /// Reads one line. Paths are completed with the znodes that `client` sees. Ctrl-C discards the line and begins a new one.
-    pub(super) fn read(&mut self, prompt: &str, client: Option<&Arc<Client>>) -> Input {
+    pub(super) fn read(&mut self, prompt: &str, client: Option<&Arc<Client>>) -> UserInput {
         if let Some(completer) = self.0.helper_mut() {
             completer.client = client.cloned();
         }
@@ -60,10 +60,10 @@ impl CommandEditor {
                 Ok(line) => {
                     // Only a full memory could keep a line out of the history.
                     let _added = self.0.add_history_entry(line.as_str());
-                    return Input::Line(line);
+                    return UserInput::Line(line);
                 }
                 Err(ReadlineError::Interrupted) => {}
-                Err(_) => return Input::End,
+                Err(_) => return UserInput::End,
             }
         }
     }

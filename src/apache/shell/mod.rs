@@ -28,9 +28,9 @@ use std::time::Duration;
 use clap::Args;
 
 use command_error::CommandError;
-use editor::{CommandEditor, Input};
+use editor::{CommandEditor, UserInput};
 use print::{EventPrinter, print_line};
-use settings::Settings;
+use settings::ShellOptions;
 
 use crate::client::{Client, SessionState};
 use crate::terminal::{print_error_line, print_text};
@@ -47,7 +47,7 @@ pub(crate) struct ShellArgs {
 
 /// A running shell.
 struct Shell {
-    settings: Settings,
+    settings: ShellOptions,
     /// The connect string as the user typed it.
     host: String,
     client: Option<Arc<Client>>,
@@ -206,15 +206,15 @@ impl Shell {
         }
         loop {
             match editor.read(&self.prompt(), self.client.as_ref()) {
-                Input::Line(text) if text.is_empty() => {}
-                Input::Line(text) => {
+                UserInput::Line(text) if text.is_empty() => {}
+                UserInput::Line(text) => {
                     // Releases of Apache after 3.9 have this second name for quit.
                     let text = if text.trim() == "exit" { "quit" } else { &text };
                     if self.execute(text) == Next::Quit {
                         return;
                     }
                 }
-                Input::End => return self.close(),
+                UserInput::End => return self.close(),
             }
         }
     }

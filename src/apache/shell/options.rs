@@ -71,7 +71,7 @@ pub(super) fn parse(
     group: OptionGroup,
     words: &[String],
 ) -> Result<ParsedCommand, CommandError> {
-    let mut parser = Parser { options, group, found: ParsedCommand::default(), needs_value: false };
+    let mut parser = OptionParser { options, group, found: ParsedCommand::default(), needs_value: false };
     let mut only_words = false;
     for word in words {
         if only_words {
@@ -97,7 +97,7 @@ pub(super) fn parse(
     Ok(parser.found)
 }
 
-struct Parser {
+struct OptionParser {
     options: &'static [CommandOption],
     group: OptionGroup,
     found: ParsedCommand,
@@ -105,7 +105,7 @@ struct Parser {
     needs_value: bool,
 }
 
-impl Parser {
+impl OptionParser {
     fn find(&self, name: &str) -> Option<&'static CommandOption> {
         self.options.iter().find(|option| option.name == name)
     }

@@ -39,7 +39,7 @@ fn safe_lines(text: &str) -> String {
 }
 
 /// Prints lines that end with a line break.
-type Output = Box<dyn FnMut(String) + Send>;
+type LinePrinter = Box<dyn FnMut(String) + Send>;
 
 /// Prints events on a thread of its own: if nobody reads the shell's output, the session still pings.
 #[derive(Clone)]
@@ -54,7 +54,7 @@ pub(super) struct EventPrinter {
 enum Printed {
     Event(String),
     /// From now on, this prints the events.
-    Output(Output),
+    Output(LinePrinter),
     /// The sender is dropped when everything before it is printed.
     Flush(Sender<()>),
 }
@@ -65,7 +65,7 @@ impl EventPrinter {
     pub(super) fn start() -> io::Result<Self> {
         let (queue, printed) = channel();
         let print = move || {
-            let mut output: Output = Box::new(|text| print_text(&text));
+            let mut output: LinePrinter = Box::new(|text| print_text(&text));
             for printed in printed {
                 match printed {
                     Printed::Event(text) => output(shown(&text) + "\n"),
@@ -93,7 +93,7 @@ impl EventPrinter {
     }
 
     /// Prints the following events with `output`, because the user edits a line in the terminal.
-    pub(super) fn print_with(&self, output: Output) {
+    pub(super) fn print_with(&self, output: LinePrinter) {
         self.has_editor.store(true, Ordering::Relaxed);
         let _gone = self.queue.send(Printed::Output(output));
     }

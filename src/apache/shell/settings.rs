@@ -11,7 +11,7 @@ use crate::tools::client_args;
 
 /// The options before the command.
 #[derive(Clone, Debug)]
-pub(super) struct Settings {
+pub(super) struct ShellOptions {
     pub(super) server: String,
     timeout: Duration,
     read_only: bool,
@@ -26,8 +26,11 @@ pub(super) struct Settings {
 ///
 /// # Errors
 /// When the argument of an option is invalid, or a setting of the client.
-pub(super) fn parse(words: &[String], flags: Vec<(String, String)>) -> Result<(Settings, Vec<String>), CommandError> {
-    let mut settings = Settings {
+pub(super) fn parse(
+    words: &[String],
+    flags: Vec<(String, String)>,
+) -> Result<(ShellOptions, Vec<String>), CommandError> {
+    let mut settings = ShellOptions {
         server: format!("localhost:{DEFAULT_PORT}"),
         timeout: Duration::from_secs(30),
         read_only: false,
@@ -74,7 +77,7 @@ fn milliseconds(text: &str) -> Result<Duration, CommandError> {
     }
 }
 
-impl Settings {
+impl ShellOptions {
     /// How to connect to the servers of a connect string. Prints warnings about the settings.
     ///
     /// # Errors
@@ -94,7 +97,7 @@ impl Settings {
 mod tests {
     use super::*;
 
-    fn parsed(line: &str) -> (Settings, Vec<String>) {
+    fn parsed(line: &str) -> (ShellOptions, Vec<String>) {
         let words: Vec<_> = line.split_whitespace().map(str::to_owned).collect();
         parse(&words, Vec::new()).expect("understood")
     }

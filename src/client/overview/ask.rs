@@ -10,7 +10,7 @@ use super::{Endpoint, MemberInfo};
 use crate::security::Stream;
 
 /// After this time a server counts as not answering.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Longer answers are cut off: no ZooKeeper server sends them.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
@@ -33,7 +33,7 @@ pub enum NoAnswer {
 /// # Errors
 /// Why there is no answer.
 pub async fn ask(endpoint: &Endpoint) -> Result<MemberInfo, NoAnswer> {
-    let answer = match four_letter_word(endpoint, b"info", PATIENCE).await {
+    let answer = match four_letter_word(endpoint, b"info", TIMEOUT).await {
         Err(NoAnswer::Lost(_)) => String::new(),
         answer => answer?,
     };
@@ -41,15 +41,15 @@ pub async fn ask(endpoint: &Endpoint) -> Result<MemberInfo, NoAnswer> {
         return serde_json::from_str(&answer)
             .map_err(|error| NoAnswer::Other(format!("its answer cannot be read: {error}")));
     }
-    let info = parse_srvr(&four_letter_word(endpoint, b"srvr", PATIENCE).await?);
+    let info = parse_srvr(&four_letter_word(endpoint, b"srvr", TIMEOUT).await?);
     info.ok_or_else(|| NoAnswer::Other("its answer is not that of a ZooKeeper server".to_owned()))
 }
 
-/// Sends a four-letter word and returns the answer. The whole exchange may take as long as `patience`.
+/// Sends a four-letter word and returns the answer. The whole exchange may take as long as `time_limit`.
 ///
 /// # Errors
 /// Why there is no answer.
-pub async fn four_letter_word(endpoint: &Endpoint, word: &[u8; 4], patience: Duration) -> Result<String, NoAnswer> {
+pub async fn four_letter_word(endpoint: &Endpoint, word: &[u8; 4], time_limit: Duration) -> Result<String, NoAnswer> {
     let exchange = async {
         let socket = TcpStream::connect((&*endpoint.host, endpoint.port)).await.map_err(other)?;
         let mut stream = match &endpoint.tls {
@@ -70,7 +70,7 @@ pub async fn four_letter_word(endpoint: &Endpoint, word: &[u8; 4], patience: Dur
         }
         Ok(String::from_utf8_lossy(&answer).into_owned())
     };
-    timeout(patience, exchange).await.unwrap_or(Err(NoAnswer::Late(patience)))
+    timeout(time_limit, exchange).await.unwrap_or(Err(NoAnswer::Late(time_limit)))
 }
 
 fn other(error: std::io::Error) -> NoAnswer {

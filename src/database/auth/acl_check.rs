@@ -1,9 +1,9 @@
 //! Checks whether an ACL allows a request.
 
-use super::{AuthRules, DIGEST, IP, Identity, KEY, SASL, SUPER, X509};
+use super::{AuthConfig, DIGEST, IP, Identity, KEY, SASL, SUPER, X509};
 use crate::wire::proto::{Acl, AclBytes, IndexedAcl, Network, Perms, StoredAcl};
 
-impl AuthRules {
+impl AuthConfig {
     /// Whether this ACL gives one of `identities` at least one of the permissions in `perms`. `world` is what it gives to
     /// everybody.
     #[must_use]
@@ -21,7 +21,7 @@ impl AuthRules {
             })
     }
 
-    /// Like [`AuthRules::allows`], for an ACL of the database. A long one has an index, so its entries are not searched one
+    /// Like [`AuthConfig::allows`], for an ACL of the database. A long one has an index, so its entries are not searched one
     /// by one.
     #[must_use]
     pub fn allows_stored(&self, acl: StoredAcl<'_>, perms: Perms, identities: &[Identity]) -> bool {
@@ -35,7 +35,7 @@ impl AuthRules {
         }
     }
 
-    /// What an ACL with an index gives to one identity, by the rules of [`AuthRules::matches`].
+    /// What an ACL with an index gives to one identity, by the rules of [`AuthConfig::matches`].
     fn permissions_of(&self, acl: IndexedAcl<'_>, Identity { scheme, id }: &Identity) -> Perms {
         match &**scheme {
             SUPER => Perms::ALL,

@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use super::{AUTH, AuthRules, DIGEST, IP, Identity, KEY, SASL, WORLD, X509, digest, sasl, x509};
+use super::{AUTH, AuthConfig, DIGEST, IP, Identity, KEY, SASL, WORLD, X509, digest, sasl, x509};
 use crate::wire::proto::{Acl, AclBytes, ErrorCode, Network, OPEN_ACL};
 
 /// How many bytes of ids the `auth` entries of one ACL may be replaced by.
 const AUTHENTICATED_BYTES_MAX: usize = 256 << 10;
 
-impl AuthRules {
+impl AuthConfig {
     /// Returns the ACL to store for one that a client has sent (AC-03). Duplicates are dropped, and `auth` entries are
     /// replaced by the connection's own identities.
     ///

@@ -13,7 +13,7 @@ pub use acl_fix_up::redact;
 pub use ensemble::{EnsembleNames, IntendedEnsemble};
 pub use identity::{Identities, Identity, java_address};
 
-use self::sasl::{LoginExchange, LoginMoment, SaslError, SaslRules};
+use self::sasl::{ClientLoginConfig, LoginExchange, LoginMoment, SaslError};
 use crate::config::DigestAlgorithm;
 use crate::database::tree::Tree;
 use crate::wire::proto::{Auth, ErrorCode};
@@ -37,7 +37,7 @@ pub fn digest_id(credentials: &[u8]) -> String {
 
 /// The configuration of authentication and ACLs.
 #[derive(Clone, Debug)]
-pub struct AuthRules {
+pub struct AuthConfig {
     /// `zookeeper.skipACL=yes`: ACLs are not checked.
     pub skip_acl: bool,
     /// `zookeeper.DigestAuthenticationProvider.enabled`.
@@ -51,7 +51,7 @@ pub struct AuthRules {
     /// `zookeeper.X509AuthenticationProvider.superUser`: a client whose certificate has this subject is the super user.
     pub x509_super: Option<Box<str>>,
     /// Users and settings of SASL.
-    pub sasl: SaslRules,
+    pub sasl: ClientLoginConfig,
     /// Whether an `authProvider.N` setting names `KeyAuthenticationProvider`.
     pub key_provider: bool,
     /// The names of this ensemble, if an `authProvider.N` setting names `EnsembleAuthenticationProvider`.
@@ -61,7 +61,7 @@ pub struct AuthRules {
     pub enforced_schemes: Vec<Box<str>>,
 }
 
-impl Default for AuthRules {
+impl Default for AuthConfig {
     fn default() -> Self {
         Self {
             skip_acl: false,
@@ -70,7 +70,7 @@ impl Default for AuthRules {
             super_digest: None,
             x509_enabled: false,
             x509_super: None,
-            sasl: SaslRules::default(),
+            sasl: ClientLoginConfig::default(),
             key_provider: false,
             ensemble: None,
             enforced_schemes: Vec::new(),
@@ -78,7 +78,7 @@ impl Default for AuthRules {
     }
 }
 
-impl AuthRules {
+impl AuthConfig {
     /// The user name of an identity, without secrets, as whoAmI shows it. Empty if the scheme is not available.
     #[must_use]
     pub fn user<'i>(&self, identity: &'i Identity) -> &'i str {
@@ -126,7 +126,7 @@ impl AuthRules {
         }
     }
 
-    /// Like [`AuthRules::authenticate`], for a packet of the scheme [`KEY`], which is checked with a znode of `tree`.
+    /// Like [`AuthConfig::authenticate`], for a packet of the scheme [`KEY`], which is checked with a znode of `tree`.
     #[must_use]
     pub fn authenticate_by_key(&self, auth: &Auth<'_>, tree: &Tree) -> Option<Vec<Identity>> {
         let is_accepted = self.key_provider && key::accepts(tree, auth.auth?);

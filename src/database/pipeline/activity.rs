@@ -44,12 +44,12 @@ pub struct SlowRequest {
     /// The time from the request to its answer, ms.
     pub took_ms: u64,
     /// Where it spent most of its time.
-    pub stage: Stage,
+    pub stage: RequestStage,
 }
 
 /// Where a request has spent most of its time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Stage {
+pub enum RequestStage {
     /// It waited for other requests.
     Queue,
     /// It waited for a flush of this server's transaction log.
@@ -78,7 +78,7 @@ pub struct Activity {
 }
 
 /// The address and the session of a client.
-pub(super) type Client = (SocketAddr, SessionId);
+pub(super) type ClientKey = (SocketAddr, SessionId);
 
 #[derive(Debug)]
 struct Windows {
@@ -135,7 +135,7 @@ impl Activity {
     #[cold]
     pub(super) fn note_slow_read(
         &self,
-        (client, session): Client,
+        (client, session): ClientKey,
         op: OpCode,
         body: &[u8],
         (at_ms, took_ms): (u64, u64),
@@ -149,7 +149,7 @@ impl Activity {
                 client,
                 session,
                 took_ms,
-                stage: Stage::Queue,
+                stage: RequestStage::Queue,
             });
         }
     }
@@ -158,7 +158,7 @@ impl Activity {
     #[cold]
     pub(super) fn note_slow_write(
         &self,
-        (client, session): Client,
+        (client, session): ClientKey,
         op: OpCode,
         path: Option<&str>,
         (at_ms, took_ms): (u64, u64),
@@ -187,12 +187,12 @@ impl Activity {
     }
 
     /// Tells where a slow write has spent most of its time.
-    fn stage_of_write(&self, received_ms: u64, took_ms: u64) -> Stage {
+    fn stage_of_write(&self, received_ms: u64, took_ms: u64) -> RequestStage {
         let (ended_ms, flush_ms) = *self.slow_flush.lock();
         match () {
-            () if ended_ms + FLUSH_TIME_ERROR_MS >= received_ms && flush_ms >= took_ms / 2 => Stage::Log,
-            () if self.in_ensemble.load(Relaxed) => Stage::Quorum,
-            () => Stage::Queue,
+            () if ended_ms + FLUSH_TIME_ERROR_MS >= received_ms && flush_ms >= took_ms / 2 => RequestStage::Log,
+            () if self.in_ensemble.load(Relaxed) => RequestStage::Quorum,
+            () => RequestStage::Queue,
         }
     }
 

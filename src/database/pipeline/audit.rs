@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
 
-use crate::database::auth::{AuthRules, Identity, java_address};
+use crate::database::auth::{AuthConfig, Identity, java_address};
 use crate::wire::ids::SessionId;
 use crate::wire::proto::{AclBytes, ErrorCode, MultiOp, OpCode, Request};
 use crate::wire::txn::Txn;
@@ -38,7 +38,7 @@ impl AuditRecord {
         (op, xid, body): (OpCode, i32, &[u8]),
         session: SessionId,
         address: IpAddr,
-        (auth, identities): (&AuthRules, &[Identity]),
+        (auth, identities): (&AuthConfig, &[Identity]),
     ) -> Option<Self> {
         let operation = match op {
             OpCode::CREATE
@@ -151,7 +151,7 @@ pub fn audit_server(user: &str, operation: &str, result: &str) {
 }
 
 /// Logs a successful login. This line and the one of [`login_failed`] go to the normal log, also without an audit log.
-pub(crate) fn logged_in(client: SocketAddr, auth: &AuthRules, proven: &[Identity]) {
+pub(crate) fn logged_in(client: SocketAddr, auth: &AuthConfig, proven: &[Identity]) {
     let super_user = auth.super_digest.as_deref().and_then(|digest| digest.split_once(':'));
     for identity in proven {
         // With the scheme `digest` a client can use any name and password, except the name of the super user.

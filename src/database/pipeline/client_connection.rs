@@ -22,7 +22,7 @@ pub use info::ConnectionInfo;
 use super::activity::is_sampled;
 use super::audit::{AuditRecord, logged_in};
 use super::database::Database;
-use super::early_refusal::{EarlyRefusalRules, Refusal, refuse_early};
+use super::early_refusal::{EarlyRefusalConfig, RefusalReason, refuse_early};
 use super::read;
 use super::statistics::{ConnectionStatistics, ServerStatistics};
 use crate::database::auth::sasl::LoginExchange;
@@ -101,7 +101,7 @@ pub struct ConnectionState {
     /// Created when it is needed, and boxed: an idle connection stays small.
     sasl: Option<Box<LoginExchange>>,
     /// Created with the first write: most connections only read, and stay small.
-    queue: Option<Box<Queue>>,
+    queue: Option<Box<RequestQueue>>,
     heartbeat: Option<Arc<Heartbeat>>,
     out: Vec<u8>,
     waker: Option<Waker>,
@@ -113,8 +113,8 @@ pub struct ConnectionState {
 
 /// Requests that are not answered yet, in order.
 #[derive(Debug, Default)]
-struct Queue {
-    waiting: VecDeque<Waiting>,
+struct RequestQueue {
+    waiting: VecDeque<QueuedRequest>,
     /// Bytes of the waiting requests.
     waiting_bytes: usize,
     /// Audit records of the writes that the owner is handling. They are logged even if the client disconnects. Empty
@@ -122,26 +122,26 @@ struct Queue {
     audit_records: VecDeque<AuditRecord>,
 }
 
-impl Queue {
+impl RequestQueue {
     /// Takes the next request if it is a read.
     fn pop_read(&mut self) -> Option<WaitingRead> {
-        let next = self.waiting.pop_front_if(|next| matches!(next, Waiting::Read(_)));
-        let Some(Waiting::Read(read)) = next else { return None };
+        let next = self.waiting.pop_front_if(|next| matches!(next, QueuedRequest::Read(_)));
+        let Some(QueuedRequest::Read(read)) = next else { return None };
         self.waiting_bytes -= read.body.len();
         Some(*read)
     }
 
     /// Takes the next request if it is a write.
     fn pop_write(&mut self) -> Option<LargeRequest> {
-        let next = self.waiting.pop_front_if(|next| matches!(next, Waiting::Write { .. }));
-        let Some(Waiting::Write { bytes, size }) = next else { return None };
+        let next = self.waiting.pop_front_if(|next| matches!(next, QueuedRequest::Write { .. }));
+        let Some(QueuedRequest::Write { bytes, size }) = next else { return None };
         self.waiting_bytes -= bytes;
         Some(size)
     }
 }
 
 #[derive(Debug)]
-enum Waiting {
+enum QueuedRequest {
     /// The owner handles this write.
     Write { bytes: usize, size: LargeRequest },
     /// A request that this server answers itself, after the ones before it. Boxed, because the queue keeps its room
@@ -155,7 +155,7 @@ struct WaitingRead {
     body: Bytes,
     identities: Identities,
     received_ms: u64,
-    refusal: Option<Refusal>,
+    refusal: Option<RefusalReason>,
     _size: LargeRequest,
 }
 
@@ -179,7 +179,7 @@ pub(super) struct ReadRequest<'a> {
     pub(super) body: &'a [u8],
     pub(super) identities: &'a [Identity],
     pub(super) received_ms: u64,
-    pub(super) refusal: Option<Refusal>,
+    pub(super) refusal: Option<RefusalReason>,
 }
 
 /// A write that is given to the owner.
@@ -203,7 +203,7 @@ pub struct WriteRequest {
 
 /// The limit for large requests in flight (TH-07).
 #[derive(Clone, Copy, Debug)]
-pub struct LargeRequestRules {
+pub struct LargeRequestConfig {
     /// `zookeeper.largeRequestThreshold`: a request with more bytes is large. `None`: no request is.
     pub threshold: Option<usize>,
     /// `zookeeper.largeRequestMaxBytes`: if another large request exceeds this sum, its connection is closed.
@@ -212,11 +212,11 @@ pub struct LargeRequestRules {
 
 /// The rules for incoming requests.
 #[derive(Clone, Copy, Debug)]
-pub struct ReceiveRules {
+pub struct ReceiveConfig {
     /// How many bytes of large requests may be in flight.
-    pub large: LargeRequestRules,
+    pub large: LargeRequestConfig,
     /// Which requests are refused at once.
-    pub early: EarlyRefusalRules,
+    pub early: EarlyRefusalConfig,
 }
 
 /// When a frame came in.
@@ -331,7 +331,7 @@ impl ClientConnection {
         }
         state.phase = ConnectionPhase::Open;
         if has_writes_in_flight {
-            let barrier = Waiting::Write { bytes: 0, size: LargeRequest::default() };
+            let barrier = QueuedRequest::Write { bytes: 0, size: LargeRequest::default() };
             state.queue.get_or_insert_default().waiting.push_back(barrier);
         }
         (state.session, state.timeout_ms, state.heartbeat) = (session, timeout_ms, Some(heartbeat));
@@ -545,7 +545,7 @@ pub fn receive(
     state: &mut ConnectionState,
     frame: &[u8],
     arrival: FrameArrival,
-    rules: ReceiveRules,
+    rules: ReceiveConfig,
 ) -> Received {
     let now_ms = arrival.now_ms;
     if state.phase != ConnectionPhase::Open {
@@ -581,14 +581,14 @@ pub fn receive(
     let identities = Arc::clone(&state.identities);
     let received_ms = now_ms.saturating_sub(arrival.waited_ms);
     let refusal = refuse_early(database, &identities, (header.op, body), arrival.waited_ms, rules.early);
-    if refusal == Some(Refusal::Throttled) {
+    if refusal == Some(RefusalReason::Throttled) {
         connection.statistics.throttled_ops.fetch_add(1, Relaxed);
     }
-    let asks_owner = header.op.kind() == OpKind::Write || header.op == OpCode::SYNC;
-    if asks_owner && refusal.is_none() {
+    let asks_event_loop = header.op.kind() == OpKind::Write || header.op == OpCode::SYNC;
+    if asks_event_loop && refusal.is_none() {
         let queue = state.queue.get_or_insert_default();
         queue.waiting_bytes += body.len();
-        queue.waiting.push_back(Waiting::Write { bytes: body.len(), size });
+        queue.waiting.push_back(QueuedRequest::Write { bytes: body.len(), size });
         if database.audits() {
             let asked = (header.op, header.xid, body);
             queue.audit_records.extend(AuditRecord::new(
@@ -614,7 +614,7 @@ pub fn receive(
             let body = Bytes::copy_from_slice(body);
             queue.waiting_bytes += body.len();
             let read = WaitingRead { header, body, identities, received_ms, refusal, _size: size };
-            queue.waiting.push_back(Waiting::Read(Box::new(read)));
+            queue.waiting.push_back(QueuedRequest::Read(Box::new(read)));
         }
         None => {
             let request = ReadRequest { header, body, identities: &identities, received_ms, refusal };
@@ -625,7 +625,7 @@ pub fn receive(
 }
 
 /// Counts a request if it is large. Returns `None` if too many bytes of large requests are in flight.
-fn admit_size(connection: &ClientConnection, bytes: usize, rules: LargeRequestRules) -> Option<LargeRequest> {
+fn admit_size(connection: &ClientConnection, bytes: usize, rules: LargeRequestConfig) -> Option<LargeRequest> {
     if rules.threshold.is_none_or(|threshold| bytes <= threshold) {
         return Some(LargeRequest::default());
     }

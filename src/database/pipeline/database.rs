@@ -9,9 +9,9 @@ use parking_lot::{Mutex, RwLock};
 use super::audit::ephemeral_deleted;
 use super::client_connection::{ClientConnection, ConnectionState};
 use super::database_builder::DatabaseBuilder;
-use crate::database::auth::AuthRules;
+use crate::database::auth::AuthConfig;
 use crate::database::storage::snapshot::SnapshotDigest;
-use crate::database::tree::{Change, ChangeListener, Tree, WalkProgress};
+use crate::database::tree::{ChangeListener, Tree, TreeChange, WalkProgress};
 use crate::database::watch::{WatchKind, WatchTable, WatcherId};
 use crate::metrics::{CachedNamespace, Counter, Metrics, Namespaces};
 use crate::wire::ids::{SessionId, Zxid};
@@ -33,7 +33,7 @@ pub struct Database {
     /// The sessions of the log and the snapshots, with their timeouts, ms.
     sessions: BTreeMap<SessionId, i32>,
     watchers: Mutex<Watchers>,
-    auth: Arc<AuthRules>,
+    auth: Arc<AuthConfig>,
     digests: DigestLog,
     /// The user who runs this server, if there is an audit log.
     audit: Option<Box<str>>,
@@ -107,7 +107,7 @@ pub(super) struct Watchers {
 impl Database {
     /// A database with a tree that has applied all txns up to `last_zxid`.
     #[must_use]
-    pub fn new(tree: Tree, sessions: BTreeMap<SessionId, i32>, last_zxid: Zxid, auth: Arc<AuthRules>) -> Self {
+    pub fn new(tree: Tree, sessions: BTreeMap<SessionId, i32>, last_zxid: Zxid, auth: Arc<AuthConfig>) -> Self {
         let table = WatchTable::new(tree.options().hash_seed);
         let watchers = Mutex::new(Watchers { table, connections: Vec::new(), free: Vec::new() });
         Self {
@@ -187,7 +187,7 @@ impl Database {
 
     /// How clients authenticate, and what ACLs allow.
     #[must_use]
-    pub const fn auth(&self) -> &Arc<AuthRules> {
+    pub const fn auth(&self) -> &Arc<AuthConfig> {
         &self.auth
     }
 
@@ -382,7 +382,7 @@ impl Watchers {
 /// Counts the changes of one txn and triggers watches, while the txn is applied.
 struct WatchTrigger<'a> {
     watchers: &'a mut Watchers,
-    auth: &'a AuthRules,
+    auth: &'a AuthConfig,
     zxid: Zxid,
     /// Watchers whose watch has been triggered. Not all of them may read the znode.
     triggered: Vec<WatcherId>,
@@ -427,26 +427,26 @@ impl WatchTrigger<'_> {
 }
 
 impl ChangeListener for WatchTrigger<'_> {
-    fn on_change(&mut self, change: Change<'_>) {
+    fn on_change(&mut self, change: TreeChange<'_>) {
         let (path, length) = match change {
-            Change::Created { path, length, .. } | Change::DataChanged { path, length, .. } => (path, length),
-            Change::Deleted { path, .. } => (path, 0),
+            TreeChange::Created { path, length, .. } | TreeChange::DataChanged { path, length, .. } => (path, length),
+            TreeChange::Deleted { path, .. } => (path, 0),
         };
         self.metrics.namespaces().count_write(path, length, self.written);
         match change {
-            Change::Created { has_ttl: true, .. } => self.metrics.count(Counter::ttl_node_created_count, 1),
-            Change::Deleted { had_ttl: true, .. } => self.metrics.count(Counter::ttl_node_deleted_count, 1),
-            Change::Created { .. } | Change::Deleted { .. } | Change::DataChanged { .. } => {}
+            TreeChange::Created { has_ttl: true, .. } => self.metrics.count(Counter::ttl_node_created_count, 1),
+            TreeChange::Deleted { had_ttl: true, .. } => self.metrics.count(Counter::ttl_node_deleted_count, 1),
+            TreeChange::Created { .. } | TreeChange::Deleted { .. } | TreeChange::DataChanged { .. } => {}
         }
         if self.watchers.table.is_empty() {
             return;
         }
         match change {
-            Change::Created { path, acl, parent, parent_acl, .. } => {
+            TreeChange::Created { path, acl, parent, parent_acl, .. } => {
                 self.fire(WatchKind::Data, EventType::Created, path, acl);
                 self.fire(WatchKind::Child, EventType::ChildrenChanged, parent, parent_acl);
             }
-            Change::Deleted { path, acl, parent, parent_acl, .. } => {
+            TreeChange::Deleted { path, acl, parent, parent_acl, .. } => {
                 self.fire(WatchKind::Data, EventType::Deleted, path, acl);
                 // A connection that watches the znode in both tables gets one event (WA-05).
                 let data_watchers = self.triggered.len();
@@ -459,7 +459,7 @@ impl ChangeListener for WatchTrigger<'_> {
                 }
                 self.fire(WatchKind::Child, EventType::ChildrenChanged, parent, parent_acl);
             }
-            Change::DataChanged { path, acl, .. } => self.fire(WatchKind::Data, EventType::DataChanged, path, acl),
+            TreeChange::DataChanged { path, acl, .. } => self.fire(WatchKind::Data, EventType::DataChanged, path, acl),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::database::Database;
-use crate::database::auth::AuthRules;
+use crate::database::auth::AuthConfig;
 use crate::database::storage::snapshot_body::SnapshotSink;
 use crate::database::tree::{StoredStat, Tree, TreeBuilder, TreeOptions};
 use crate::wire::ids::{SessionId, Zxid};
@@ -108,7 +108,7 @@ impl DatabaseBuilder {
 
     /// Returns the finished database.
     #[must_use]
-    pub fn finish(self, auth: Arc<AuthRules>) -> Database {
+    pub fn finish(self, auth: Arc<AuthConfig>) -> Database {
         let (last_zxid, is_fuzzy) = (self.last_zxid, self.is_fuzzy);
         let (tree, sessions) = self.into_parts();
         let mut database = Database::new(tree, sessions, last_zxid, auth);

@@ -8,7 +8,7 @@ use crate::wire::proto::{ErrorCode, OpCode, Perms, Request};
 
 /// Which requests are refused early.
 #[derive(Clone, Copy, Debug)]
-pub struct EarlyRefusalRules {
+pub struct EarlyRefusalConfig {
     /// `zookeeper.throttled_op_wait_time`, ms: a request that waited longer because of throttling is refused. `None`:
     /// no request is.
     pub op_wait_max_ms: Option<u64>,
@@ -17,14 +17,14 @@ pub struct EarlyRefusalRules {
     pub check_acls: bool,
 }
 
-impl EarlyRefusalRules {
+impl EarlyRefusalConfig {
     /// No request is refused early.
     pub const NONE: Self = Self { op_wait_max_ms: None, check_acls: false };
 }
 
 /// Why a request is refused early.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Refusal {
+pub(super) enum RefusalReason {
     /// It waited for too long because of throttling.
     Throttled,
     /// An ACL forbids it, or the ACL in the request is invalid.
@@ -47,16 +47,16 @@ pub(super) fn refuse_early(
     identities: &[Identity],
     (op, body): (OpCode, &[u8]),
     waited_ms: u64,
-    rules: EarlyRefusalRules,
-) -> Option<Refusal> {
+    rules: EarlyRefusalConfig,
+) -> Option<RefusalReason> {
     let throttled = rules.op_wait_max_ms.is_some_and(|max| waited_ms > max);
     if throttled && op != OpCode::PING && op != OpCode::CLOSE_SESSION {
-        return Some(Refusal::Throttled);
+        return Some(RefusalReason::Throttled);
     }
     if !rules.check_acls {
         return None;
     }
-    check(database, identities, op, body).err().map(Refusal::NotAllowed)
+    check(database, identities, op, body).err().map(RefusalReason::NotAllowed)
 }
 
 /// Returns the parent of a path; `None` if the leader refuses the path for another reason than its ACL.

@@ -33,20 +33,20 @@ mod session_request;
 mod statistics;
 mod unread_answers;
 
-pub use activity::{Activity, BusyPaths, SlowRequest, Stage, path_of_request};
+pub use activity::{Activity, BusyPaths, RequestStage, SlowRequest, path_of_request};
 pub use audit::audit_server;
 pub(crate) use audit::{logged_in, login_failed};
 pub use client_connection::{
     ClientConnection, ClientPortKind, ConnectionInfo, ConnectionPhase, ConnectionState, FrameArrival,
-    LargeRequestRules, ReceiveRules, Received, WriteRequest, disconnect, receive,
+    LargeRequestConfig, ReceiveConfig, Received, WriteRequest, disconnect, receive,
 };
 pub use commit::{Applied, ForwardedRequests, InFlight, InFlightItem, Origin, SyncOutcome, SyncRequest};
 pub use database::{Database, DigestLog, DigestSample, SharedDatabase};
 pub use database_builder::DatabaseBuilder;
-pub use early_refusal::EarlyRefusalRules;
+pub use early_refusal::EarlyRefusalConfig;
 pub use outstanding_changes::{ChangeCounts, OutstandingChanges};
 pub use prepare::{
-    PrepareRules, Prepared, Requester, TxnPreparer, makes_ephemeral, multi_result_ops, refuse_unsafe_for_apache,
+    PrepareConfig, Prepared, Requester, TxnPreparer, makes_ephemeral, multi_result_ops, refuse_unsafe_for_apache,
 };
 pub use session_request::{SessionRequest, receive_connect_request};
 pub use statistics::{ConnectionStatistics, Latency, ServerStatistics};

@@ -97,14 +97,14 @@ impl FutureZnode {
 }
 
 #[derive(Debug, Clone)]
-struct Record {
+struct ChangeRecord {
     zxid: Zxid,
     /// `None`: the znode will be deleted.
     znode: Option<FutureZnode>,
     digest: u64,
 }
 
-impl Record {
+impl ChangeRecord {
     /// The future `ephemeralOwner`; 0 if there is none.
     fn owner(&self) -> i64 {
         self.znode.as_ref().map_or(0, |znode| znode.stat.owner)
@@ -114,14 +114,14 @@ impl Record {
 /// The last proposed change of each path that is not applied yet.
 #[derive(Debug)]
 pub struct OutstandingChanges {
-    by_path: HashMap<Arc<str>, Record, FixedState>,
+    by_path: HashMap<Arc<str>, ChangeRecord, FixedState>,
     by_zxid: VecDeque<(Zxid, Arc<str>)>,
     /// The paths of znodes that will have an owner, by owner. This index makes it cheap to end many sessions at once.
     owned: HashMap<i64, HashSet<Arc<str>, FixedState>, FixedState>,
     /// The tree digest after all these changes.
     digest: u64,
     /// The old values of what the current multi has changed, in case it fails. Empty outside of a multi.
-    undo: Vec<(Arc<str>, Option<Record>)>,
+    undo: Vec<(Arc<str>, Option<ChangeRecord>)>,
     in_multi: bool,
     /// How many changes were left by the last [`OutstandingChanges::applied`].
     left: usize,
@@ -182,7 +182,7 @@ impl OutstandingChanges {
     pub(super) fn subtree(&self, tree: &Tree, top: &str, paths_max: usize) -> Option<Vec<String>> {
         let stays = |path: &String| self.by_path.get(path.as_str()).is_none_or(|record| record.znode.is_some());
         let present = tree.find(top).into_iter().flat_map(ZnodeRef::subtree).map(ZnodeRef::path).filter(stays);
-        let is_new = |(path, record): &(&Arc<str>, &Record)| {
+        let is_new = |(path, record): &(&Arc<str>, &ChangeRecord)| {
             record.znode.is_some() && is_inside(path, top) && tree.find(path).is_none()
         };
         let new = self.by_path.iter().filter(is_new).map(|(path, _)| path.to_string());
@@ -207,7 +207,7 @@ impl OutstandingChanges {
         mut after: Option<FutureZnode>,
     ) {
         let digest = after.as_mut().map_or(0, |znode| znode.digest(tree, path));
-        let record = Record { zxid, znode: after, digest };
+        let record = ChangeRecord { zxid, znode: after, digest };
         let owner = record.owner();
         let (key, old) = match self.by_path.entry_ref(path) {
             EntryRef::Occupied(mut entry) => (Arc::clone(entry.key()), Some(entry.insert(record))),
@@ -219,7 +219,7 @@ impl OutstandingChanges {
             (None, Some(FutureContents::New(_)) | None) => 0,
         };
         self.digest = self.digest.wrapping_sub(gone).wrapping_add(digest);
-        self.change_owner(&key, old.as_ref().map_or(0, Record::owner), owner);
+        self.change_owner(&key, old.as_ref().map_or(0, ChangeRecord::owner), owner);
         if self.in_multi {
             self.undo.push((Arc::clone(&key), old));
         }
@@ -258,12 +258,12 @@ impl OutstandingChanges {
     pub(super) fn roll_back(&mut self, to: &Savepoint) {
         self.in_multi = false;
         while let Some((path, old)) = self.undo.pop() {
-            let owner = old.as_ref().map_or(0, Record::owner);
+            let owner = old.as_ref().map_or(0, ChangeRecord::owner);
             let undone = match old {
                 Some(old) => self.by_path.insert(Arc::clone(&path), old),
                 None => self.by_path.remove(&path),
             };
-            self.change_owner(&path, undone.as_ref().map_or(0, Record::owner), owner);
+            self.change_owner(&path, undone.as_ref().map_or(0, ChangeRecord::owner), owner);
         }
         self.by_zxid.truncate(to.changes);
         self.digest = to.digest;
@@ -295,7 +295,7 @@ impl OutstandingChanges {
         let is_mine =
             |znode: &FutureZnode| ZnodeOwner::from_stored(znode.stat.owner, marks) == ZnodeOwner::Session(session);
         // After its deletion, a znode may be created again by another session.
-        let stays = |record: &Record| record.znode.as_ref().is_some_and(is_mine);
+        let stays = |record: &ChangeRecord| record.znode.as_ref().is_some_and(is_mine);
         paths.retain(|path| self.by_path.get(path.as_str()).is_none_or(stays));
         let will_be = self.owned.get(&session.0).into_iter().flatten();
         let is_new = |path: &&Arc<str>| {

@@ -14,7 +14,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::early_refusal::are_too_many_checks;
 use super::outstanding_changes::{ChangeCounts, FutureAcl, FutureContents, FutureZnode, OutstandingChanges};
-use crate::database::auth::{AuthRules, Identity};
+use crate::database::auth::{AuthConfig, Identity};
 use crate::database::tree::{ContentCrc, StoredStat, TTL_MAX_MS, Tree, ZnodeOwner, ZnodeRef, is_quota_of_root};
 use crate::metrics::Namespaces;
 use crate::wire::ids::{Now, SessionId, Zxid};
@@ -30,9 +30,9 @@ pub use unsafe_for_apache::refuse_unsafe_for_apache;
 
 /// The settings that decide what is allowed.
 #[derive(Clone, Debug)]
-pub struct PrepareRules {
+pub struct PrepareConfig {
     /// How clients authenticate, and what ACLs allow.
-    pub auth: Arc<AuthRules>,
+    pub auth: Arc<AuthConfig>,
     /// `zookeeper.extendedTypesEnabled`: clients may create TTL znodes.
     pub extended_types: bool,
     /// `zookeeper.enforceQuota`: writes that exceed a hard limit are refused.
@@ -73,7 +73,7 @@ pub enum Prepared {
 /// Prepares the writes of all clients, one after the other, as ZooKeeper's PrepRequestProcessor does.
 #[derive(Debug)]
 pub struct TxnPreparer {
-    rules: PrepareRules,
+    rules: PrepareConfig,
     outstanding: OutstandingChanges,
     last_zxid: Zxid,
     /// A buffer in which log records are encoded one after the other. Each is then split off.
@@ -114,7 +114,7 @@ struct TxnContext<'a> {
 impl TxnPreparer {
     /// Prepares txns after `last_zxid`, which `tree` has applied.
     #[must_use]
-    pub fn new(rules: PrepareRules, tree: &Tree, last_zxid: Zxid) -> Self {
+    pub fn new(rules: PrepareConfig, tree: &Tree, last_zxid: Zxid) -> Self {
         let outstanding = OutstandingChanges::new(tree.options().hash_seed, tree.digest());
         Self { rules, outstanding, last_zxid, arena: BytesMut::new() }
     }

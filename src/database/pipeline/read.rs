@@ -10,8 +10,8 @@ use super::activity::SLOW_MS;
 use super::answer::{put_children, put_path_or_null};
 use super::client_connection::{ClientConnection, ConnectionState, ReadRequest};
 use super::database::Database;
-use super::early_refusal::{Refusal, are_too_many_checks};
-use crate::database::auth::{AuthRules, Identity, redact};
+use super::early_refusal::{RefusalReason, are_too_many_checks};
+use crate::database::auth::{AuthConfig, Identity, redact};
 use crate::database::tree::ZnodeRef;
 use crate::database::watch::{WatchKind, WatchModes, WatchTable, WatcherId};
 use crate::metrics::AdvancedSummary;
@@ -49,8 +49,8 @@ pub(super) fn answer(
     }
     if let Some(refusal) = request.refusal {
         let (error, zxid) = match refusal {
-            Refusal::Throttled => (ErrorCode::THROTTLED_OP, database.last_zxid()),
-            Refusal::NotAllowed(error) => (error, Zxid::ZERO),
+            RefusalReason::Throttled => (ErrorCode::THROTTLED_OP, database.last_zxid()),
+            RefusalReason::NotAllowed(error) => (error, Zxid::ZERO),
         };
         let header = ReplyHeader { xid: request.header.xid, zxid, error };
         state.push_reply(connection.statistics(), LATENCY, (op, request.received_ms, now_ms), header, |_| ());
@@ -73,7 +73,7 @@ pub(super) fn answer(
         state.push_reply(connection.statistics(), LATENCY, (op, request.received_ms, now_ms), header, end);
         return;
     }
-    let reader = Reader { database, connection, identities: request.identities };
+    let reader = ReadContext { database, connection, identities: request.identities };
     let answer = reader.answer(state, &decoded);
     let path = decoded.read_path().filter(|_| answer.is_ok());
     let counted_bytes = reply(database, connection, state, request, now_ms, answer);
@@ -102,7 +102,7 @@ fn reply(
     state: &mut ConnectionState,
     request: &ReadRequest<'_>,
     now_ms: u64,
-    answer: Result<Answer<'_>, ErrorCode>,
+    answer: Result<ReadResponse<'_>, ErrorCode>,
 ) -> usize {
     let xid = if request.header.op == OpCode::PING { ReplyHeader::PING_XID } else { request.header.xid };
     let error = answer.as_ref().err().copied().unwrap_or(ErrorCode::OK);
@@ -121,7 +121,7 @@ fn reply(
 }
 
 /// What follows the header of a reply to a read.
-enum Answer<'a> {
+enum ReadResponse<'a> {
     Nothing,
     Stat(ZnodeRef<'a>),
     Data(ZnodeRef<'a>),
@@ -133,13 +133,13 @@ enum Answer<'a> {
     Int(i32),
     Paths(Vec<String>),
     Results {
-        results: Vec<(OpCode, Result<Answer<'a>, ErrorCode>)>,
+        results: Vec<(OpCode, Result<ReadResponse<'a>, ErrorCode>)>,
         /// About the size of the encoded results.
         bytes: usize,
         /// Whether the client is ClickHouse.
         is_clickhouse: bool,
     },
-    Identities(&'a AuthRules, &'a [Identity]),
+    Identities(&'a AuthConfig, &'a [Identity]),
     List(Children<'a>),
     /// A znode that is not in the tree.
     SystemZnode {
@@ -148,7 +148,7 @@ enum Answer<'a> {
     },
 }
 
-impl Answer<'_> {
+impl ReadResponse<'_> {
     /// Bytes of data or names, and how many names there are.
     fn size(&self) -> (usize, usize) {
         match self {
@@ -228,49 +228,49 @@ impl Answer<'_> {
 }
 
 /// The database and the client that reads it.
-struct Reader<'a> {
+struct ReadContext<'a> {
     database: &'a Database,
     connection: &'a Arc<ClientConnection>,
     identities: &'a [Identity],
 }
 
-impl<'a> Reader<'a> {
-    fn answer(&self, state: &mut ConnectionState, request: &Request<'_>) -> Result<Answer<'a>, ErrorCode> {
+impl<'a> ReadContext<'a> {
+    fn answer(&self, state: &mut ConnectionState, request: &Request<'_>) -> Result<ReadResponse<'a>, ErrorCode> {
         match request {
-            Request::Ping => Ok(Answer::Nothing),
+            Request::Ping => Ok(ReadResponse::Nothing),
             Request::Exists(WatchableRead { path, watch }) => self.exists(state, path, *watch),
             Request::GetData(WatchableRead { path, watch }) => {
                 if let Some(data) = self.system_znode(state, path) {
-                    return Ok(Answer::SystemZnode { data, with_data: true });
+                    return Ok(ReadResponse::SystemZnode { data, with_data: true });
                 }
                 let znode = self.readable(path)?;
                 self.watch_if(state, *watch, WatchKind::Data, path);
-                Ok(Answer::Data(znode))
+                Ok(ReadResponse::Data(znode))
             }
             Request::GetChildren(WatchableRead { path, watch }) => {
                 let znode = self.readable(path)?;
                 self.watch_if(state, *watch, WatchKind::Child, path);
-                Ok(Answer::Children(znode))
+                Ok(ReadResponse::Children(znode))
             }
             Request::GetChildren2(WatchableRead { path, watch }) => {
                 let znode = self.readable(path)?;
                 self.watch_if(state, *watch, WatchKind::Child, path);
-                Ok(Answer::ChildrenAndStat(znode))
+                Ok(ReadResponse::ChildrenAndStat(znode))
             }
             Request::GetAllChildrenNumber(path) => {
                 // Apache stores the root under the names "" and "/", and counts the second as a descendant of the
                 // first.
                 let below = self.readable(path)?.num_descendants() + usize::from(path.is_empty());
-                Ok(Answer::Int(i32::try_from(below).unwrap_or(i32::MAX)))
+                Ok(ReadResponse::Int(i32::try_from(below).unwrap_or(i32::MAX)))
             }
             Request::GetAcl(path) => self.acl(path),
-            Request::GetEphemerals(prefix) => Ok(Answer::Paths(self.ephemerals(state, prefix.as_deref()))),
-            Request::WhoAmI => Ok(Answer::Identities(self.database.auth(), self.identities)),
-            Request::Sync(path) => Ok(Answer::Path(path.as_ref().map(ToString::to_string))),
+            Request::GetEphemerals(prefix) => Ok(ReadResponse::Paths(self.ephemerals(state, prefix.as_deref()))),
+            Request::WhoAmI => Ok(ReadResponse::Identities(self.database.auth(), self.identities)),
+            Request::Sync(path) => Ok(ReadResponse::Path(path.as_ref().map(ToString::to_string))),
             Request::MultiRead(reads) => self.multi_read(state, reads),
             Request::AddWatch(path, mode) => {
                 self.add_watch(state, path, *mode);
-                Ok(Answer::Int(0))
+                Ok(ReadResponse::Int(0))
             }
             Request::CheckWatches(path, kind) => {
                 self.with_watcher(state, path.as_deref(), |watches, path, id| watches.contains(path, id, *kind))
@@ -280,7 +280,7 @@ impl<'a> Reader<'a> {
             }
             Request::SetWatches(watches) => {
                 self.set_watches(state, watches);
-                Ok(Answer::Nothing)
+                Ok(ReadResponse::Nothing)
             }
             Request::List(list) => self.list(state, list),
             Request::ListRecursive(list) => self.list_recursive(list),
@@ -297,19 +297,19 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn exists(&self, state: &mut ConnectionState, path: &str, watch: bool) -> Result<Answer<'a>, ErrorCode> {
+    fn exists(&self, state: &mut ConnectionState, path: &str, watch: bool) -> Result<ReadResponse<'a>, ErrorCode> {
         if path.contains('\0') {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         if let Some(data) = self.system_znode(state, path) {
-            return Ok(Answer::SystemZnode { data, with_data: false });
+            return Ok(ReadResponse::SystemZnode { data, with_data: false });
         }
         let znode = self.database.tree().find(path);
         if let Some(znode) = znode {
             self.check_read(znode)?;
         }
         self.watch_if(state, watch, WatchKind::Data, path);
-        znode.map(Answer::Stat).ok_or(ErrorCode::NO_NODE)
+        znode.map(ReadResponse::Stat).ok_or(ErrorCode::NO_NODE)
     }
 
     /// Returns the znode if it exists and the client may read it.
@@ -328,7 +328,7 @@ impl<'a> Reader<'a> {
         acl.summary.world.intersects(perms) || self.database.auth().allows_stored(acl, perms, self.identities)
     }
 
-    fn acl(&self, path: &str) -> Result<Answer<'a>, ErrorCode> {
+    fn acl(&self, path: &str) -> Result<ReadResponse<'a>, ErrorCode> {
         let tree = self.database.tree();
         let with_stored_owner = || {
             let znode = tree.find(path.strip_prefix(STORED_OWNER)?)?;
@@ -342,7 +342,7 @@ impl<'a> Reader<'a> {
         let mut record =
             if self.is_allowed(znode, Perms::ADMIN) { znode.acl().as_bytes().to_vec() } else { redact(znode.acl()) };
         Stat { ephemeral_owner, ..znode.stat() }.encode(&mut record);
-        Ok(Answer::Acl(record))
+        Ok(ReadResponse::Acl(record))
     }
 
     /// Returns the paths that begin with the prefix, which need not end at a slash (CL-44).
@@ -356,7 +356,7 @@ impl<'a> Reader<'a> {
 
     /// Answers a multiRead. Each part succeeds or fails by itself. Small parts can have large results, so the sum of the
     /// results is limited.
-    fn multi_read(&self, state: &mut ConnectionState, reads: &[Request<'_>]) -> Result<Answer<'a>, ErrorCode> {
+    fn multi_read(&self, state: &mut ConnectionState, reads: &[Request<'_>]) -> Result<ReadResponse<'a>, ErrorCode> {
         let is_clickhouse = state.is_clickhouse;
         let is_apaches = |read: &Request<'_>| matches!(read, Request::GetData(_) | Request::GetChildren(_));
         if are_too_many_checks(reads.len(), self.identities) || !(is_clickhouse || reads.iter().all(is_apaches)) {
@@ -373,8 +373,8 @@ impl<'a> Reader<'a> {
         for read in reads {
             let result = match read {
                 // As in Apache, the parts set no watches.
-                Request::GetData(read) if !is_clickhouse => self.readable(&read.path).map(Answer::Data),
-                Request::GetChildren(read) if !is_clickhouse => self.readable(&read.path).map(Answer::Children),
+                Request::GetData(read) if !is_clickhouse => self.readable(&read.path).map(ReadResponse::Data),
+                Request::GetChildren(read) if !is_clickhouse => self.readable(&read.path).map(ReadResponse::Children),
                 read => self.answer(state, read),
             };
             if let Ok(answer) = &result {
@@ -390,7 +390,7 @@ impl<'a> Reader<'a> {
             }
             results.push((result_op(read), result));
         }
-        Ok(Answer::Results { results, bytes: total, is_clickhouse })
+        Ok(ReadResponse::Results { results, bytes: total, is_clickhouse })
     }
 
     fn watch_if(&self, state: &mut ConnectionState, watch: bool, kind: WatchKind, path: &str) {
@@ -412,10 +412,10 @@ impl<'a> Reader<'a> {
         state: &ConnectionState,
         path: Option<&str>,
         act: impl FnOnce(&mut WatchTable, &str, WatcherId) -> bool,
-    ) -> Result<Answer<'a>, ErrorCode> {
+    ) -> Result<ReadResponse<'a>, ErrorCode> {
         let (Some(path), Some(id)) = (path, state.watcher) else { return Err(ErrorCode::NO_WATCHER) };
         let found = self.database.with_watches_mut(|watches| act(watches, path, id));
-        if found { Ok(Answer::Nothing) } else { Err(ErrorCode::NO_WATCHER) }
+        if found { Ok(ReadResponse::Nothing) } else { Err(ErrorCode::NO_WATCHER) }
     }
 
     /// Sets the watches of a client that has reconnected (semantics.md 6.2). For znodes that have changed meanwhile it

@@ -229,11 +229,11 @@ fn is_failure(txn: &[u8]) -> bool {
     TxnHeader::decode(txn).is_ok_and(|(_, header)| header.op == OpCode::ERROR)
 }
 
-type End = (u64, TailKind);
+type LogEnd = (u64, TailKind);
 
 /// Returns the zxid of the next record, or how the file ends. A damaged record counts as the end only if no good record
 /// follows.
-fn next_record<R: Read>(reader: &mut LogReader<R>, is_last_file: bool) -> Result<Result<Zxid, End>, LogError> {
+fn next_record<R: Read>(reader: &mut LogReader<R>, is_last_file: bool) -> Result<Result<Zxid, LogEnd>, LogError> {
     let step = reader.advance();
     let offset = reader.offset();
     match step {

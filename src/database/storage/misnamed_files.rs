@@ -23,12 +23,12 @@ pub struct MisnamedFile {
     /// Its name.
     pub name: String,
     /// What it holds.
-    pub content: FileContent,
+    pub content: DetectedContent,
 }
 
 /// What the first bytes of a file tell.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FileContent {
+pub enum DetectedContent {
     /// It begins like a snapshot.
     Snapshot(Compression),
     /// It begins like a txn log.
@@ -66,7 +66,7 @@ pub fn misnamed_files(disk: &dyn Disk) -> io::Result<Vec<MisnamedFile>> {
     Ok(found)
 }
 
-fn content(disk: &dyn Disk, dir: Dir, name: &str) -> io::Result<Option<FileContent>> {
+fn content(disk: &dyn Disk, dir: Dir, name: &str) -> io::Result<Option<DetectedContent>> {
     // Reading a pipe would wait for ever. Its size is 0.
     if disk.size(dir, name)? < HEADER_LENGTH as u64 {
         return Ok(None);
@@ -74,13 +74,13 @@ fn content(disk: &dyn Disk, dir: Dir, name: &str) -> io::Result<Option<FileConte
     let mut head = [0; HEADER_LENGTH];
     disk.open(dir, name, 0)?.read_exact(&mut head)?;
     if head.starts_with(b"ZKLG") {
-        return Ok(Some(FileContent::Log));
+        return Ok(Some(DetectedContent::Log));
     }
     for compression in [Compression::Plain, Compression::Gz, Compression::Snappy] {
         if head.starts_with(compression.magic()) {
             let mut magic = [0; 4];
             compression.reader(disk.open(dir, name, 0)?).read_exact(&mut magic)?;
-            return Ok((magic == Compression::Plain.magic()).then_some(FileContent::Snapshot(compression)));
+            return Ok((magic == Compression::Plain.magic()).then_some(DetectedContent::Snapshot(compression)));
         }
     }
     Ok(None)
@@ -95,14 +95,14 @@ impl MisnamedFile {
     pub fn needed_name(&self, disk: &dyn Disk) -> io::Result<Option<String>> {
         let source = disk.open(self.dir, &self.name, 0)?;
         match self.content {
-            FileContent::Log => {
+            DetectedContent::Log => {
                 let mut reader = LogReader::open(source, &self.name, usize::MAX >> 1).map_err(io::Error::other)?;
                 match reader.advance().map_err(io::Error::other)? {
                     LogStep::Record => Ok(Some(LogFile::new(reader.zxid().map_err(io::Error::other)?).name)),
                     LogStep::End | LogStep::Torn => Ok(None),
                 }
             }
-            FileContent::Snapshot(compression) => {
+            DetectedContent::Snapshot(compression) => {
                 let mut sum = DigestSum(0);
                 let trailer = read_snapshot(source, compression, &self.name, &mut sum).map_err(io::Error::other)?;
                 Ok(sum.zxid(&trailer).map(|zxid| SnapshotFile::new(zxid, compression).name))
@@ -123,10 +123,10 @@ pub fn describe(file: &MisnamedFile, disk: &dyn Disk, bytes_max: u64) -> String 
         Dir::LogRoot => ("dataLogDir", "because it is not in version-2"),
     };
     let what = match content {
-        FileContent::Snapshot(_) => "a snapshot",
-        FileContent::Log => "a txn log",
+        DetectedContent::Snapshot(_) => "a snapshot",
+        DetectedContent::Log => "a txn log",
     };
-    let is_large = disk.size(*dir, name).is_ok_and(|size| size > bytes_max) && *content != FileContent::Log;
+    let is_large = disk.size(*dir, name).is_ok_and(|size| size > bytes_max) && *content != DetectedContent::Log;
     let needed = if is_large {
         "`zkd snapshot` with this directory says which name it needs".to_owned()
     } else {

@@ -140,12 +140,12 @@ fn read_trailer(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<Option<Trail
     Ok(read_snapshot(source, file.compression, &file.name, &mut Discard).ok())
 }
 
-type End = Option<(String, u64)>;
+type TruncationPoint = Option<(String, u64)>;
 
 /// Finds the first txn above `target`, where the log has to end. `Some(None)`: there is none.
 ///
 /// Returns `None` if the log does not lead from `base` to `target`.
-fn find_end(disk: &dyn Disk, base: Zxid, target: Zxid, body_bytes_max: usize) -> io::Result<Option<End>> {
+fn find_end(disk: &dyn Disk, base: Zxid, target: Zxid, body_bytes_max: usize) -> io::Result<Option<TruncationPoint>> {
     let (files, _) = files_to_replay(disk, base)?;
     let mut walk = LogWalk::new(disk, &files, base, body_bytes_max);
     let mut last = base;

@@ -95,7 +95,7 @@ pub fn find_txns_after(
     let snapshots = list_snapshots(disk).map_err(io)?;
     let (files, _) = files_to_replay(disk, Zxid(after.0 - 1)).map_err(io)?;
     let mut search =
-        Search { after, history, snapshots, bytes_max, previous: None, part: None, bytes: 0, is_full: false };
+        LogSearch { after, history, snapshots, bytes_max, previous: None, part: None, bytes: 0, is_full: false };
     let mut files = files.iter();
     while let Some(file) = files.next() {
         let mut reader = if let Some(position) = position
@@ -115,15 +115,15 @@ pub fn find_txns_after(
     Ok(search.end_of_log())
 }
 
-type Reader = LogReader<Box<dyn std::io::Read + Send>>;
+type BoxedLogReader = LogReader<Box<dyn std::io::Read + Send>>;
 
-fn open(disk: &dyn Disk, file: &LogFile, body_bytes_max: usize) -> Result<Reader, LogError> {
+fn open(disk: &dyn Disk, file: &LogFile, body_bytes_max: usize) -> Result<BoxedLogReader, LogError> {
     let source = disk.open(Dir::Logs, &file.name, 0).map_err(|error| LogFault::Io(error).at(&file.name, 0))?;
     LogReader::open(source, &file.name, body_bytes_max)
 }
 
 /// Goes to a txn, if it is still there. The file may have been truncated or removed since the position was noted.
-fn go_to(disk: &dyn Disk, position: &RecordPosition, body_bytes_max: usize) -> Option<Reader> {
+fn go_to(disk: &dyn Disk, position: &RecordPosition, body_bytes_max: usize) -> Option<BoxedLogReader> {
     let source = disk.open(Dir::Logs, &position.file, position.offset).ok()?;
     let mut reader = LogReader::continue_at(source, position.offset, &position.file, body_bytes_max);
     let is_there =
@@ -131,7 +131,7 @@ fn go_to(disk: &dyn Disk, position: &RecordPosition, body_bytes_max: usize) -> O
     is_there.then_some(reader)
 }
 
-struct Search<'a> {
+struct LogSearch<'a> {
     after: Zxid,
     history: &'a KnownHistory,
     snapshots: Vec<SnapshotFile>,
@@ -145,9 +145,13 @@ struct Search<'a> {
     is_full: bool,
 }
 
-impl Search<'_> {
+impl LogSearch<'_> {
     /// Reads one file. Returns the result if the search ends there.
-    fn read(&mut self, reader: &mut Reader, later: &slice::Iter<'_, LogFile>) -> Result<Option<TxnsAfter>, LogError> {
+    fn read(
+        &mut self,
+        reader: &mut BoxedLogReader,
+        later: &slice::Iter<'_, LogFile>,
+    ) -> Result<Option<TxnsAfter>, LogError> {
         loop {
             match reader.advance() {
                 Ok(LogStep::Record) => {}
@@ -188,7 +192,7 @@ impl Search<'_> {
     }
 
     /// Adds the current record, if there is room for it.
-    fn add(&mut self, zxid: Zxid, reader: &Reader) {
+    fn add(&mut self, zxid: Zxid, reader: &BoxedLogReader) {
         let (start, end) = (reader.offset(), reader.record_end());
         let last = RecordPosition { zxid, file: reader.file().to_owned(), offset: start };
         let new = || LogPiece { file: reader.file().to_owned(), start, end };

@@ -10,7 +10,7 @@ use crate::wire::txn::{CreateKind, CreateTxn, SetAclTxn, SetDataTxn, Txn, TxnHea
 
 /// A change that a txn has made to the tree.
 #[derive(Clone, Copy, Debug)]
-pub enum Change<'a> {
+pub enum TreeChange<'a> {
     /// A znode was created.
     Created {
         /// Its path.
@@ -53,12 +53,12 @@ pub enum Change<'a> {
 /// Is called for every change at the moment it happens, before any client can read it.
 pub trait ChangeListener {
     /// Called for one change.
-    fn on_change(&mut self, change: Change<'_>);
+    fn on_change(&mut self, change: TreeChange<'_>);
 }
 
 /// Ignores all changes: the log is being replayed.
 impl ChangeListener for () {
-    fn on_change(&mut self, _: Change<'_>) {}
+    fn on_change(&mut self, _: TreeChange<'_>) {}
 }
 
 impl Tree {
@@ -137,7 +137,7 @@ impl Tree {
         } else if let Some(subject) = Quotas::subject(path, QUOTA_STATS) {
             self.refresh_quota(subject);
         }
-        listener.on_change(Change::Created {
+        listener.on_change(TreeChange::Created {
             path,
             length,
             has_ttl: matches!(owner, ZnodeOwner::Ttl(_)),
@@ -175,7 +175,7 @@ impl Tree {
             self.quotas.unregister(subject);
         }
         self.account(path, -1, -length);
-        listener.on_change(Change::Deleted {
+        listener.on_change(TreeChange::Deleted {
             path,
             had_ttl,
             acl: self.acls.with_summary(acl),
@@ -203,7 +203,7 @@ impl Tree {
         let after = self.nodes.get(id).data_length();
         self.bytes = self.bytes + after as u64 - before as u64;
         self.account(path, 0, after as i64 - before as i64);
-        listener.on_change(Change::DataChanged {
+        listener.on_change(TreeChange::DataChanged {
             path,
             length: after,
             acl: self.acls.with_summary(self.nodes.get(id).acl),

@@ -18,7 +18,7 @@ mod znode_table;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use acls::AclId;
-pub use apply::{Change, ChangeListener};
+pub use apply::{ChangeListener, TreeChange};
 pub use builder::{ParsedZnodes, SnapshotZnodeError, TreeBuilder};
 pub use java_order::{java_order_of_longs, java_order_of_names};
 pub use owner::{TTL_MAX_MS, TtlEncoding, ZnodeOwner};

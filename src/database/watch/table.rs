@@ -42,9 +42,9 @@ type PathId = u32;
 
 /// The watchers of one path in one table.
 #[derive(Debug, Default)]
-struct Watchers(PackedMap<{ WatchModes::ANY.0.count_ones() }>);
+struct PathWatchers(PackedMap<{ WatchModes::ANY.0.count_ones() }>);
 
-impl Watchers {
+impl PathWatchers {
     fn get(&self, watcher: WatcherId) -> WatchModes {
         WatchModes(self.0.get(watcher.0))
     }
@@ -79,12 +79,12 @@ const WATCHED: u8 = 1;
 #[derive(Debug, Default)]
 struct WatchedPath {
     path: Box<str>,
-    data: Watchers,
-    child: Watchers,
+    data: PathWatchers,
+    child: PathWatchers,
 }
 
 impl WatchedPath {
-    fn watchers(&mut self, kind: WatchKind) -> &mut Watchers {
+    fn watchers(&mut self, kind: WatchKind) -> &mut PathWatchers {
         match kind {
             WatchKind::Data => &mut self.data,
             WatchKind::Child => &mut self.child,

@@ -33,10 +33,10 @@ fn members() -> Membership {
 }
 
 async fn open(me: u8, members: &Membership) -> (ElectionPort, UnboundedReceiver<Input>) {
-    let patience = Duration::from_secs(60);
+    let timeout = Duration::from_secs(60);
     let config = ElectionPortConfig {
-        connect: patience,
-        hello: patience,
+        connect: timeout,
+        hello: timeout,
         bind_tries: Some(1),
         keep_alive: false,
         quorum_tls: QuorumTls::default(),

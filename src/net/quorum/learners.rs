@@ -29,7 +29,7 @@ const RETRY: Duration = Duration::from_millis(50);
 const BIND_SLOWDOWN_MAX: u32 = 20;
 
 /// What the connections of all learners share.
-pub(super) struct Acceptor {
+pub(super) struct LearnerAcceptor {
     pub(super) config: QuorumPortConfig,
     pub(super) addresses: Arc<EnsembleAddresses>,
     pub(super) database: SharedDatabase,
@@ -38,7 +38,7 @@ pub(super) struct Acceptor {
     pub(super) metrics: Arc<Metrics>,
 }
 
-impl Acceptor {
+impl LearnerAcceptor {
     /// Accepts learners at `address` until the task is stopped.
     pub(super) async fn serve(self: Arc<Self>, address: String) {
         let listener = listen(&address).await;

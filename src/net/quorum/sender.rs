@@ -49,7 +49,7 @@ pub(super) async fn send_all(
     inputs: &Arc<dyn PeerInputSink>,
     learner: &OnceLock<KnownLearner>,
 ) -> io::Result<()> {
-    let mut queue = Queue { outgoing, inputs };
+    let mut queue = SendQueue { outgoing, inputs };
     let mut batch = Vec::new();
     while let Some(first) = queue.outgoing.recv().await {
         let mut next = Some(first);
@@ -165,12 +165,12 @@ impl Drop for SnapshotEnd<'_> {
 }
 
 /// The queue of one connection. When the connection ends, the owner is told of the snapshots that were never begun.
-struct Queue<'a> {
+struct SendQueue<'a> {
     outgoing: mpsc::UnboundedReceiver<Outgoing>,
     inputs: &'a Arc<dyn PeerInputSink>,
 }
 
-impl Drop for Queue<'_> {
+impl Drop for SendQueue<'_> {
     fn drop(&mut self) {
         self.outgoing.close();
         while let Ok(message) = self.outgoing.try_recv() {

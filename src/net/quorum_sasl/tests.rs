@@ -6,11 +6,11 @@ use crate::database::auth::sasl::NonceGenerator;
 use crate::replication::zab::{Ensemble, Membership};
 use crate::wire::ids::Sid;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn sasl(required: bool, own: Option<&str>) -> QuorumSasl {
     let secret = |text: &str| Secret(text.to_owned());
-    QuorumSasl::new(QuorumSaslRules {
+    QuorumSasl::new(QuorumLoginConfig {
         accepted: SaslLogins {
             mechanism: SaslMechanism::DigestMd5([("test".to_owned(), secret("mypassword"))].into()),
             nonces: NonceGenerator::new([3; 32]),
@@ -35,11 +35,11 @@ async fn log_in(server: &QuorumSasl, client: &QuorumSasl, first: &[u8]) -> (io::
     let (mut accepted, mut connected) = (Stream::Plain(accepted), Stream::Plain(connected));
     let connect = async {
         connected.write_all(first).await?;
-        client.authenticate_to(&mut connected, &[], PATIENCE).await?;
+        client.authenticate_to(&mut connected, &[], TIMEOUT).await?;
         connected.shutdown().await
     };
     let members = members();
-    tokio::join!(server.accept(&mut accepted, &members, PATIENCE), connect)
+    tokio::join!(server.accept(&mut accepted, &members, TIMEOUT), connect)
 }
 
 #[tokio::test]
@@ -75,13 +75,13 @@ async fn malformed_packets_are_refused() {
     for sent in [&b""[..], b"\0\0\0\x07\0\0\0\0", b"\0\0\0\0\x7f\xff\xff\xff", b"\0\0\0\0\xff\xff\xff\xff"] {
         let sent = [&AUTH_MAGIC[..], sent].concat();
         let server = sasl(true, None);
-        let (received, _) = timeout(PATIENCE, async {
+        let (received, _) = timeout(TIMEOUT, async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let mut connected = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
             let (accepted, _) = listener.accept().await.unwrap();
             connected.write_all(&sent).await.unwrap();
             connected.shutdown().await.unwrap();
-            (server.accept(&mut Stream::Plain(accepted), &members(), PATIENCE).await, connected)
+            (server.accept(&mut Stream::Plain(accepted), &members(), TIMEOUT).await, connected)
         })
         .await
         .unwrap();

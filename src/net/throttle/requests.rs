@@ -13,7 +13,7 @@ use crate::metrics::{AdvancedSummary, Counter};
 
 /// How many requests may be in process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct RequestThrottleRules {
+pub struct RequestThrottleConfig {
     /// `zookeeper.request_throttle_max_requests`; 0 is no limit.
     pub requests_max: i64,
     /// `zookeeper.request_throttle_stall_time`: how long a stalled request waits before it checks the limit again.
@@ -26,7 +26,7 @@ pub struct RequestThrottleRules {
     pub stale_latency: bool,
 }
 
-impl Default for RequestThrottleRules {
+impl Default for RequestThrottleConfig {
     /// No limit.
     fn default() -> Self {
         Self {

@@ -3,7 +3,7 @@
 
 /// How many clients may open a session.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct ConnectionThrottleRules {
+pub struct ConnectionThrottleConfig {
     /// `zookeeper.connection_throttle_tokens`, with the weights applied: the size of the bucket; 0 is no limit.
     pub tokens_max: u32,
     /// `zookeeper.connection_throttle_fill_count`: tokens added every `fill_ms`.
@@ -25,7 +25,7 @@ pub struct ConnectionThrottleRules {
     pub renewed_session_weight: u32,
 }
 
-impl Default for ConnectionThrottleRules {
+impl Default for ConnectionThrottleConfig {
     /// No limit.
     fn default() -> Self {
         Self {
@@ -44,7 +44,7 @@ impl Default for ConnectionThrottleRules {
 
 #[derive(Debug)]
 pub(super) struct TokenBucket {
-    rules: ConnectionThrottleRules,
+    rules: ConnectionThrottleConfig,
     tokens: u32,
     filled_ms: u64,
     drop_chance: f64,
@@ -53,7 +53,7 @@ pub(super) struct TokenBucket {
 }
 
 impl TokenBucket {
-    pub(super) const fn new(rules: ConnectionThrottleRules) -> Self {
+    pub(super) const fn new(rules: ConnectionThrottleConfig) -> Self {
         Self { rules, tokens: rules.tokens_max, filled_ms: 0, drop_chance: 0.0, adjusted_ms: 0 }
     }
 

@@ -2,7 +2,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::*;
 
-const RULES: ConnectionThrottleRules = ConnectionThrottleRules {
+const RULES: ConnectionThrottleConfig = ConnectionThrottleConfig {
     tokens_max: 2,
     fill_count: 1,
     fill_ms: 10,
@@ -14,8 +14,8 @@ const RULES: ConnectionThrottleRules = ConnectionThrottleRules {
     renewed_session_weight: 2,
 };
 
-fn throttles(connections: ConnectionThrottleRules) -> Throttles {
-    let requests = RequestThrottleRules { requests_max: 2, ..RequestThrottleRules::default() };
+fn throttles(connections: ConnectionThrottleConfig) -> Throttles {
+    let requests = RequestThrottleConfig { requests_max: 2, ..RequestThrottleConfig::default() };
     Throttles::new(connections, requests, Arc::default(), Arc::default())
 }
 
@@ -35,7 +35,7 @@ fn sessions_take_tokens_that_come_back_with_time() {
 
 #[test]
 fn an_empty_bucket_raises_the_chance_to_be_refused() {
-    let throttles = throttles(ConnectionThrottleRules { freeze_ms: Some(0), ..RULES });
+    let throttles = throttles(ConnectionThrottleConfig { freeze_ms: Some(0), ..RULES });
     let ask = |now_ms, dice| throttles.admit(SessionId::NONE, now_ms, dice);
     assert!(ask(1, 0.0) && ask(2, 0.0), "the chance is 0 while there are tokens");
     assert!(!ask(3, 0.9));
@@ -47,7 +47,7 @@ fn an_empty_bucket_raises_the_chance_to_be_refused() {
 
 #[test]
 fn without_a_limit_all_sessions_are_admitted() {
-    let throttles = throttles(ConnectionThrottleRules { tokens_max: 0, ..RULES });
+    let throttles = throttles(ConnectionThrottleConfig { tokens_max: 0, ..RULES });
     assert!((0..1000).all(|_| throttles.admit(SessionId::NONE, 1, 0.0)));
 }
 

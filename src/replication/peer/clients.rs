@@ -66,8 +66,8 @@ impl GlobalSession {
     }
 
     fn is_silent(&self, now: Now) -> bool {
-        let patience_ms = u64::try_from(self.timeout_ms).unwrap_or(0) + SILENCE_MS;
-        now.steady_ms.saturating_sub(self.heartbeat.heard_ms()) > patience_ms
+        let timeout_ms = u64::try_from(self.timeout_ms).unwrap_or(0) + SILENCE_MS;
+        now.steady_ms.saturating_sub(self.heartbeat.heard_ms()) > timeout_ms
     }
 }
 
@@ -113,7 +113,7 @@ impl Clients {
         request: &SessionRequest,
         wake: &mut Vec<Waker>,
     ) -> bool {
-        let timeout_ms = core.rules.session_timeouts.negotiate(request.timeout_ms);
+        let timeout_ms = core.config.session_timeouts.negotiate(request.timeout_ms);
         let read_only = request.read_only.map(|_| false);
         if request.session == SessionId::NONE {
             match &mut self.local {
@@ -126,7 +126,7 @@ impl Clients {
             return false;
         }
         let session = request.session;
-        core.rules.metrics.count(Counter::connection_revalidate_count, 1);
+        core.config.metrics.count(Counter::connection_revalidate_count, 1);
         // The old connection is closed before the password is checked (CL-10).
         core.warn_of_takeover(session, self.known.get(&session).map(|known| known.connection), connection);
         self.close_old(core, session, wake);

@@ -6,12 +6,12 @@ use std::task::Waker;
 
 use bytes::Bytes;
 
+use super::config::{EnsembleConfig, PeerConfig};
 use super::local_sessions::LocalSessions;
 use super::outbox::Outbox;
 use super::role_status::{Mode, RoleStatus};
-use super::rules::{EnsembleRules, PeerRules};
 use super::snapshot_schedule::SnapshotSchedule;
-use super::{OracleAnswer, Output, Record, RecoveredState, ReloadedDatabase, SnapshotStart};
+use super::{OracleAnswer, Output, RecoveredState, ReloadedDatabase, SnapshotStart, TxnRecord};
 use crate::database::pipeline::{
     Applied, ClientConnection, Database, DatabaseBuilder, ForwardedRequests, InFlight, InFlightItem, Origin,
     SharedDatabase, WriteRequest,
@@ -102,7 +102,7 @@ struct Installing {
 /// What a server keeps in every role.
 #[derive(Debug)]
 pub(super) struct Core {
-    pub(super) rules: PeerRules,
+    pub(super) config: PeerConfig,
     pub(super) database: SharedDatabase,
     pub(super) connections: IdTable<Arc<ClientConnection>>,
     pub(super) in_flight: InFlight,
@@ -151,19 +151,19 @@ pub(super) struct Core {
 }
 
 impl Core {
-    pub(super) fn new(rules: PeerRules, recovered_state: RecoveredState, now: Now) -> Self {
+    pub(super) fn new(config: PeerConfig, recovered_state: RecoveredState, now: Now) -> Self {
         let RecoveredState { database, history: txns, durable, replayed_txns, epochs, committed, record } =
             recovered_state;
-        let mut history = History::new(rules.ensemble.as_ref().map_or(0, |ensemble| ensemble.history_txns));
+        let mut history = History::new(config.ensemble.as_ref().map_or(0, |ensemble| ensemble.history_txns));
         txns.into_iter().for_each(|(zxid, body)| history.push(zxid, body));
-        let origin = fastrand::Rng::with_seed(rules.seed).u64(..);
+        let origin = fastrand::Rng::with_seed(config.seed).u64(..);
         let is_lost = durable.zxid() == Zxid(-1) || record.is_none();
         let mut core = Self {
-            next_session: SessionId::first(rules.sid, now.wall_ms.unsigned_abs(), origin),
-            snapshots: SnapshotSchedule::new(rules.snapshots, replayed_txns, rules.seed),
-            membership: rules.ensemble.as_ref().map(|ensemble| ensemble.membership.clone()),
-            random: fastrand::Rng::with_seed(rules.seed),
-            rules,
+            next_session: SessionId::first(config.sid, now.wall_ms.unsigned_abs(), origin),
+            snapshots: SnapshotSchedule::new(config.snapshots, replayed_txns, config.seed),
+            membership: config.ensemble.as_ref().map(|ensemble| ensemble.membership.clone()),
+            random: fastrand::Rng::with_seed(config.seed),
+            config,
             database,
             connections: IdTable::default(),
             in_flight: InFlight::default(),
@@ -198,12 +198,12 @@ impl Core {
     }
 
     pub(super) const fn me(&self) -> Sid {
-        self.rules.sid
+        self.config.sid
     }
 
     /// The settings of the ensemble. A standalone server must not ask.
-    pub(super) fn ensemble(&self) -> &EnsembleRules {
-        match &self.rules.ensemble {
+    pub(super) fn ensemble(&self) -> &EnsembleConfig {
+        match &self.config.ensemble {
             Some(ensemble) => ensemble,
             None => unreachable!("a standalone server has no ensemble"),
         }
@@ -211,28 +211,28 @@ impl Core {
 
     /// An empty table of local sessions, if they are enabled.
     pub(super) fn local_sessions(&self) -> Option<LocalSessions> {
-        let wanted = self.rules.ensemble.as_ref().is_some_and(|ensemble| ensemble.local_sessions);
+        let wanted = self.config.ensemble.as_ref().is_some_and(|ensemble| ensemble.local_sessions);
         wanted.then(|| LocalSessions::new(self, false))
     }
 
     /// How long a leader that was replaced by a reconfiguration waits for its followers to leave, ms.
-    pub(super) fn leave_patience_ms(&self) -> u64 {
+    pub(super) fn leave_timeout_ms(&self) -> u64 {
         self.ticks_ms(self.ensemble().sync_limit)
     }
 
     /// How long a leader that could not be joined is passed over, ms: long enough for the others to elect another one.
     pub(super) fn avoid_ms(&self) -> u64 {
-        self.rules.tick_ms.max(AVOID_FINALIZE_WAITS * self.ensemble().election.finalize_ms)
+        self.config.tick_ms.max(AVOID_FINALIZE_WAITS * self.ensemble().election.finalize_ms)
     }
 
     pub(super) fn ticks_ms(&self, ticks: u32) -> u64 {
-        self.rules.tick_ms * u64::from(ticks)
+        self.config.tick_ms * u64::from(ticks)
     }
 
     /// How long a learner may be silent, ms: until it is synchronised, and from then on (zab.md 2).
-    pub(super) fn patience_ms(&self) -> (u64, u64) {
-        let rules = self.ensemble();
-        (self.ticks_ms(rules.init_limit), self.ticks_ms(rules.sync_limit))
+    pub(super) fn timeout_ms(&self) -> (u64, u64) {
+        let config = self.ensemble();
+        (self.ticks_ms(config.init_limit), self.ticks_ms(config.sync_limit))
     }
 
     /// The last zxid of this server's history, for votes: the last logged txn, or the beginning of an epoch.
@@ -284,7 +284,7 @@ impl Core {
     }
 
     /// Logs the next txn. It is applied once it is committed.
-    pub(super) fn log(&mut self, zxid: Zxid, body: Record, origin: Origin) {
+    pub(super) fn log(&mut self, zxid: Zxid, body: TxnRecord, origin: Origin) {
         self.note_members(&body);
         self.snapshots.logged(body.len() as u64);
         self.last_logged = zxid;
@@ -301,13 +301,13 @@ impl Core {
     pub(super) fn log_synced(&mut self, now: Now, durable: Durable) {
         let (before, upto) = (self.durable.zxid(), durable.zxid());
         self.durable = self.durable.max(durable);
-        if self.rules.ensemble.is_none() || self.observes() {
+        if self.config.ensemble.is_none() || self.observes() {
             return;
         }
         // Txns may be committed by a quorum without this server, and then they are applied already.
         let applied = self.history.after(before).map(|(zxid, txn)| (*zxid, txn));
         let in_flight = self.in_flight.txns().skip_while(|(zxid, _)| *zxid <= before);
-        let mut ages = SampleBatch::new(&self.rules.metrics, &[AdvancedSummary::proposal_ack_creation_latency]);
+        let mut ages = SampleBatch::new(&self.config.metrics, &[AdvancedSummary::proposal_ack_creation_latency]);
         for (zxid, txn) in applied.chain(in_flight).take_while(|(zxid, _)| *zxid <= upto) {
             ages.extend(age_ms(now, txn));
             if self.role_status.mode == Mode::Leader {
@@ -326,7 +326,7 @@ impl Core {
         let applied = self.history.back_from(zxid).next().filter(|(of, _)| *of == zxid).map(|(_, txn)| txn);
         let txn = applied.or_else(|| self.in_flight.txns().find(|(of, _)| *of == zxid).map(|(_, txn)| txn));
         if let Some(age_ms) = txn.and_then(|txn| age_ms(now, txn)) {
-            self.rules.metrics.learners.of(server).ack_latency.add(age_ms);
+            self.config.metrics.learners.of(server).ack_latency.add(age_ms);
         }
     }
 
@@ -345,7 +345,7 @@ impl Core {
 
     /// Whether txns and snapshots should go to disk in this server's present role among the members.
     pub(super) fn wants_log(&self) -> bool {
-        self.rules.ensemble.as_ref().is_none_or(|rules| rules.observer_writes || !self.observes())
+        self.config.ensemble.as_ref().is_none_or(|config| config.observer_writes || !self.observes())
     }
 
     /// If this server was an observer without a log and has become a voter, it writes its database to disk. That waits until no
@@ -373,11 +373,11 @@ impl Core {
         if !self.in_flight.is_ready(upto) {
             return Applied::default();
         }
-        let (keeps, keeps_log) = (self.rules.ensemble.is_some(), self.keeps_log());
+        let (keeps, keeps_log) = (self.config.ensemble.is_some(), self.keeps_log());
         let database = Arc::clone(&self.database);
         let mut database = database.write();
         let history = &mut self.history;
-        let metrics = &self.rules.metrics;
+        let metrics = &self.config.metrics;
         let mut ages = SampleBatch::new(metrics, latencies);
         let keep = move |zxid, body: Bytes, time_ms| {
             ages.extend(ms_since(now, time_ms));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::ReloadedDatabase;
-use crate::database::auth::AuthRules;
+use crate::database::auth::AuthConfig;
 use crate::database::pipeline::{Database, DatabaseBuilder};
 use crate::database::storage::Durable;
 use crate::database::storage::recovery::RecoveryTarget;
@@ -60,7 +60,7 @@ impl DatabaseLoader {
 
     /// Returns the database for a server that starts, and the last txns.
     #[must_use]
-    pub fn finish(mut self, auth: Arc<AuthRules>) -> (Database, Vec<LoggedTxn>) {
+    pub fn finish(mut self, auth: Arc<AuthConfig>) -> (Database, Vec<LoggedTxn>) {
         self.conclude();
         (self.database.finish(auth), self.history.into())
     }

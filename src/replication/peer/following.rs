@@ -253,7 +253,7 @@ impl Learner {
     /// Handles what the leader has sent, as far as that is possible now. It has to wait while the log is being truncated, or
     /// while a snapshot file is written and the next message changes files as well.
     fn handle_inbox(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
-        let metrics = Arc::clone(&core.rules.metrics);
+        let metrics = Arc::clone(&core.config.metrics);
         let mut received = ReceivedPackets::new(&metrics);
         while !matches!(self.phase, LearnerPhase::Truncating(_))
             && let Some(message) = self.inbox.pop_front()
@@ -455,7 +455,7 @@ impl Learner {
 
     /// Writes of this server's clients.
     pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>, wake: &mut Vec<Waker>) {
-        core.rules.metrics.sample(BasicSummary::learner_request_processor_queue_size, requests.len() as u64);
+        core.config.metrics.sample(BasicSummary::learner_request_processor_queue_size, requests.len() as u64);
         match self.clients_mut().filter(|_| !core.stopping) {
             Some(clients) => requests.into_iter().for_each(|request| clients.write(core, now, request, wake)),
             None => requests.iter().for_each(|request| drop_request(&request.connection, wake)),
@@ -487,12 +487,12 @@ impl Learner {
 
     /// How long the leader may be silent. While this server connects, [`Dialling`] has a limit of its own.
     fn silence_until_ms(&self, core: &Core) -> u64 {
-        let rules = core.ensemble();
+        let config = core.ensemble();
         let ticks = match &self.phase {
             LearnerPhase::Connecting => return u64::MAX,
-            LearnerPhase::Synchronising(synchronisation) if synchronisation.has_joined() => rules.sync_limit,
-            LearnerPhase::Serving(_) => rules.sync_limit,
-            _ => rules.init_limit,
+            LearnerPhase::Synchronising(synchronisation) if synchronisation.has_joined() => config.sync_limit,
+            LearnerPhase::Serving(_) => config.sync_limit,
+            _ => config.init_limit,
         };
         self.heard_ms + core.ticks_ms(ticks)
     }

@@ -24,7 +24,7 @@ use self::duplicate_myid::Duplicates;
 use self::establishment::{Discovery, Establishment, NewEpoch};
 use self::support::GivingWay;
 use super::core::{Core, Leave, Outcome, WalkFor, refuse_all};
-use super::learner_handler::{LearnerHandler, LearnerHandlers, Stage, learner_statuses};
+use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage, learner_statuses};
 use super::learner_sync::{LearnersEpoch, Rejected, log_read, synchronise_waiting};
 use super::role_status::{Mode, RoleStatus};
 use super::write_coordinator::WriteCoordinator;
@@ -85,18 +85,18 @@ impl LeaderPhase {
 
 impl Leader {
     /// Begins to lead: after an election, or because the last leader has named this server its successor. A quorum has to
-    /// connect within `patience_ms`.
-    pub(super) fn begin(core: &mut Core, now: Now, patience_ms: u64) -> Self {
+    /// connect within `timeout_ms`.
+    pub(super) fn begin(core: &mut Core, now: Now, timeout_ms: u64) -> Self {
         assert!(core.history_state == HistoryState::Known, "a server leads with a {:?} history", core.history_state);
         assert!(core.is_settled(), "a server leads before its history is on disk");
         core.outbox.after_log(Output::Listen(Some(LearnerPort::Quorum)));
         let mut leader = Self {
-            phase: LeaderPhase::Discovery(Discovery::begin(core, now, patience_ms)),
+            phase: LeaderPhase::Discovery(Discovery::begin(core, now, timeout_ms)),
             learners: LearnerHandlers::new(),
             duplicates: Duplicates::new(),
             acks: Acks::default(),
-            ping_at_ms: now.steady_ms + core.rules.tick_ms / 2,
-            expects_until_ms: now.steady_ms + patience_ms,
+            ping_at_ms: now.steady_ms + core.config.tick_ms / 2,
+            expects_until_ms: now.steady_ms + timeout_ms,
             giving_way: None,
         };
         // This server may be a quorum by itself.
@@ -182,9 +182,9 @@ impl Leader {
     /// The followers that have this leader's history. A server that has become an observer, and has not heard of it yet, does
     /// not count: it will connect again as an observer.
     fn followers(&self, core: &Core, now: Now) -> BTreeSet<Sid> {
-        let patience_ms = core.ticks_ms(core.ensemble().sync_limit);
+        let timeout_ms = core.ticks_ms(core.ensemble().sync_limit);
         let is_alive = |learner: &&LearnerHandler| {
-            learner.stage >= Stage::Synced && now.steady_ms.saturating_sub(learner.heard_ms) <= patience_ms
+            learner.stage >= LearnerStage::Synced && now.steady_ms.saturating_sub(learner.heard_ms) <= timeout_ms
         };
         let followers = self.learners.values().filter(is_alive).filter_map(LearnerHandler::follower);
         followers.filter(|sid| !core.members().is_observer(*sid)).collect()
@@ -201,11 +201,11 @@ impl Leader {
         let Some(learner) = self.learners.remove(&link) else { return };
         core.outbox.learner_gone(link);
         self.duplicates.remove(&link);
-        if let Stage::ReadingLog { .. } = learner.stage {
+        if let LearnerStage::ReadingLog { .. } = learner.stage {
             core.history.release();
         }
         if let Some(sid) = learner.sid
-            && !self.learners.values().any(|other| other.sid == Some(sid) && other.stage >= Stage::Synced)
+            && !self.learners.values().any(|other| other.sid == Some(sid) && other.stage >= LearnerStage::Synced)
         {
             self.acks.forget(sid);
         }
@@ -243,18 +243,24 @@ impl Leader {
     ) -> Outcome {
         let requests = packets.iter().filter(|packet| matches!(packet, Packet::Request(_))).count();
         if requests > 0 {
-            core.rules.metrics.sample(BasicSummary::prep_processor_queue_size, requests as u64);
+            core.config.metrics.sample(BasicSummary::prep_processor_queue_size, requests as u64);
         }
         let has_acks = packets.iter().any(|packet| matches!(packet, Packet::Ack(_)));
         for packet in packets {
             let Some(learner) = self.learners.get_mut(&link) else { break };
             learner.heard_ms = now.steady_ms;
             match (learner.stage, packet) {
-                (Stage::Connected, Packet::LearnerInfo(info)) => self.greet(core, now, link, info)?,
-                (Stage::EpochSent, Packet::AckEpoch { zxid, epoch }) => self.epoch_accepted(core, link, zxid, epoch),
-                (stage, Packet::Refuse(last)) if stage >= Stage::EpochSent => self.refused(core, now, link, last),
-                (stage, Packet::Ack(zxid)) if stage >= Stage::NewLeaderSent => self.ack(core, now, link, zxid)?,
-                (stage, packet) if stage >= Stage::Synced => self.request(core, now, link, packet, wake)?,
+                (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(core, now, link, info)?,
+                (LearnerStage::EpochSent, Packet::AckEpoch { zxid, epoch }) => {
+                    self.epoch_accepted(core, link, zxid, epoch)
+                }
+                (stage, Packet::Refuse(last)) if stage >= LearnerStage::EpochSent => {
+                    self.refused(core, now, link, last)
+                }
+                (stage, Packet::Ack(zxid)) if stage >= LearnerStage::NewLeaderSent => {
+                    self.ack(core, now, link, zxid)?
+                }
+                (stage, packet) if stage >= LearnerStage::Synced => self.request(core, now, link, packet, wake)?,
                 (_, packet) => {
                     let reason = format!("it sent {packet:?} out of turn");
                     self.close(core, link, &reason);
@@ -288,7 +294,7 @@ impl Leader {
             }
             Packet::Revalidate { session, timeout_ms } => {
                 let Some(coordinator) = self.coordinator_mut() else { return Ok(()) };
-                core.rules.metrics.count(Counter::revalidate_count, 1);
+                core.config.metrics.count(Counter::revalidate_count, 1);
                 let valid = coordinator.revalidate(core, now, link, (session, timeout_ms), wake);
                 core.outbox.send_to_learner(link, &Packet::Revalidated { session, valid });
             }
@@ -300,7 +306,7 @@ impl Leader {
 
     /// A learner has received more of its snapshot. If a quorum needs that learner, the quorum gets more time.
     pub(super) fn snapshot_progress(&mut self, core: &Core, now: Now, link: LinkId) {
-        let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage < Stage::Synced) else {
+        let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage < LearnerStage::Synced) else {
             return;
         };
         learner.heard_ms = now.steady_ms;
@@ -358,13 +364,13 @@ impl Leader {
             coordinator.tick(core, now, wake)?;
         }
         self.admit_duplicates(core, now)?;
-        if let Some((until_ms, awaited)) = self.patience()
+        if let Some((until_ms, awaited)) = self.timeout()
             && now.steady_ms >= until_ms
         {
             return Err(Leave::because(format!("this leader has waited too long for {awaited}")));
         }
         if now.steady_ms >= self.ping_at_ms {
-            self.ping_at_ms = now.steady_ms + core.rules.tick_ms / 2;
+            self.ping_at_ms = now.steady_ms + core.config.tick_ms / 2;
             self.ping(core, now);
         }
         self.check_silence(core, now)?;
@@ -373,7 +379,7 @@ impl Leader {
     }
 
     /// Until the epoch has begun: when this leader gives up, and what it waits for.
-    const fn patience(&self) -> Option<(u64, &'static str)> {
+    const fn timeout(&self) -> Option<(u64, &'static str)> {
         match &self.phase {
             LeaderPhase::Discovery(discovery) => Some((discovery.until_ms, "a quorum to connect")),
             LeaderPhase::Establishment(establishment) => Some((establishment.until_ms, establishment.awaited())),
@@ -383,13 +389,13 @@ impl Leader {
 
     /// Pings learners, and disconnects those that are silent or do not acknowledge.
     fn ping(&mut self, core: &mut Core, now: Now) {
-        let (first_ms, patience_ms) = core.patience_ms();
+        let (first_ms, timeout_ms) = core.timeout_ms();
         let begins_with = self.phase.epoch().map_or(Zxid::ZERO, NewEpoch::zxid);
         let last = core.last_logged.max(begins_with);
         let last_proposal = Some(last).filter(|last| *last > begins_with);
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {
-            if let Some(reason) = learner.late(now.steady_ms, patience_ms, first_ms) {
+            if let Some(reason) = learner.late(now.steady_ms, timeout_ms, first_ms) {
                 late.push((*link, reason));
             }
             learner.note_missing_ack(now.steady_ms, last_proposal);

@@ -11,7 +11,7 @@ use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
 
 /// How far a learner has come (zab.md 3, 4, 6).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Stage {
+pub(super) enum LearnerStage {
     /// It has connected.
     Connected,
     /// It has sent FOLLOWERINFO or OBSERVERINFO, with its accepted epoch.
@@ -42,7 +42,7 @@ pub(super) enum Stage {
 #[derive(Debug)]
 pub(super) struct LearnerHandler {
     pub(super) link: LinkId,
-    pub(super) stage: Stage,
+    pub(super) stage: LearnerStage,
     /// What it has said in FOLLOWERINFO or OBSERVERINFO.
     pub(super) info: Option<LearnerInfo>,
     /// Its `myid`, if that is a valid one.
@@ -53,7 +53,7 @@ pub(super) struct LearnerHandler {
     pub(super) acked: Zxid,
     /// The last committed txn that it was sent before NEWLEADER. For these it sends no ACK.
     pub(super) synced_upto: Zxid,
-    /// How it was synchronised. Only valid from [`Stage::NewLeaderSent`] on.
+    /// How it was synchronised. Only valid from [`LearnerStage::NewLeaderSent`] on.
     pub(super) synced_by: SyncMethod,
     /// The oldest ACK that it has not sent.
     missing_ack: Option<MissingAck>,
@@ -73,7 +73,7 @@ impl LearnerHandler {
     pub(super) const fn new(link: LinkId, now_ms: u64) -> Self {
         Self {
             link,
-            stage: Stage::Connected,
+            stage: LearnerStage::Connected,
             info: None,
             sid: None,
             heard_ms: now_ms,
@@ -100,12 +100,12 @@ impl LearnerHandler {
     }
 
     pub(super) fn is_serving(&self) -> bool {
-        self.stage == Stage::Serving
+        self.stage == LearnerStage::Serving
     }
 
     /// Whether it is sent new proposals and commits.
     pub(super) fn is_forwarded_to(&self) -> bool {
-        self.stage >= Stage::NewLeaderSent
+        self.stage >= LearnerStage::NewLeaderSent
     }
 
     /// Sends a follower COMMIT or COMMITANDACTIVATE.
@@ -126,7 +126,7 @@ impl LearnerHandler {
     pub(super) fn let_serve(&mut self, outbox: &mut Outbox, now: Now) {
         outbox.send_to_learner(self.link, &Packet::UpToDate);
         self.held_commits.drain(..).for_each(|commit| outbox.send_to_learner(self.link, &commit));
-        self.stage = Stage::Serving;
+        self.stage = LearnerStage::Serving;
         self.heard_ms = now.steady_ms;
     }
 
@@ -136,18 +136,18 @@ impl LearnerHandler {
     }
 
     /// Why it has to be disconnected, if it has to (zab.md 2): it is silent, or does not acknowledge.
-    pub(super) fn late(&self, now_ms: u64, patience_ms: u64, first_ms: u64) -> Option<&'static str> {
+    pub(super) fn late(&self, now_ms: u64, timeout_ms: u64, first_ms: u64) -> Option<&'static str> {
         let silence_max_ms = match self.stage {
-            Stage::Serving => patience_ms,
+            LearnerStage::Serving => timeout_ms,
             // It has nothing to say until the epoch begins.
-            Stage::Synced => u64::MAX,
+            LearnerStage::Synced => u64::MAX,
             _ => first_ms,
         };
         if now_ms.saturating_sub(self.heard_ms) > silence_max_ms {
             return Some("it has sent nothing for too long");
         }
         let missing = self.missing_ack?;
-        let is_late = self.settled_upto() < missing.zxid && now_ms.saturating_sub(missing.since_ms) > patience_ms;
+        let is_late = self.settled_upto() < missing.zxid && now_ms.saturating_sub(missing.since_ms) > timeout_ms;
         is_late.then_some("it does not acknowledge proposals")
     }
 
@@ -156,7 +156,7 @@ impl LearnerHandler {
         if self.missing_ack.is_some_and(|missing| self.settled_upto() < missing.zxid) {
             return;
         }
-        let acknowledges = self.stage >= Stage::Synced && !self.is_observer();
+        let acknowledges = self.stage >= LearnerStage::Synced && !self.is_observer();
         let missing = last.filter(|last| acknowledges && *last > self.settled_upto());
         self.missing_ack = missing.map(|zxid| MissingAck { zxid, since_ms: now_ms });
     }
@@ -193,7 +193,7 @@ pub(super) fn learner_statuses(learners: &LearnerHandlers, membership: &Membersh
         sid: learner.sid,
         voter: learner.follower().is_some_and(|sid| membership.is_voter(sid)),
         observer: learner.is_observer(),
-        synced: learner.stage >= Stage::Synced,
+        synced: learner.stage >= LearnerStage::Synced,
     };
     learners.values().filter(|learner| learner.info.is_some()).map(status).collect()
 }
@@ -233,7 +233,7 @@ pub(super) fn find_successor(
 /// The next leader, if a reconfiguration removes this one: the server with the newest ACK among those that have acknowledged
 /// the reconfiguration.
 pub(super) fn designated_leader(learners: &LearnerHandlers, next: &Ensemble, me: Sid) -> Option<Sid> {
-    let follows = |learner: &&LearnerHandler| learner.stage >= Stage::Synced && learner.acked >= next.zxid();
+    let follows = |learner: &&LearnerHandler| learner.stage >= LearnerStage::Synced && learner.acked >= next.zxid();
     let candidates = learners.values().filter(follows).filter_map(|learner| Some((learner.acked, learner.follower()?)));
     candidates.filter(|(_, sid)| *sid != me && next.may_lead(*sid)).max().map(|(_, sid)| sid)
 }

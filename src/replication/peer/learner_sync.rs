@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use super::Output;
+use super::config::EnsembleConfig;
 use super::core::{Core, WalkFor};
-use super::learner_handler::{LearnerHandler, LearnerHandlers, Stage};
-use super::rules::EnsembleRules;
+use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage};
 use crate::metrics::{BasicSummary, Counter};
 use crate::replication::zab::{LearnerLog, LoggedTxn, Packet, SyncPlan, plan_sync};
 use crate::wire::ids::{LinkId, Zxid};
@@ -43,17 +43,17 @@ struct Concurrent {
 impl Concurrent {
     fn count(learners: &LearnerHandlers, is_sending_snapshot: bool) -> Self {
         let awaits_snapshot = |learner: &&LearnerHandler| learner.awaits_snapshot;
-        let reads_log = |learner: &&LearnerHandler| matches!(learner.stage, Stage::ReadingLog { .. });
+        let reads_log = |learner: &&LearnerHandler| matches!(learner.stage, LearnerStage::ReadingLog { .. });
         Self {
             snapshots: learners.values().filter(awaits_snapshot).count() + usize::from(is_sending_snapshot),
             log_reads: learners.values().filter(reads_log).count(),
         }
     }
 
-    const fn is_full_for(&self, plan: &SyncPlan, rules: &EnsembleRules) -> bool {
+    const fn is_full_for(&self, plan: &SyncPlan, config: &EnsembleConfig) -> bool {
         match plan {
-            SyncPlan::Snap => self.snapshots >= rules.snap_syncs_max,
-            SyncPlan::Log { .. } => self.log_reads >= rules.diff_syncs_max,
+            SyncPlan::Snap => self.snapshots >= config.snap_syncs_max,
+            SyncPlan::Log { .. } => self.log_reads >= config.diff_syncs_max,
             SyncPlan::Diff { .. } | SyncPlan::Trunc { .. } => false,
         }
     }
@@ -68,7 +68,7 @@ fn is_in_flight(zxid: Zxid, applied: Zxid, epoch: LearnersEpoch) -> bool {
 /// Whether a learner waits for a txn that is applied now.
 pub(super) fn waits_for(learners: &LearnerHandlers, applied: Zxid, epoch: LearnersEpoch) -> bool {
     let waits = |learner: &LearnerHandler| {
-        let Stage::Unsynced(zxid) = learner.stage else { return false };
+        let LearnerStage::Unsynced(zxid) = learner.stage else { return false };
         !learner.awaits_snapshot && zxid.epoch() == epoch.zxid.epoch() && zxid <= applied
     };
     learners.values().any(waits)
@@ -83,7 +83,7 @@ fn has_more(learner: &LearnerHandler, zxid: Zxid, last: Zxid) -> bool {
 /// Whether there is no quorum without this voter. Other connected learners that have more txns do not count.
 fn is_needed(learners: &LearnerHandlers, core: &Core, link: LinkId, last: Zxid) -> bool {
     let may_join = |(other, learner): &(&LinkId, &LearnerHandler)| {
-        **other != link && !matches!(learner.stage, Stage::Unsynced(zxid) if has_more(learner, zxid, last))
+        **other != link && !matches!(learner.stage, LearnerStage::Unsynced(zxid) if has_more(learner, zxid, last))
     };
     let others = || learners.iter().filter(may_join).filter_map(|(_, other)| other.follower());
     let votes =
@@ -99,7 +99,7 @@ pub(super) fn synchronise_waiting(
     core: &mut Core,
     epoch: LearnersEpoch,
 ) -> Vec<Rejected> {
-    let waiting = learners.values().filter(|learner| matches!(learner.stage, Stage::Unsynced(_)));
+    let waiting = learners.values().filter(|learner| matches!(learner.stage, LearnerStage::Unsynced(_)));
     let mut waiting: Vec<_> = waiting.map(|learner| (learner.is_observer(), learner.link)).collect();
     waiting.sort_unstable();
     waiting.into_iter().filter_map(|(_, link)| synchronise(learners, core, link, epoch)).collect()
@@ -113,7 +113,7 @@ fn synchronise(
 ) -> Option<Rejected> {
     let concurrent = Concurrent::count(learners, core.walks_for_learner());
     let learner = learners.get(&link)?;
-    let Stage::Unsynced(zxid) = learner.stage else { return None };
+    let LearnerStage::Unsynced(zxid) = learner.stage else { return None };
     let applied = core.database.read().last_zxid();
     // A follower's tree has the epoch's zxid only after the first txn of the epoch.
     let last = if epoch.has_begun { applied.max(epoch.zxid) } else { applied };
@@ -121,13 +121,13 @@ fn synchronise(
         return None;
     }
     let learner_log = LearnerLog { zxid, is_zkd: learner.is_zkd() };
-    let rules = core.ensemble();
-    let mut plan = plan_sync(&core.history, last, learner_log, rules.force_snapshot);
-    if matches!(plan, SyncPlan::Log { .. }) && !rules.sync_from_log {
+    let config = core.ensemble();
+    let mut plan = plan_sync(&core.history, last, learner_log, config.force_snapshot);
+    if matches!(plan, SyncPlan::Log { .. }) && !config.sync_from_log {
         plan = SyncPlan::Snap;
     }
     // Followers are never sent away: without them there is no quorum.
-    if learner.is_observer() && !learner.awaits_snapshot && concurrent.is_full_for(&plan, rules) {
+    if learner.is_observer() && !learner.awaits_snapshot && concurrent.is_full_for(&plan, config) {
         return Some((link, "too many other learners are being synchronised; it has to connect again later (EN-16)"));
     }
     // An Apache server with more txns gets the tree. Once the epoch has begun, the snapshot has the epoch's zxid. Before, it
@@ -151,7 +151,7 @@ fn synchronise(
             send_new_leader(learners, core, link, epoch, SyncMethod::Txns);
         }
         SyncPlan::Log { from, until } => {
-            learner.stage = Stage::ReadingLog { from, until };
+            learner.stage = LearnerStage::ReadingLog { from, until };
             core.history.hold();
             core.outbox.after_log(Output::ReadLog(link, from, until));
         }
@@ -180,13 +180,13 @@ pub(super) fn log_read(
     epoch: LearnersEpoch,
 ) -> Option<Rejected> {
     let learner = learners.get_mut(&link)?;
-    let Stage::ReadingLog { from, until } = learner.stage else { return None };
+    let LearnerStage::ReadingLog { from, until } = learner.stage else { return None };
     // The txns in memory are limited in bytes even while they are needed, so the oldest may be gone.
     let is_kept = core.history.bounds().is_none_or(|(min, _)| min <= until);
     let Some(txns) = txns.filter(|_| is_kept) else {
         core.history.release();
         // The learner gets a snapshot.
-        learner.stage = Stage::Unsynced(Zxid(-1));
+        learner.stage = LearnerStage::Unsynced(Zxid(-1));
         return synchronise(learners, core, link, epoch);
     };
     let read = txns.last().map_or(from, |(zxid, _)| *zxid);
@@ -227,12 +227,12 @@ fn send_new_leader(
         }
     }
     learner.synced_upto = core.database.read().last_zxid();
-    (learner.stage, learner.synced_by) = (Stage::NewLeaderSent, method);
+    (learner.stage, learner.synced_by) = (LearnerStage::NewLeaderSent, method);
     let counter = match method {
         SyncMethod::Txns => Counter::diff_count,
         SyncMethod::Snapshot => Counter::snap_count,
     };
-    core.rules.metrics.count(counter, 1);
+    core.config.metrics.count(counter, 1);
     sample_syncs(learners, core, method);
 }
 
@@ -242,6 +242,7 @@ pub(super) fn sample_syncs(learners: &LearnerHandlers, core: &Core, method: Sync
         SyncMethod::Txns => BasicSummary::inflight_diff_count,
         SyncMethod::Snapshot => BasicSummary::inflight_snap_count,
     };
-    let is_counted = |learner: &&LearnerHandler| learner.stage == Stage::NewLeaderSent && learner.synced_by == method;
-    core.rules.metrics.sample(metric, learners.values().filter(is_counted).count() as u64);
+    let is_counted =
+        |learner: &&LearnerHandler| learner.stage == LearnerStage::NewLeaderSent && learner.synced_by == method;
+    core.config.metrics.sample(metric, learners.values().filter(is_counted).count() as u64);
 }

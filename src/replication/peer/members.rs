@@ -35,7 +35,7 @@ impl Core {
 
     /// `reconfigEnabled`: whether members may change.
     pub(super) fn reconfigures(&self) -> bool {
-        self.rules.prepare.reconfig_enabled && self.membership.is_some()
+        self.config.prepare.reconfig_enabled && self.membership.is_some()
     }
 
     /// The members in the tree: those of the last reconfiguration in the log, committed or not.
@@ -151,7 +151,7 @@ impl Core {
         let (text, version) = (membership.committed().text(), membership.committed().version());
         let mut database = self.database.write();
         let known = database.tree().find(CONFIG).map_or(0, |znode| znode.stored_stat().mzxid);
-        if !self.rules.prepare.reconfig_enabled || version == 0 || known < version {
+        if !self.config.prepare.reconfig_enabled || version == 0 || known < version {
             database.publish_config(&text, version, now.wall_ms);
         }
     }

@@ -13,6 +13,7 @@
 
 mod backups;
 mod clients;
+mod config;
 mod core;
 mod database_loader;
 mod divergence;
@@ -28,7 +29,6 @@ mod outbox;
 mod read_only;
 mod role_change;
 mod role_status;
-mod rules;
 mod server;
 mod snapshot_schedule;
 mod standalone;
@@ -46,10 +46,10 @@ use crate::replication::zab::{EnsembleRecord, LeaderMessage, LoggedTxn, Membersh
 use crate::wire::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
 
 pub use backups::HistoryExtent;
+pub use config::{EnsembleConfig, PeerConfig, ReaperConfig, SnapshotConfig};
 pub use database_loader::DatabaseLoader;
 pub use oracle::OracleAnswer;
 pub use role_status::{ExpirySets, LearnerStatus, Mode, PeerCounters, RoleStatus};
-pub use rules::{EnsembleRules, PeerRules, ReaperRules, SnapshotRules};
 pub use server::QuorumPeer;
 
 /// Everything that can happen to a server.
@@ -234,4 +234,4 @@ pub trait StateMachine {
 }
 
 /// The log record of a txn.
-type Record = Bytes;
+type TxnRecord = Bytes;

@@ -12,7 +12,7 @@ use crate::replication::zab::{HistoryState, Notification};
 use crate::wire::ids::{Now, Sid};
 
 /// How long a successor waits for the servers that were told to follow it, ticks.
-const SUCCESSOR_PATIENCE_TICKS: u32 = 1;
+const SUCCESSOR_TIMEOUT_TICKS: u32 = 1;
 /// How long a server looks for a leader before it serves read-only clients, ms. If a tick is longer, it counts instead (EN-35).
 const READ_ONLY_AFTER_MS: u64 = 2000;
 
@@ -72,10 +72,10 @@ impl QuorumPeer {
     pub(super) fn look(&mut self, now: Now) {
         let Some(election) = &mut self.election else { return };
         assert!(self.core.is_settled(), "a server votes before its history is on disk");
-        let patience_ms = self.core.rules.tick_ms.max(READ_ONLY_AFTER_MS);
+        let timeout_ms = self.core.config.tick_ms.max(READ_ONLY_AFTER_MS);
         // Without its data it would tell clients that their znodes do not exist.
         let reads = self.core.ensemble().read_only_mode && self.core.history_state == HistoryState::Known;
-        let read_only_at_ms = reads.then_some(now.steady_ms + patience_ms);
+        let read_only_at_ms = reads.then_some(now.steady_ms + timeout_ms);
         self.role = Role::Looking { read_only_at_ms, read_only: None };
         self.core.outbox.after_log(Output::ElectionStarted);
         election.look(now, self.core.own_history());
@@ -109,8 +109,8 @@ impl QuorumPeer {
         if let Some(leader) = elected {
             tracing::debug!(leader = leader.0, round = election.round(), "the election is decided");
             self.core.outbox.after_log(Output::ElectionEnded);
-            let patience_ms = self.core.ticks_ms(self.core.ensemble().init_limit);
-            self.take_role(now, leader, patience_ms, wake);
+            let timeout_ms = self.core.ticks_ms(self.core.ensemble().init_limit);
+            self.take_role(now, leader, timeout_ms, wake);
         }
     }
 
@@ -121,18 +121,18 @@ impl QuorumPeer {
         expected.retain(|sid| Some(*sid) != stopping);
         election.hand_over(successor, self.core.own_history(), expected, self.core.membership());
         // The servers that were told to follow connect at once.
-        let patience_ms = self.core.ticks_ms(SUCCESSOR_PATIENCE_TICKS);
-        self.take_role(now, successor, patience_ms, wake);
+        let timeout_ms = self.core.ticks_ms(SUCCESSOR_TIMEOUT_TICKS);
+        self.take_role(now, successor, timeout_ms, wake);
     }
 
-    /// Leads or follows. A leader's quorum has to connect within `patience_ms`.
-    fn take_role(&mut self, now: Now, leader: Sid, patience_ms: u64, wake: &mut Vec<Waker>) {
+    /// Leads or follows. A leader's quorum has to connect within `timeout_ms`.
+    fn take_role(&mut self, now: Now, leader: Sid, timeout_ms: u64, wake: &mut Vec<Waker>) {
         if let Role::Looking { read_only: Some(_), .. } = self.role {
             self.core.cut_clients(wake);
             self.core.report_status(RoleStatus { mode: Mode::Looking, ..RoleStatus::default() });
         }
         self.role = if leader == self.core.me() {
-            Role::Leading(Box::new(Leader::begin(&mut self.core, now, patience_ms)))
+            Role::Leading(Box::new(Leader::begin(&mut self.core, now, timeout_ms)))
         } else {
             Role::Following(Box::new(Learner::begin(&mut self.core, now, leader)))
         };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::task::Waker;
 
+use super::config::PeerConfig;
 use super::core::{Core, HandOver, Leave, Outcome, WalkFor, refuse_all};
 use super::following::Learner;
 use super::leading::Leader;
@@ -10,7 +11,6 @@ use super::local_sessions::LocalSessions;
 use super::no_service::NoService;
 use super::read_only::ReadOnlyService;
 use super::role_status::{ExpirySets, Mode, PeerCounters, RoleStatus};
-use super::rules::PeerRules;
 use super::standalone::Standalone;
 use super::{Input, OracleAnswer, Output, RecoveredState, StateMachine};
 use crate::database::pipeline::{ClientConnection, DatabaseBuilder, WriteRequest};
@@ -55,9 +55,9 @@ const FAREWELL_MS: u64 = 2000;
 impl QuorumPeer {
     /// A server with the state that was recovered from disk.
     #[must_use]
-    pub fn new(rules: PeerRules, recovered_state: RecoveredState, now: Now) -> Self {
-        let election = rules.ensemble.as_ref().map(|ensemble| Election::new(rules.sid, ensemble.election));
-        let core = Core::new(rules, recovered_state, now);
+    pub fn new(config: PeerConfig, recovered_state: RecoveredState, now: Now) -> Self {
+        let election = config.ensemble.as_ref().map(|ensemble| Election::new(config.sid, ensemble.election));
+        let core = Core::new(config, recovered_state, now);
         let mut peer = Self {
             core,
             election,

@@ -1,12 +1,12 @@
 //! Decides when the next snapshot is due.
 
-use super::rules::SnapshotRules;
+use super::config::SnapshotConfig;
 
 /// Counts txns and bytes until the next snapshot. A part of each limit is random, so that servers do not write their snapshots
 /// at the same time.
 #[derive(Debug)]
 pub(super) struct SnapshotSchedule {
-    rules: SnapshotRules,
+    config: SnapshotConfig,
     random: fastrand::Rng,
     txns: u64,
     bytes: u64,
@@ -17,9 +17,9 @@ pub(super) struct SnapshotSchedule {
 impl SnapshotSchedule {
     /// If txns were replayed at the start, a snapshot is due at once: until it is written, only the log has these txns, and
     /// they would be lost with the log directory.
-    pub(super) fn new(rules: SnapshotRules, replayed_txns: u64, seed: u64) -> Self {
+    pub(super) fn new(config: SnapshotConfig, replayed_txns: u64, seed: u64) -> Self {
         let random = fastrand::Rng::with_seed(seed);
-        let mut schedule = Self { rules, random, txns: 0, bytes: 0, txns_limit: 0, bytes_limit: 0 };
+        let mut schedule = Self { config, random, txns: 0, bytes: 0, txns_limit: 0, bytes_limit: 0 };
         schedule.begun();
         if replayed_txns > 0 {
             (schedule.txns, schedule.txns_limit) = (replayed_txns, 0);
@@ -30,7 +30,7 @@ impl SnapshotSchedule {
     pub(super) fn begun(&mut self) {
         (self.txns, self.bytes) = (0, 0);
         let mut limit = |whole: u64| whole / 2 + self.random.u64(0..(whole / 2).max(1));
-        (self.txns_limit, self.bytes_limit) = (limit(self.rules.txns), limit(self.rules.bytes));
+        (self.txns_limit, self.bytes_limit) = (limit(self.config.txns), limit(self.config.bytes));
     }
 
     pub(super) const fn logged(&mut self, bytes: u64) {
@@ -39,7 +39,7 @@ impl SnapshotSchedule {
     }
 
     pub(super) const fn is_due(&self) -> bool {
-        self.txns > self.txns_limit || (self.rules.bytes > 0 && self.bytes > self.bytes_limit)
+        self.txns > self.txns_limit || (self.config.bytes > 0 && self.bytes > self.bytes_limit)
     }
 }
 
@@ -49,9 +49,9 @@ mod tests {
 
     #[test]
     fn a_start_that_replayed_txns_is_followed_by_a_snapshot() {
-        let rules = SnapshotRules { txns: 100_000, bytes: 0 };
-        assert!(!SnapshotSchedule::new(rules, 0, 1).is_due());
-        let mut schedule = SnapshotSchedule::new(rules, 1, 1);
+        let config = SnapshotConfig { txns: 100_000, bytes: 0 };
+        assert!(!SnapshotSchedule::new(config, 0, 1).is_due());
+        let mut schedule = SnapshotSchedule::new(config, 1, 1);
         assert!(schedule.is_due());
         schedule.begun();
         schedule.logged(10);

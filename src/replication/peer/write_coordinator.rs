@@ -15,7 +15,7 @@ use crate::database::pipeline::{
 use crate::database::session::{Session, SessionOwner, Sessions, password};
 use crate::database::tree::Tree;
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
-use crate::replication::zab::{LearnerRequest, ReconfigRules, next_members};
+use crate::replication::zab::{LearnerRequest, ReconfigLimits, next_members};
 use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId, Sid, Zxid};
 use crate::wire::jute::int;
 use crate::wire::proto::{ErrorCode, OpCode, OpKind, Request};
@@ -33,15 +33,15 @@ impl WriteCoordinator {
     /// Begins after the txn `last`. All sessions get their full timeouts again, and no connection has them yet.
     pub(super) fn begin(core: &mut Core, now: Now, last: Zxid) -> Result<Self, Leave> {
         core.database.write().follow(true);
-        let mut sessions = Sessions::new(core.rules.tick_ms);
+        let mut sessions = Sessions::new(core.config.tick_ms);
         let prepare = {
             let database = core.database.read();
             for (&id, &timeout_ms) in database.sessions() {
                 sessions.track(now, id, timeout_ms);
             }
-            TxnPreparer::new(core.rules.prepare.clone(), database.tree(), last)
+            TxnPreparer::new(core.config.prepare.clone(), database.tree(), last)
         };
-        let reap_at_ms = now.steady_ms + core.rules.reaper.interval_ms;
+        let reap_at_ms = now.steady_ms + core.config.reaper.interval_ms;
         let mut serving = Self { prepare, sessions, local: core.local_sessions(), reap_at_ms };
         serving.close_orphans(core, now)?;
         Ok(serving)
@@ -63,7 +63,7 @@ impl WriteCoordinator {
             (Counter::outstanding_changes_removed, changes.removed),
         ] {
             if count > 0 {
-                core.rules.metrics.count(counter, count as u64);
+                core.config.metrics.count(counter, count as u64);
             }
         }
         for session in applied.ended {
@@ -101,7 +101,7 @@ impl WriteCoordinator {
             wake.extend(connection.lock().cut());
             return Ok(());
         }
-        let timeout_ms = core.rules.session_timeouts.negotiate(request.timeout_ms);
+        let timeout_ms = core.config.session_timeouts.negotiate(request.timeout_ms);
         let read_only = request.read_only.map(|_| false);
         if request.session == SessionId::NONE {
             if let Some(local) = &mut self.local {
@@ -114,7 +114,7 @@ impl WriteCoordinator {
             return Ok(());
         }
         let session = request.session;
-        core.rules.metrics.count(Counter::connection_revalidate_count, 1);
+        core.config.metrics.count(Counter::connection_revalidate_count, 1);
         // The old connection is closed before the password is checked (CL-10).
         let old = self.sessions.get(session).and_then(Session::connection);
         core.warn_of_takeover(session, old, connection);
@@ -159,14 +159,14 @@ impl WriteCoordinator {
         followers: &BTreeSet<Sid>,
         wake: &mut Vec<Waker>,
     ) -> Outcome {
-        core.rules.metrics.sample(BasicSummary::prep_processor_queue_size, requests.len() as u64);
+        core.config.metrics.sample(BasicSummary::prep_processor_queue_size, requests.len() as u64);
         let database = Arc::clone(&core.database);
         let database = database.read();
         let mut requests = requests.into_iter();
         while let Some(request) = requests.next() {
             let WriteRequest { connection, session, xid, op, body, identities, received_ms } = request;
             let queued_ms = now.steady_ms.saturating_sub(received_ms);
-            core.rules.metrics.observe(AdvancedSummary::prep_processor_queue_time_ms, queued_ms);
+            core.config.metrics.observe(AdvancedSummary::prep_processor_queue_time_ms, queued_ms);
             let mut origin = Origin::Request {
                 connection: Arc::clone(&connection),
                 xid,
@@ -312,7 +312,7 @@ impl WriteCoordinator {
         followers: &BTreeSet<Sid>,
     ) -> Prepared {
         if op == OpCode::CLOSE_SESSION {
-            core.rules.metrics.session_ends.fetch_add(1, Relaxed);
+            core.config.metrics.session_ends.fetch_add(1, Relaxed);
         }
         if op != OpCode::RECONFIG {
             return self.prepare.request(now, tree, requester, (op, body));
@@ -321,10 +321,10 @@ impl WriteCoordinator {
             // A standalone server cannot be reconfigured (EN-27).
             let membership = core.membership.as_ref().ok_or(ErrorCode::UNIMPLEMENTED)?;
             let follows = |sid: Sid| sid == core.me() || followers.contains(&sid);
-            let rules = core.ensemble();
-            let limits = ReconfigRules {
-                standalone_enabled: rules.standalone_enabled,
-                several_addresses: rules.several_addresses,
+            let config = core.ensemble();
+            let limits = ReconfigLimits {
+                standalone_enabled: config.standalone_enabled,
+                several_addresses: config.several_addresses,
             };
             let next = next_members(membership, request, zxid, limits, follows)?;
             Ok(next.map(|next| next.text()))
@@ -380,7 +380,7 @@ impl WriteCoordinator {
                 wake.extend(connection.lock().cut());
             }
             core.outbox.after_log(Output::SessionExpired(session));
-            core.rules.metrics.session_ends.fetch_add(1, Relaxed);
+            core.config.metrics.session_ends.fetch_add(1, Relaxed);
             let prepared = self.prepare.close_session(now, core.database.read().tree(), session, 0);
             propose(core, prepared, Origin::NoClientRecorded)?;
         }
@@ -388,18 +388,18 @@ impl WriteCoordinator {
             local.expire(core, now, wake);
         }
         if now.steady_ms >= self.reap_at_ms {
-            self.reap_at_ms = now.steady_ms + core.rules.reaper.interval_ms.max(1);
+            self.reap_at_ms = now.steady_ms + core.config.reaper.interval_ms.max(1);
             self.reap(core, now)?;
         }
         Ok(())
     }
 
     fn reap(&mut self, core: &mut Core, now: Now) -> Outcome {
-        let rules = core.rules.reaper;
-        let most = (rules.per_minute_max * rules.interval_ms.max(1)).div_ceil(60_000);
+        let config = core.config.reaper;
+        let most = (config.per_minute_max * config.interval_ms.max(1)).div_ceil(60_000);
         let database = Arc::clone(&core.database);
         let database = database.read();
-        let due = database.tree().reapable(now.wall_ms, rules.never_used_ms);
+        let due = database.tree().reapable(now.wall_ms, config.never_used_ms);
         for path in due.iter().take(usize::try_from(most).unwrap_or(usize::MAX)) {
             let prepared = self.prepare.delete_container(now, database.tree(), path);
             propose(core, prepared, Origin::NoClientRecorded)?;
@@ -425,7 +425,7 @@ fn drop_all(connection: &ClientConnection, behind: impl Iterator<Item = WriteReq
 
 /// The error for a request of a session that has ended.
 fn error_without_session(core: &Core, op: OpCode) -> ErrorCode {
-    let disabled = op == OpCode::RECONFIG && !core.rules.prepare.reconfig_enabled;
+    let disabled = op == OpCode::RECONFIG && !core.config.prepare.reconfig_enabled;
     if disabled { ErrorCode::RECONFIG_DISABLED } else { ErrorCode::SESSION_EXPIRED }
 }
 

@@ -1,7 +1,7 @@
 //! Fast leader election (election.md 4, 5), by the rules E1 to E7 of docs/replication.md.
 //!
 //! An election only proposes a leader. Safety rests on discovery, so a wrong result costs time and nothing else. A server is
-//! in a [`Search`] while it is LOOKING. Afterwards it has a [`Decision`], and keeps track of who else supports that leader,
+//! in a [`LeaderSearch`] while it is LOOKING. Afterwards it has a [`Decision`], and keeps track of who else supports that leader,
 //! so that it can give up as soon as the leader's quorum cannot come.
 
 mod decision;
@@ -10,7 +10,7 @@ mod search;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use self::decision::Decision;
-use self::search::Search;
+use self::search::LeaderSearch;
 use super::notification::{NOTIFICATION_VERSION, Notification, PeerState, Vote};
 use super::{Ensemble, Membership, OwnHistory, Quorums};
 use crate::wire::ids::{Epoch, Now, Sid};
@@ -20,7 +20,7 @@ const ROUND_MAX: i64 = i64::MAX >> 1;
 
 /// The waiting times of elections.
 #[derive(Clone, Copy, Debug)]
-pub struct ElectionRules {
+pub struct ElectionConfig {
     /// `zookeeper.fastleader.minNotificationInterval`, ms: the vote is sent again after this time, ...
     pub resend_min_ms: u64,
     /// ... and then after twice the time before, up to `zookeeper.fastleader.maxNotificationInterval`, ms.
@@ -29,7 +29,7 @@ pub struct ElectionRules {
     pub finalize_ms: u64,
 }
 
-impl Default for ElectionRules {
+impl Default for ElectionConfig {
     /// Apache's defaults.
     fn default() -> Self {
         Self { resend_min_ms: 200, resend_max_ms: 60_000, finalize_ms: 200 }
@@ -47,7 +47,7 @@ pub struct Election {
 #[derive(Debug)]
 struct Context {
     me: Sid,
-    rules: ElectionRules,
+    rules: ElectionConfig,
     /// The election round, which Apache calls the logical clock. It never decreases, and is only in memory.
     round: i64,
     /// How many elections were decided since this server served last.
@@ -65,14 +65,14 @@ enum Phase {
     Paused {
         has_followed: bool,
     },
-    Looking(Box<Search>),
+    Looking(Box<LeaderSearch>),
     Decided(Decision),
 }
 
 impl Election {
     /// The server `me`, which is not LOOKING yet.
     #[must_use]
-    pub fn new(me: Sid, rules: ElectionRules) -> Self {
+    pub fn new(me: Sid, rules: ElectionConfig) -> Self {
         let (unreachable, avoided, outbox) = (BTreeSet::new(), BTreeMap::new(), VecDeque::new());
         let context = Context { me, rules, round: 0, attempts: 0, unreachable, avoided, outbox };
         Self { context, phase: Phase::Paused { has_followed: false } }
@@ -114,7 +114,7 @@ impl Election {
     pub fn look(&mut self, now: Now, own: OwnHistory) {
         let rounds = if matches!(self.phase, Phase::Paused { has_followed: true }) { 2 } else { 1 };
         self.context.round = self.context.round.saturating_add(rounds);
-        self.phase = Phase::Looking(Box::new(Search::new(now, own, self.context.rules)));
+        self.phase = Phase::Looking(Box::new(LeaderSearch::new(now, own, self.context.rules)));
     }
 
     /// There is a new connection to a server, or it cannot be reached.

@@ -22,7 +22,7 @@ mod reconfig;
 pub use acks::Acks;
 pub use auth_packet::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
 pub use discovery::EpochAgreement;
-pub use election::{Election, ElectionRules};
+pub use election::{Election, ElectionConfig};
 pub use ensemble::{Ensemble, EnsembleError};
 pub use ensemble_record::EnsembleRecord;
 pub use epoch_history::{EpochHistory, EpochStart};
@@ -34,8 +34,8 @@ pub use notification::{
 };
 pub use own_history::{HistoryState, OwnHistory, StateSummary};
 pub use packet::{
-    LearnerInfo, LearnerRequest, PROTOCOL_VERSION, Packet, PacketError, Reader, SNAPSHOT_SIGNATURE, scan_packets,
+    LearnerInfo, LearnerRequest, PROTOCOL_VERSION, Packet, PacketError, Recipient, SNAPSHOT_SIGNATURE, scan_packets,
 };
 pub use packet_decoder::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, StreamError};
 pub use quorums::{Oracle, Quorums};
-pub use reconfig::{ReconfigRules, next_members, reconfiguration};
+pub use reconfig::{ReconfigLimits, next_members, reconfiguration};

@@ -222,7 +222,7 @@ struct QuorumPacket<'a> {
 
 /// The side of the connection that reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Reader {
+pub enum Recipient {
     /// The leader.
     Leader,
     /// The learner.
@@ -235,7 +235,11 @@ impl Packet {
     ///
     /// # Errors
     /// If the bytes are no valid packet. Then the connection has to be closed.
-    pub fn decode(input: &Bytes, reader: Reader, field_bytes_max: usize) -> Result<Option<(usize, Self)>, PacketError> {
+    pub fn decode(
+        input: &Bytes,
+        reader: Recipient,
+        field_bytes_max: usize,
+    ) -> Result<Option<(usize, Self)>, PacketError> {
         let Some(packet) = quorum_packet(input, field_bytes_max)? else { return Ok(None) };
         let (length, kind) = (packet.length, packet.kind);
         match typed_packet(input, packet, reader) {
@@ -379,7 +383,7 @@ fn identity(input: &[u8]) -> Parsed<'_, Identity> {
 }
 
 /// Decodes the data by the packet's type.
-fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Reader) -> Result<Packet, nom::Err<JuteError>> {
+fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> Result<Packet, nom::Err<JuteError>> {
     let QuorumPacket { kind, zxid, identities, .. } = packet;
     let data = packet.data.unwrap_or_default();
     let share = |part: &[u8]| if part.is_empty() { Bytes::new() } else { input.slice_ref(part) };
@@ -394,14 +398,14 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Reader) -> Resu
         (PROPOSAL, _) => Packet::Proposal { zxid, txn: share(data) },
         (ACK, _) => Packet::Ack(zxid),
         (COMMIT, _) => Packet::Commit(zxid),
-        (PING, Reader::Learner) => Packet::Ping(zxid),
-        (PING, Reader::Leader) => Packet::Pong { zxid, sessions: sessions(data)? },
-        (REVALIDATE, Reader::Leader) => {
+        (PING, Recipient::Learner) => Packet::Ping(zxid),
+        (PING, Recipient::Leader) => Packet::Pong { zxid, sessions: sessions(data)? },
+        (REVALIDATE, Recipient::Leader) => {
             let (rest, session) = long(data)?;
             let (_, timeout_ms) = int(rest)?;
             Packet::Revalidate { session: SessionId(session), timeout_ms }
         }
-        (REVALIDATE, Reader::Learner) => {
+        (REVALIDATE, Recipient::Learner) => {
             let (rest, session) = long(data)?;
             let (_, valid) = boolean(rest)?;
             Packet::Revalidated { session: SessionId(session), valid }
@@ -548,9 +552,9 @@ mod tests {
         });
         let bytes = request.to_bytes();
         for length in 0..bytes.len() {
-            assert_eq!(Packet::decode(&bytes.slice(..length), Reader::Leader, MAX), Ok(None), "{length}");
+            assert_eq!(Packet::decode(&bytes.slice(..length), Recipient::Leader, MAX), Ok(None), "{length}");
         }
-        assert_eq!(Packet::decode(&bytes, Reader::Leader, MAX), Ok(Some((bytes.len(), request))));
+        assert_eq!(Packet::decode(&bytes, Recipient::Leader, MAX), Ok(Some((bytes.len(), request))));
     }
 
     #[test]
@@ -566,30 +570,31 @@ mod tests {
     #[test]
     fn leader_and_learner_read_ping_and_revalidate_differently() {
         let pong = Packet::Pong { zxid: Zxid(5), sessions: vec![(SessionId(1), 4000), (SessionId(2), 8000)] };
-        assert_eq!(Packet::decode(&pong.to_bytes(), Reader::Leader, MAX), Ok(Some((44, pong))));
+        assert_eq!(Packet::decode(&pong.to_bytes(), Recipient::Leader, MAX), Ok(Some((44, pong))));
         let ping = Packet::Ping(Zxid(5));
-        assert_eq!(Packet::decode(&ping.to_bytes(), Reader::Learner, MAX), Ok(Some((20, ping))));
+        assert_eq!(Packet::decode(&ping.to_bytes(), Recipient::Learner, MAX), Ok(Some((20, ping))));
         let asked = Packet::Revalidate { session: SessionId(9), timeout_ms: 4000 };
-        assert_eq!(Packet::decode(&asked.to_bytes(), Reader::Leader, MAX), Ok(Some((32, asked))));
+        assert_eq!(Packet::decode(&asked.to_bytes(), Recipient::Leader, MAX), Ok(Some((32, asked))));
         let told = Packet::Revalidated { session: SessionId(9), valid: true };
-        assert_eq!(Packet::decode(&told.to_bytes(), Reader::Learner, MAX), Ok(Some((29, told))));
+        assert_eq!(Packet::decode(&told.to_bytes(), Recipient::Learner, MAX), Ok(Some((29, told))));
     }
 
     #[test]
     fn a_false_length_is_an_error_and_reserves_no_memory() {
         let mut bytes = Packet::Ack(Zxid(1)).to_bytes().to_vec();
         bytes[12..16].copy_from_slice(&i32::MAX.to_be_bytes());
-        let lying = Packet::decode(&bytes.into(), Reader::Leader, MAX);
+        let lying = Packet::decode(&bytes.into(), Recipient::Leader, MAX);
         assert_eq!(lying, Err(PacketError::TooLong { length: i32::MAX, max: MAX }));
         let mut bytes = Packet::Ack(Zxid(1)).to_bytes().to_vec();
         bytes[16..20].copy_from_slice(&i32::MAX.to_be_bytes());
-        assert_eq!(Packet::decode(&bytes.into(), Reader::Leader, MAX), Ok(None));
+        assert_eq!(Packet::decode(&bytes.into(), Recipient::Leader, MAX), Ok(None));
     }
 
     #[test]
     fn leader_info_has_additions_for_zkd_learners() {
         let (zxid, epochs) = (Zxid::new(3, 0), Some(EpochHistory::default()));
-        let decode = |bytes: &Bytes| Packet::decode(bytes, Reader::Learner, MAX).map(|decoded| decoded.map(|(_, p)| p));
+        let decode =
+            |bytes: &Bytes| Packet::decode(bytes, Recipient::Learner, MAX).map(|decoded| decoded.map(|(_, p)| p));
         let members = |text| Ensemble::parse(text).expect("members");
         let joint = vec![members("server.1=a:1:2"), members("server.1=a:1:2\nserver.2=b:1:2")];
         let info = |epochs, knows_clickhouse, configurations| Packet::LeaderInfo {
@@ -613,6 +618,6 @@ mod tests {
     fn learner_info_tells_whether_the_learner_is_a_zkd() {
         let info = LearnerInfo::of_zkd(Sid(2), false, 5, 0);
         let bytes = Packet::LearnerInfo(info).to_bytes();
-        assert_eq!(Packet::decode(&bytes, Reader::Leader, MAX), Ok(Some((44, Packet::LearnerInfo(info)))));
+        assert_eq!(Packet::decode(&bytes, Recipient::Leader, MAX), Ok(Some((44, Packet::LearnerInfo(info)))));
     }
 }

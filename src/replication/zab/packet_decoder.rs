@@ -2,7 +2,7 @@
 
 use bytes::{Buf, BytesMut};
 
-use super::packet::{Packet, PacketError, Reader, SNAPSHOT_SIGNATURE};
+use super::packet::{Packet, PacketError, Recipient, SNAPSHOT_SIGNATURE};
 use crate::database::pipeline::DatabaseBuilder;
 use crate::database::storage::snapshot::RECORD_BYTES_MAX;
 use crate::database::storage::snapshot_body::{BodyProgress, SnapshotBodyFault, SnapshotBodyReader};
@@ -44,7 +44,7 @@ impl FromLearnerDecoder {
     /// # Errors
     /// See [`StreamError`]: close the connection.
     pub fn take(&mut self, buffer: &mut BytesMut, packets: &mut Vec<Packet>) -> Result<(), StreamError> {
-        take_packets(buffer, Reader::Leader, self.field_bytes_max, |packet| {
+        take_packets(buffer, Recipient::Leader, self.field_bytes_max, |packet| {
             packets.push(packet);
             true
         })
@@ -103,7 +103,7 @@ impl FromLeaderDecoder {
                 }
             }
             let mut snap = None;
-            take_packets(buffer, Reader::Learner, self.field_bytes_max, |packet| {
+            take_packets(buffer, Recipient::Learner, self.field_bytes_max, |packet| {
                 if let Packet::Snap(zxid) = packet {
                     snap = Some(zxid);
                 }
@@ -144,7 +144,7 @@ impl PartialSnapshot {
 /// Takes complete packets from `buffer` until `take` returns false.
 fn take_packets(
     buffer: &mut BytesMut,
-    reader: Reader,
+    reader: Recipient,
     field_bytes_max: usize,
     mut take: impl FnMut(Packet) -> bool,
 ) -> Result<(), StreamError> {

@@ -12,7 +12,7 @@ use crate::wire::txn::{LogEntry, Txn};
 
 /// The settings that limit a reconfiguration.
 #[derive(Clone, Copy, Debug)]
-pub struct ReconfigRules {
+pub struct ReconfigLimits {
     /// `standaloneEnabled`: the new members must include two voters. Otherwise one is enough.
     pub standalone_enabled: bool,
     /// `multiAddress.enabled`: a server may have several addresses. Otherwise no server would start with such members.
@@ -31,7 +31,7 @@ pub fn next_members(
     membership: &Membership,
     request: &Reconfig<'_>,
     zxid: Zxid,
-    rules: ReconfigRules,
+    rules: ReconfigLimits,
     follows: impl Fn(Sid) -> bool,
 ) -> Result<Option<Ensemble>, ErrorCode> {
     if membership.pending().is_some() {
@@ -148,7 +148,7 @@ mod tests {
     }
 
     fn asked(membership: &Membership, request: &Reconfig<'_>, standalone_enabled: bool) -> Result<String, ErrorCode> {
-        let rules = ReconfigRules { standalone_enabled, several_addresses: false };
+        let rules = ReconfigLimits { standalone_enabled, several_addresses: false };
         let next = next_members(membership, request, Zxid(9), rules, |sid| sid.0 <= 4)?;
         let Some(next) = next else { return Ok("none".to_owned()) };
         let role = |sid| if next.is_observer(sid) { "o" } else { "" };

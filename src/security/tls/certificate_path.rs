@@ -49,7 +49,7 @@ pub(super) fn verify(
         return Err(CertificateError::InvalidPurpose);
     }
     let (intermediates, anchors) = (parse_all(intermediates), parse_all(anchors));
-    let mut search = Search {
+    let mut search = PathSearch {
         intermediates: &intermediates,
         anchors: &anchors,
         algorithms: algorithms.all,
@@ -103,7 +103,7 @@ pub(super) fn has_issued(
         && certificate.is_signed_by(&issuer, algorithms)
 }
 
-struct Search<'s> {
+struct PathSearch<'s> {
     intermediates: &'s [Certificate<'s>],
     anchors: &'s [Certificate<'s>],
     algorithms: &'s [&'s dyn SignatureVerificationAlgorithm],
@@ -115,7 +115,7 @@ struct Search<'s> {
     failure: CertificateError,
 }
 
-impl<'s> Search<'s> {
+impl<'s> PathSearch<'s> {
     /// `path` begins with the certificate that was shown. Each further one has signed the one before it.
     fn reaches_anchor(&mut self, path: &mut Vec<&'s Certificate<'s>>) -> bool {
         let (anchors, intermediates) = (self.anchors, self.intermediates);

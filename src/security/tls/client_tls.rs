@@ -13,9 +13,9 @@ use super::certificate_names::is_for_host;
 use super::certificate_path::ShownBy;
 use super::config::{provider, versions};
 use super::handshake_errors::{is_refusal, tls_error};
-use super::key_selection::Keys;
+use super::key_selection::StoredKeys;
 use super::key_stores::{read_key_store, read_trust_store};
-use super::revocation::{RevocationChecks, RevocationRules};
+use super::revocation::{RevocationChecks, RevocationConfig};
 use super::verifier::CertificateVerifier;
 use super::{Stream, TlsError, check_path};
 use crate::config::TlsSettings;
@@ -46,7 +46,7 @@ impl ClientTls {
             None => system_authorities(),
         };
         let verifier = Arc::new(CertificateVerifier::new(trusted, false, &provider).map_err(fail)?);
-        let rules = RevocationRules::new(settings, "zookeeper.ssl.crl=false and zookeeper.ssl.ocsp=false");
+        let rules = RevocationConfig::new(settings, "zookeeper.ssl.crl=false and zookeeper.ssl.ocsp=false");
         let revocation = rules.map(|rules| RevocationChecks::new(rules, verifier.algorithms()));
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let client = client.with_protocol_versions(&versions(&settings.versions(false)));
@@ -54,7 +54,7 @@ impl ClientTls {
         let client = client.dangerous().with_custom_certificate_verifier(Arc::clone(&verifier) as _);
         let mut config = match &settings.key_store.location {
             Some(file) => {
-                let keys = Keys::new(read_key_store(&settings.key_store)?, &provider);
+                let keys = StoredKeys::new(read_key_store(&settings.key_store)?, &provider);
                 client.with_client_cert_resolver(Arc::new(keys.map_err(|reason| TlsError::new(file, reason))?))
             }
             None => client.with_no_client_auth(),

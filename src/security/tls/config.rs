@@ -7,7 +7,7 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::{NoServerSessionStorage, ResolvesServerCertUsingSni};
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 
-use super::key_selection::Keys;
+use super::key_selection::StoredKeys;
 use super::key_stores::{read_key_store, read_trust_store};
 use super::p521::P521;
 use super::verifier::CertificateVerifier;
@@ -61,7 +61,7 @@ impl Configs {
         let keys = if has_no_keys {
             None
         } else {
-            let keys = Keys::new(identities, &provider);
+            let keys = StoredKeys::new(identities, &provider);
             Some(Arc::new(keys.map_err(|reason| TlsError::new(key_file, reason))?))
         };
         let expiry_s = keys.as_ref().and_then(|keys| keys.expiry_s());

@@ -26,7 +26,7 @@ pub(super) fn read(file: &[u8], password: &str) -> Result<Store, String> {
     {
         return Err("the password is wrong, or the file is damaged".to_owned());
     }
-    let mut input = Input(body);
+    let mut input = JksReader(body);
     input.bytes(MAGIC.len())?;
     let version = input.number()?;
     if !(1..=2).contains(&version) {
@@ -90,9 +90,9 @@ fn decrypt_key(protected: &[u8], password: &[u8]) -> Result<Vec<u8>, String> {
     Ok(key)
 }
 
-struct Input<'a>(&'a [u8]);
+struct JksReader<'a>(&'a [u8]);
 
-impl<'a> Input<'a> {
+impl<'a> JksReader<'a> {
     fn bytes(&mut self, count: usize) -> Result<&'a [u8], String> {
         let (bytes, rest) = self.0.split_at_checked(count).ok_or_else(too_short)?;
         self.0 = rest;

@@ -13,7 +13,7 @@ use rustls::{SignatureAlgorithm, SignatureScheme};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::certificate_path::ShownBy;
-use super::key_stores::Identity;
+use super::key_stores::KeyWithChain;
 
 /// The error for a key that rustls does not support, for instance Ed448 or DSA, which Java has.
 const UNSUPPORTED_KEY: &str =
@@ -21,10 +21,10 @@ const UNSUPPORTED_KEY: &str =
 
 /// The keys of a key store, in its order.
 #[derive(Debug)]
-pub(super) struct Keys(Vec<Candidate>);
+pub(super) struct StoredKeys(Vec<KeyCandidate>);
 
 #[derive(Debug)]
-struct Candidate {
+struct KeyCandidate {
     certified: Arc<CertifiedKey>,
     facts: Facts,
 }
@@ -48,14 +48,14 @@ enum Fitness {
     ForAnotherUse,
 }
 
-impl Keys {
+impl StoredKeys {
     /// # Errors
     /// If no key can be used: why the first one cannot.
-    pub(super) fn new(identities: Vec<Identity>, provider: &CryptoProvider) -> Result<Self, String> {
+    pub(super) fn new(identities: Vec<KeyWithChain>, provider: &CryptoProvider) -> Result<Self, String> {
         let mut first_failure = None;
         let mut keys = Vec::new();
         for identity in identities {
-            match Candidate::new(identity, provider) {
+            match KeyCandidate::new(identity, provider) {
                 Ok(candidate) => keys.push(candidate),
                 Err(failure) => _ = first_failure.get_or_insert(failure),
             }
@@ -87,8 +87,8 @@ impl Keys {
     }
 }
 
-impl Candidate {
-    fn new((key, chain): Identity, provider: &CryptoProvider) -> Result<Self, String> {
+impl KeyCandidate {
+    fn new((key, chain): KeyWithChain, provider: &CryptoProvider) -> Result<Self, String> {
         let key = provider.key_provider.load_private_key(key).map_err(|_| UNSUPPORTED_KEY)?;
         let facts = Facts::read(&chain, &*key)?;
         Ok(Self { certified: Arc::new(CertifiedKey::new(chain, key)), facts })
@@ -160,14 +160,14 @@ fn kind_of(scheme: SignatureScheme) -> Option<SignatureAlgorithm> {
     }
 }
 
-impl ResolvesServerCert for Keys {
+impl ResolvesServerCert for StoredKeys {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let issuers: Vec<&[u8]> = hello.certificate_authorities().into_iter().flatten().map(AsRef::as_ref).collect();
         self.choose(ShownBy::Server, &issuers, hello.signature_schemes())
     }
 }
 
-impl ResolvesClientCert for Keys {
+impl ResolvesClientCert for StoredKeys {
     fn resolve(&self, issuers: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         self.choose(ShownBy::Client, issuers, schemes)
     }
@@ -188,13 +188,13 @@ mod tests {
     use crate::config::{ConfiguredFile, Secret, SettingSource, StoreConfig};
 
     /// The keys of a fixture: an expired one, one for clients, a good one, and one of another authority.
-    fn keys(name: &str) -> Keys {
+    fn keys(name: &str) -> StoredKeys {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls").join(name);
         let location =
             ConfiguredFile { path, key: "ssl.keyStore.location".to_owned(), place: SettingSource::CommandLine };
         let password = Secret("secret".to_owned());
         let store = StoreConfig { location: Some(location), password, ..StoreConfig::default() };
-        Keys::new(read_key_store(&store).expect("readable"), &aws_lc_rs::default_provider()).expect("usable")
+        StoredKeys::new(read_key_store(&store).expect("readable"), &aws_lc_rs::default_provider()).expect("usable")
     }
 
     #[test]
@@ -203,11 +203,11 @@ mod tests {
         for name in ["several.p12", "several.jks"] {
             let keys = keys(name);
             let [expired, for_clients, good, other] = &keys.0[..] else { panic!("{name} has {} keys", keys.0.len()) };
-            let chosen = |by, issuer: Option<&Candidate>, schemes: &[SignatureScheme]| {
+            let chosen = |by, issuer: Option<&KeyCandidate>, schemes: &[SignatureScheme]| {
                 let issuers: Vec<&[u8]> = issuer.iter().flat_map(|one| &one.facts.issuers).map(AsRef::as_ref).collect();
                 keys.choose(by, &issuers, schemes).map(|key| key.cert[0].clone())
             };
-            let is = |candidate: &Candidate| Some(candidate.certified.cert[0].clone());
+            let is = |candidate: &KeyCandidate| Some(candidate.certified.cert[0].clone());
             assert_eq!(chosen(ShownBy::Server, None, &all), is(good), "{name}");
             assert_eq!(chosen(ShownBy::Client, None, &all), is(for_clients), "{name}");
             assert_eq!(chosen(ShownBy::Client, Some(other), &all), is(other), "selected by authority");

@@ -30,13 +30,13 @@ pub(super) struct KeyEntry {
 }
 
 /// A private key and its certificate chain.
-pub(super) type Identity = (PrivateKeyDer<'static>, Vec<CertificateDer<'static>>);
+pub(super) type KeyWithChain = (PrivateKeyDer<'static>, Vec<CertificateDer<'static>>);
 
 /// Reads the keys of a key store: at least one.
 ///
 /// # Errors
 /// See [`TlsError`].
-pub(super) fn read_key_store(config: &StoreConfig) -> Result<Vec<Identity>, TlsError> {
+pub(super) fn read_key_store(config: &StoreConfig) -> Result<Vec<KeyWithChain>, TlsError> {
     let (location, mut store) = read(config)?;
     let fail = |reason: &str| Err(TlsError::new(location, reason.to_owned()));
     if store.keys.is_empty() {
@@ -53,7 +53,7 @@ pub(super) fn read_key_store(config: &StoreConfig) -> Result<Vec<Identity>, TlsE
         let key = PrivateKeyDer::try_from(key).ok()?;
         Some((key, chain.into_iter().map(CertificateDer::from).collect()))
     });
-    let known: Vec<Identity> = known.collect();
+    let known: Vec<KeyWithChain> = known.collect();
     if known.is_empty() {
         fail("the format of its private key is unknown: expected PKCS#8, PKCS#1 or SEC1")
     } else {

@@ -35,7 +35,7 @@ pub use self::client_tls::{ClientTls, explain_for_user};
 use self::config::Configs;
 pub(crate) use self::handshake_errors::{explain_for_client, is_refusal};
 pub use self::quorum_tls::QuorumTls;
-use self::revocation::{RevocationChecks, RevocationRules};
+use self::revocation::{RevocationChecks, RevocationConfig};
 pub use self::stream::Stream;
 pub(crate) use self::stream::{ReadSide, WriteSide};
 pub use self::tls_mode::TlsMode;
@@ -98,13 +98,13 @@ enum Purpose {
 impl Purpose {
     /// How certificates are checked for revocation, if they are. As in Apache, `ssl.quorum.crl` does not count for the HTTP
     /// ports.
-    fn revocation_rules(self, settings: &TlsSettings) -> Option<RevocationRules> {
+    fn revocation_rules(self, settings: &TlsSettings) -> Option<RevocationConfig> {
         let off_switch = match self {
             Self::Clients => "ssl.crl=false and ssl.ocsp=false",
             Self::Servers => "ssl.quorum.crl=false and ssl.quorum.ocsp=false",
             Self::Http | Self::LocalClient => return None,
         };
-        RevocationRules::new(settings, off_switch)
+        RevocationConfig::new(settings, off_switch)
     }
 }
 

@@ -21,7 +21,7 @@ use x509_parser::oid_registry::OID_PKIX_ACCESS_DESCRIPTOR_OCSP;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use self::answer_cache::AnswerCache;
-use self::http_fetch::{Answer, Question, fetch};
+use self::http_fetch::{FetchRequest, FetchResponse, fetch};
 use self::list::RevocationList;
 use self::ocsp::{CertificateStatus, StatusQuestion};
 use super::certificate_names;
@@ -56,14 +56,14 @@ pub(super) enum RevocationError {
 
 /// How to switch the checks off, and which ones are on.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RevocationRules {
+pub(super) struct RevocationConfig {
     /// Whether to ask OCSP responders first. If they do not know, lists are used.
     asks_responders: bool,
     /// The settings that switch the checks off, for messages.
     off_switch: &'static str,
 }
 
-impl RevocationRules {
+impl RevocationConfig {
     /// `None` if the settings ask for no checks.
     pub(super) fn new(settings: &TlsSettings, off_switch: &'static str) -> Option<Self> {
         (settings.crl || settings.ocsp).then_some(Self { asks_responders: settings.ocsp, off_switch })
@@ -72,7 +72,7 @@ impl RevocationRules {
 
 /// Checks certificates, and remembers the answers.
 pub(super) struct RevocationChecks {
-    rules: RevocationRules,
+    rules: RevocationConfig,
     algorithms: WebPkiSupportedAlgorithms,
     lists: AnswerCache<RevocationList>,
     statuses: AnswerCache<CertificateStatus>,
@@ -85,10 +85,10 @@ impl fmt::Debug for RevocationChecks {
 }
 
 /// A certificate that was not revoked, or when it was, in seconds since 1970, and who has said so.
-type Status = Option<(i64, String)>;
+type RevocationStatus = Option<(i64, String)>;
 
 impl RevocationChecks {
-    pub(super) fn new(rules: RevocationRules, algorithms: WebPkiSupportedAlgorithms) -> Self {
+    pub(super) fn new(rules: RevocationConfig, algorithms: WebPkiSupportedAlgorithms) -> Self {
         let (lists, statuses) = (AnswerCache::new(LISTS_MAX, ASK_AGAIN), AnswerCache::new(STATUSES_MAX, ASK_AGAIN));
         Self { rules, algorithms, lists, statuses }
     }
@@ -118,7 +118,12 @@ impl RevocationChecks {
         Ok(())
     }
 
-    async fn status(&self, certificate: &[u8], issuer: &[u8], signs_lists: bool) -> Result<Status, Vec<String>> {
+    async fn status(
+        &self,
+        certificate: &[u8],
+        issuer: &[u8],
+        signs_lists: bool,
+    ) -> Result<RevocationStatus, Vec<String>> {
         let Ok((_, certificate)) = X509Certificate::from_der(certificate) else {
             return Err(vec!["it is invalid".to_owned()]);
         };
@@ -136,13 +141,18 @@ impl RevocationChecks {
         self.search_lists(&certificate, issuer, &mut reasons).await.ok_or(reasons)
     }
 
-    async fn ask_responder(&self, certificate: &X509Certificate<'_>, issuer: &[u8]) -> Result<Status, String> {
+    async fn ask_responder(
+        &self,
+        certificate: &X509Certificate<'_>,
+        issuer: &[u8],
+    ) -> Result<RevocationStatus, String> {
         let address = responder(certificate).ok_or("it names no OCSP responder")?;
         let question = StatusQuestion::new(certificate, issuer).ok_or("its issuer's certificate is invalid")?;
         let request = question.encode().ok_or("its serial number is invalid")?;
         let (asked, key, algorithms) = (address.to_owned(), [&request, issuer].concat(), self.algorithms);
         let status = self.statuses.get(address, &key, move |_| async move {
-            let Answer::New { body, .. } = fetch(&asked, Question::Ocsp(request), STATUS_BYTES_MAX).await? else {
+            let FetchResponse::New { body, .. } = fetch(&asked, FetchRequest::Ocsp(request), STATUS_BYTES_MAX).await?
+            else {
                 return Err("there is no answer".to_owned());
             };
             question.read_answer(&body, &algorithms, now_s()).map(Arc::new)
@@ -157,7 +167,7 @@ impl RevocationChecks {
         certificate: &X509Certificate<'_>,
         issuer: &[u8],
         reasons: &mut Vec<String>,
-    ) -> Option<Status> {
+    ) -> Option<RevocationStatus> {
         let points = distribution_points(certificate);
         if points.is_empty() {
             reasons.push("it names no revocation list (CRL distribution point)".to_owned());
@@ -176,15 +186,15 @@ impl RevocationChecks {
         let (asked, signer, algorithms) = (address.to_owned(), issuer.to_vec(), self.algorithms);
         let read = move |old: Option<Arc<RevocationList>>| async move {
             let unless = old.as_ref().and_then(|old| old.modified.clone());
-            match (fetch(&asked, Question::File { unless }, LIST_BYTES_MAX).await?, old) {
-                (Answer::New { body, modified }, _) => {
+            match (fetch(&asked, FetchRequest::File { unless }, LIST_BYTES_MAX).await?, old) {
+                (FetchResponse::New { body, modified }, _) => {
                     // Reading a large list takes long, and this thread serves clients.
                     let read = move || RevocationList::read(&body, &signer, &algorithms, now_s(), modified);
                     let read = tokio::task::spawn_blocking(read).await;
                     read.map_err(|error| error.to_string())?.map(Arc::new)
                 }
-                (Answer::Unchanged, Some(old)) => Ok(old),
-                (Answer::Unchanged, None) => Err("there is no answer".to_owned()),
+                (FetchResponse::Unchanged, Some(old)) => Ok(old),
+                (FetchResponse::Unchanged, None) => Err("there is no answer".to_owned()),
             }
         };
         self.lists.get(address, issuer, read).await

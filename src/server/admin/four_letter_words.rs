@@ -9,10 +9,10 @@ use crate::database::pipeline::ClientPortKind;
 use crate::net::{FourLetterWords, WordAnswer};
 use crate::replication::peer::Mode;
 
-type Answer = fn(&ServerView, ClientPortKind) -> String;
+type WordHandler = fn(&ServerView, ClientPortKind) -> String;
 
 /// All words except `stmk`, which has an argument.
-const WORDS: [(&[u8; 4], Answer); 18] = [
+const WORDS: [(&[u8; 4], WordHandler); 18] = [
     (b"conf", |view, _| status::conf(view)),
     (b"cons", connections::cons),
     (b"crst", connections::crst),

@@ -21,13 +21,13 @@ const SAMPLES_OF_A_PERIOD: usize = 12;
 
 /// Samples of a server, the newest last.
 #[derive(Debug, Default)]
-pub struct History {
-    samples: Mutex<VecDeque<Sample>>,
+pub struct MetricHistory {
+    samples: Mutex<VecDeque<HistorySample>>,
 }
 
 /// Sums since the server's start, or since the last `srst`.
 #[derive(Clone, Copy, Debug, Default)]
-struct Sample {
+struct HistorySample {
     requests: u64,
     sessions: usize,
     latencies: Times,
@@ -96,10 +96,10 @@ pub fn start_history(view: ServerView) -> io::Result<()> {
     thread::Builder::new().name("history".to_owned()).spawn(take_samples).map(drop)
 }
 
-impl History {
+impl MetricHistory {
     fn take(&self, view: &ServerView) {
         let flushes = view.metrics.basic(BasicSummary::fsynctime);
-        let sample = Sample {
+        let sample = HistorySample {
             requests: view.statistics.packets_received(),
             sessions: view.database.read().sessions().len(),
             latencies: Times::from(view.statistics.latencies()),
@@ -108,7 +108,7 @@ impl History {
         self.add(sample);
     }
 
-    fn add(&self, sample: Sample) {
+    fn add(&self, sample: HistorySample) {
         let mut samples = self.samples.lock();
         if samples.len() > SAMPLES_MAX {
             samples.pop_front();
@@ -122,7 +122,7 @@ impl History {
         let before =
             samples.iter().rev().nth(SAMPLES_OF_A_MINUTE).or_else(|| samples.front()).copied().unwrap_or_default();
         // With a single sample the mean is that since the start.
-        let before = if samples.len() == 1 { Sample::default() } else { before };
+        let before = if samples.len() == 1 { HistorySample::default() } else { before };
         LastMinute {
             latency_ms: last.latencies.mean_since(before.latencies),
             flush_ms: last.flushes.mean_since(before.flushes),
@@ -148,14 +148,14 @@ impl History {
 mod tests {
     use super::*;
 
-    fn sample(step: u64) -> Sample {
+    fn sample(step: u64) -> HistorySample {
         let times = |ms| Times { count: step * 10, sum_ms: step * 10 * ms };
-        Sample { requests: step * 500, sessions: 3, latencies: times(2), flushes: times(7) }
+        HistorySample { requests: step * 500, sessions: 3, latencies: times(2), flushes: times(7) }
     }
 
     #[test]
     fn an_hour_is_kept_and_means_are_those_of_the_last_minute() {
-        let history = History::default();
+        let history = MetricHistory::default();
         assert_eq!(history.last_minute(), LastMinute::default());
         (0..500).for_each(|step| history.add(sample(step)));
         assert_eq!(history.last_minute(), LastMinute { latency_ms: Some(2.0), flush_ms: Some(7.0) });
@@ -165,11 +165,11 @@ mod tests {
 
     #[test]
     fn what_is_not_known_stays_empty() {
-        let history = History::default();
+        let history = MetricHistory::default();
         history.add(sample(9));
         history.add(sample(10));
         // `srst` resets the sums.
-        history.add(Sample::default());
+        history.add(HistorySample::default());
         let series = history.series();
         assert_eq!((series.requests.len(), &series.requests[357..]), (360, &[None, Some(50.0), None][..]));
         assert_eq!(history.last_minute().latency_ms, None);

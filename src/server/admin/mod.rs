@@ -23,11 +23,11 @@ pub use environment::user_name;
 pub use four_letter_words::FourLetterCommands;
 pub use history::start_history;
 pub use http::{
-    AdminRules, AdminServer, BackupError, BackupService, FilePart, HttpError, MetricsServer, StoredSnapshot,
-    StoredTxns, TakenSnapshot,
+    AdminServer, AdminServerConfig, BackupCommandError, BackupService, FilePart, HttpError, MetricsServer,
+    StoredSnapshot, StoredTxns, TakenSnapshot,
 };
 pub use prometheus::cpu_seconds;
-pub use view::{EnsembleInfo, OwnerQueries, PrometheusInfo, ServerInfo, ServerView, SharedRoleStatus, TRACE_MASK};
+pub use view::{EnsembleInfo, EventLoopQueries, PrometheusInfo, ServerInfo, ServerView, SharedRoleStatus, TRACE_MASK};
 
 /// The ZooKeeper version that this server replaces, and zkd's own version. Parsers read up to the first dash or comma.
 pub const VERSION: &str = concat!("3.9.3-zkd", env!("CARGO_PKG_VERSION"), ", built on 2026-11-24 00:00 UTC");

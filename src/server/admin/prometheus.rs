@@ -12,28 +12,28 @@ use super::view::ServerView;
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter, Summary, format_java_double};
 
 /// A metric with all its samples.
-struct Family {
+struct MetricFamily {
     name: &'static str,
     kind: &'static str,
     help: &'static str,
-    samples: Vec<Sample>,
+    samples: Vec<PrometheusSample>,
 }
 
-struct Sample {
+struct PrometheusSample {
     /// `_count`, `_sum`, or empty.
     suffix: &'static str,
     labels: Vec<(&'static str, String)>,
     value: f64,
 }
 
-impl Family {
+impl MetricFamily {
     /// As in Apache, the name is also the help text.
-    const fn new(name: &'static str, kind: &'static str, samples: Vec<Sample>) -> Self {
+    const fn new(name: &'static str, kind: &'static str, samples: Vec<PrometheusSample>) -> Self {
         Self { name, kind, help: name, samples }
     }
 
     fn single(name: &'static str, kind: &'static str, value: f64) -> Self {
-        Self::new(name, kind, vec![Sample { suffix: "", labels: Vec::new(), value }])
+        Self::new(name, kind, vec![PrometheusSample { suffix: "", labels: Vec::new(), value }])
     }
 }
 
@@ -42,14 +42,15 @@ pub(super) fn text(view: &ServerView, gauges: &[Gauge], sets: &[SetGauge], wante
     let mut out = String::new();
     for mut family in families(view, gauges, sets) {
         let name = family.name;
-        let is_wanted = |sample: &Sample| wanted.iter().any(|wanted| *wanted == format!("{name}{}", sample.suffix));
+        let is_wanted =
+            |sample: &PrometheusSample| wanted.iter().any(|wanted| *wanted == format!("{name}{}", sample.suffix));
         family.samples.retain(|sample| wanted.is_empty() || is_wanted(sample));
         if family.samples.is_empty() && !wanted.is_empty() {
             continue;
         }
-        let Family { name, kind, help, samples } = family;
+        let MetricFamily { name, kind, help, samples } = family;
         let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
-        for Sample { suffix, labels, value } in samples {
+        for PrometheusSample { suffix, labels, value } in samples {
             let _ = write!(out, "{name}{suffix}");
             if !labels.is_empty() {
                 let labels: String =
@@ -65,8 +66,8 @@ pub(super) fn text(view: &ServerView, gauges: &[Gauge], sets: &[SetGauge], wante
 /// The same samples for `mntr` and the admin server (ME-13).
 pub(super) fn samples(view: &ServerView, gauges: &[Gauge], sets: &[SetGauge]) -> Fields {
     let mut fields = Fields::new();
-    for Family { name, samples, .. } in families(view, gauges, sets) {
-        for Sample { suffix, labels, value } in samples {
+    for MetricFamily { name, samples, .. } in families(view, gauges, sets) {
+        for PrometheusSample { suffix, labels, value } in samples {
             let labels: Vec<_> = labels.iter().map(|(label, value)| format!("{label}=\"{value}\"")).collect();
             let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
             fields.push((format!("{name}{suffix}{labels}"), Json::Real(value)));
@@ -75,27 +76,31 @@ pub(super) fn samples(view: &ServerView, gauges: &[Gauge], sets: &[SetGauge]) ->
     fields
 }
 
-fn families(view: &ServerView, gauges: &[Gauge], sets: &[SetGauge]) -> Vec<Family> {
+fn families(view: &ServerView, gauges: &[Gauge], sets: &[SetGauge]) -> Vec<MetricFamily> {
     let mut families = Vec::new();
     // Prometheus gets 0 for a gauge that has no value now.
-    families
-        .extend(gauges.iter().map(|(name, value)| Family::single(name, "gauge", value.as_ref().map_or(0.0, number))));
-    let by_key =
-        |set: &SetGauge| Sample { suffix: "", labels: vec![("key", set.key.clone())], value: number(&set.value) };
+    families.extend(
+        gauges.iter().map(|(name, value)| MetricFamily::single(name, "gauge", value.as_ref().map_or(0.0, number))),
+    );
+    let by_key = |set: &SetGauge| PrometheusSample {
+        suffix: "",
+        labels: vec![("key", set.key.clone())],
+        value: number(&set.value),
+    };
     let mut names: Vec<_> = sets.iter().map(|set| set.name).collect();
     names.sort_unstable();
     names.dedup();
     for name in names {
         let samples = sets.iter().filter(|set| set.name == name).map(by_key).collect();
-        families.push(Family::new(name, "gauge", samples));
+        families.push(MetricFamily::new(name, "gauge", samples));
     }
     for &counter in Counter::ALL {
-        families.push(Family::single(counter.name(), "counter", view.metrics.counter(counter) as f64));
+        families.push(MetricFamily::single(counter.name(), "counter", view.metrics.counter(counter) as f64));
     }
     let namespaces = view.metrics.namespaces().all();
     let exceeded = quotas_exceeded(&namespaces);
     if let Some(first) = exceeded.first() {
-        families.push(Family::new(first.name, "counter", exceeded.iter().map(by_key).collect()));
+        families.push(MetricFamily::new(first.name, "counter", exceeded.iter().map(by_key).collect()));
     }
     let learners = view.metrics.learners.all();
     let [queue_sizes, with_percentiles @ ..] = learner_summaries(&learners);
@@ -114,36 +119,36 @@ fn families(view: &ServerView, gauges: &[Gauge], sets: &[SetGauge]) -> Vec<Famil
     families
 }
 
-fn summary<const N: usize>(name: &'static str, values: &Summary, fractions: [f64; N]) -> Family {
-    Family::new(name, "summary", samples_of(values, fractions))
+fn summary<const N: usize>(name: &'static str, values: &Summary, fractions: [f64; N]) -> MetricFamily {
+    MetricFamily::new(name, "summary", samples_of(values, fractions))
 }
 
-fn summary_set<const N: usize>(set: &SummarySet<'_>, fractions: [f64; N]) -> Family {
+fn summary_set<const N: usize>(set: &SummarySet<'_>, fractions: [f64; N]) -> MetricFamily {
     let samples = set.1.iter().flat_map(|(key, values)| {
         let mut samples = samples_of(values, fractions);
         samples.iter_mut().for_each(|sample| sample.labels.insert(0, ("key", key.clone())));
         samples
     });
-    Family::new(set.0, "summary", samples.collect())
+    MetricFamily::new(set.0, "summary", samples.collect())
 }
 
-fn samples_of<const N: usize>(values: &Summary, fractions: [f64; N]) -> Vec<Sample> {
+fn samples_of<const N: usize>(values: &Summary, fractions: [f64; N]) -> Vec<PrometheusSample> {
     let at = values.recent_quantiles(fractions).map_or([f64::NAN; N], |values| values.map(|value| value as f64));
-    let quantile = |(fraction, value): (f64, f64)| Sample {
+    let quantile = |(fraction, value): (f64, f64)| PrometheusSample {
         suffix: "",
         labels: vec![("quantile", format_java_double(fraction))],
         value,
     };
     let mut samples: Vec<_> = fractions.into_iter().zip(at).map(quantile).collect();
     for (suffix, value) in [("_count", values.count()), ("_sum", values.sum())] {
-        samples.push(Sample { suffix, labels: Vec::new(), value: value as f64 });
+        samples.push(PrometheusSample { suffix, labels: Vec::new(), value: value as f64 });
     }
     samples
 }
 
 /// The metrics of `exportJvmInfo` that do not need a JVM (ME-07).
-fn process(view: &ServerView) -> Vec<Family> {
-    let family = |name, kind, help, value| Family { help, ..Family::single(name, kind, value) };
+fn process(view: &ServerView) -> Vec<MetricFamily> {
+    let family = |name, kind, help, value| MetricFamily { help, ..MetricFamily::single(name, kind, value) };
     let now = view.clock.now();
     let started_ms = now.wall_ms - (now.steady_ms.saturating_sub(view.info.started_ms)) as i64;
     let mut families = vec![

@@ -90,14 +90,14 @@ fn put_connections(view: &ServerView, now: Now, out: &mut String) {
     let mut sets: BTreeMap<u64, Vec<String>> = BTreeMap::new();
     for connection in view.connections.all() {
         let info = connection.info();
-        let patience = match info.session {
+        let timeout = match info.session {
             Some(_) => u64::try_from(info.timeout_ms).unwrap_or(0),
             None => sessionless_ms,
         };
         // Before the first request, the time counts from the start of the connection.
         let age_ms = u64::try_from(now.wall_ms - info.established_ms).unwrap_or(0);
         let heard = info.statistics.last_response_ms.max(now.steady_ms.saturating_sub(age_ms));
-        let due = (heard.saturating_add(patience) / sessionless_ms).saturating_add(1).saturating_mul(sessionless_ms);
+        let due = (heard.saturating_add(timeout) / sessionless_ms).saturating_add(1).saturating_mul(sessionless_ms);
         let session = info.session.unwrap_or(SessionId::NONE);
         sets.entry(due).or_default().push(format!("\tip: /{} sessionId: {session}\n", socket_address(info.address)));
     }

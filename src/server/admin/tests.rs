@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 
 use super::*;
-use crate::database::auth::AuthRules;
+use crate::database::auth::AuthConfig;
 use crate::database::pipeline::{ClientConnection, ClientPortKind, Database, ServerStatistics};
 use crate::database::tree::{Tree, TreeOptions};
 use crate::metrics::{AdvancedSummary, Metrics};
@@ -24,7 +24,7 @@ impl Clock for StoppedClock {
 
 struct FixedExpirySets(Option<ExpirySets>);
 
-impl OwnerQueries for FixedExpirySets {
+impl EventLoopQueries for FixedExpirySets {
     fn report(&self) -> PeerCounters {
         PeerCounters::default()
     }
@@ -85,7 +85,7 @@ pub(super) fn view_of(
 ) -> ServerView {
     let tree = Tree::new(TreeOptions::default());
     let sessions = BTreeMap::from([(SessionId(0x1a), 4000)]);
-    let database = Database::new(tree, sessions, Zxid(0x1f), Arc::new(AuthRules::default()));
+    let database = Database::new(tree, sessions, Zxid(0x1f), Arc::new(AuthConfig::default()));
     let info = ServerInfo {
         client_address: None,
         backlog: -1,

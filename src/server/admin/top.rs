@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::connections::socket_address;
 use super::json::{Fields, Json, field};
 use super::view::ServerView;
-use crate::database::pipeline::{ClientConnection, ConnectionInfo, SlowRequest, Stage};
+use crate::database::pipeline::{ClientConnection, ConnectionInfo, RequestStage, SlowRequest};
 use crate::wire::ids::{ConnectionId, SessionId};
 
 /// The most rows of each list.
@@ -142,9 +142,9 @@ fn slow_requests(view: &ServerView) -> Json {
 
 fn slow_request(wall_ms: i64, request: SlowRequest) -> Json {
     let stage = match request.stage {
-        Stage::Queue => "waiting behind other requests",
-        Stage::Log => "flushing the transaction log",
-        Stage::Quorum => "waiting for other servers",
+        RequestStage::Queue => "waiting behind other requests",
+        RequestStage::Log => "flushing the transaction log",
+        RequestStage::Quorum => "waiting for other servers",
     };
     let mut fields = vec![
         field("time_ms", wall_ms),
@@ -166,7 +166,7 @@ fn large_znodes(view: &ServerView, now_ms: u64) -> Arc<LargeZnodes> {
     {
         return Arc::clone(znodes);
     }
-    let (mut largest, mut children) = (Largest::default(), Largest::default());
+    let (mut largest, mut children) = (LargestPaths::default(), LargestPaths::default());
     let mut next = Some(0);
     while let Some(from) = next {
         next = view.database.read().tree().scan(from, ZNODES_AT_ONCE, |znode| {
@@ -181,9 +181,9 @@ fn large_znodes(view: &ServerView, now_ms: u64) -> Arc<LargeZnodes> {
 
 /// Keeps the largest of many sizes, with their paths.
 #[derive(Default)]
-struct Largest(BinaryHeap<Reverse<(u64, String)>>);
+struct LargestPaths(BinaryHeap<Reverse<(u64, String)>>);
 
-impl Largest {
+impl LargestPaths {
     fn add(&mut self, size: u64, path: impl FnOnce() -> String) {
         let is_full = self.0.len() == ROWS_MAX;
         if size == 0 || is_full && self.0.peek().is_some_and(|Reverse((least, _))| size <= *least) {
@@ -249,7 +249,7 @@ mod tests {
 
     #[test]
     fn only_the_largest_are_kept() {
-        let mut largest = Largest::default();
+        let mut largest = LargestPaths::default();
         for size in (0..1000).map(|n| n * 7919 % 1000) {
             largest.add(size, || format!("/{size}"));
         }

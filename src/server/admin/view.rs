@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicI32, AtomicI64};
 
 use parking_lot::RwLock;
 
-use super::history::History;
+use super::history::MetricHistory;
 use super::top::TopState;
 use crate::config::ClientAddress;
 use crate::database::pipeline::{ServerStatistics, SharedDatabase};
@@ -75,7 +75,7 @@ pub struct EnsembleInfo {
 pub type SharedRoleStatus = Arc<RwLock<Arc<RoleStatus>>>;
 
 /// Queries that only the owner task can answer.
-pub trait OwnerQueries: Send + Sync {
+pub trait EventLoopQueries: Send + Sync {
     /// The counters of the server's state machine.
     fn report(&self) -> PeerCounters;
     /// The sessions by expiry time.
@@ -108,13 +108,13 @@ pub struct ServerView {
     /// What `top` keeps from one call to the next.
     pub top: Arc<TopState>,
     /// The last hour.
-    pub history: Arc<History>,
+    pub history: Arc<MetricHistory>,
     /// The certificates that the server shows.
     pub certificates: Vec<Arc<Tls>>,
     /// The clock of the server.
     pub clock: Arc<dyn Clock>,
     /// Queries to the owner task.
-    pub owner: Arc<dyn OwnerQueries>,
+    pub owner: Arc<dyn EventLoopQueries>,
 }
 
 /// Apache's trace mask after a start.

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::thread;
 
-use super::settings::Settings;
+use super::settings::ServerSettings;
 use crate::database::storage::log_files::list_logs;
 use crate::database::storage::retention::{Purge, purge};
 use crate::database::storage::snapshot_files::{list_snapshots, looks_complete};
@@ -12,7 +12,7 @@ use crate::database::storage::{Dir, Disk};
 use crate::disk::RealDisk;
 
 /// Starts the thread that removes old files, if the configuration asks for it. It lives as long as the process.
-pub(super) fn start_purging(settings: &Settings, disk: &Arc<RealDisk>) -> io::Result<()> {
+pub(super) fn start_purging(settings: &ServerSettings, disk: &Arc<RealDisk>) -> io::Result<()> {
     let Some(interval) = settings.purge_interval else { return Ok(()) };
     let (disk, keep) = (Arc::clone(disk), settings.purge_keep);
     let work = move || {

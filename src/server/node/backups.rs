@@ -11,10 +11,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::clock::millis;
-use super::owner::OwnerHandle;
+use super::event_loop::EventLoopHandle;
 use super::server_data::ServerData;
-use super::settings::Settings;
-use super::snapshot_writer::SnapshotWriter;
+use super::settings::ServerSettings;
+use super::snapshot_writer::SnapshotTask;
 use super::stored_backups::StoredBackups;
 use crate::database::pipeline::DatabaseBuilder;
 use crate::database::storage::compression::Compression;
@@ -24,7 +24,7 @@ use crate::database::tree::TreeOptions;
 use crate::disk::BackgroundSpeed;
 use crate::metrics::BasicSummary;
 use crate::replication::peer::{Input, SnapshotStart};
-use crate::server::admin::{BackupError, BackupService, ServerView, StoredSnapshot, StoredTxns, TakenSnapshot};
+use crate::server::admin::{BackupCommandError, BackupService, ServerView, StoredSnapshot, StoredTxns, TakenSnapshot};
 use crate::wire::ids::{Epoch, Zxid};
 use crate::wire::txn::TxnDigest;
 
@@ -35,8 +35,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Carries out these commands on a running server.
 pub(super) struct ServerBackups {
-    snapshots: SnapshotWriter,
-    owner: OwnerHandle,
+    snapshots: SnapshotTask,
+    owner: EventLoopHandle,
     snapshot_dir: PathBuf,
     tree: TreeOptions,
     is_standalone: bool,
@@ -47,7 +47,7 @@ pub(super) struct ServerBackups {
 }
 
 impl BackupService for ServerBackups {
-    fn take(&self, speed: BackgroundSpeed) -> Result<TakenSnapshot, BackupError> {
+    fn take(&self, speed: BackgroundSpeed) -> Result<TakenSnapshot, BackupCommandError> {
         if speed != BackgroundSpeed::Normal {
             self.let_other_snapshot_finish();
         }
@@ -60,9 +60,9 @@ impl BackupService for ServerBackups {
         Ok(TakenSnapshot { file, bytes, zxid: start.zxid })
     }
 
-    fn restore(&self, source: Box<dyn Read + Send>) -> Result<Zxid, BackupError> {
+    fn restore(&self, source: Box<dyn Read + Send>) -> Result<Zxid, BackupCommandError> {
         if !self.is_standalone {
-            return Err(BackupError::InEnsemble);
+            return Err(BackupCommandError::InEnsemble);
         }
         let began = Instant::now();
         let new_database = self.read(source)?;
@@ -80,7 +80,7 @@ impl BackupService for ServerBackups {
                 None => return Err(is_stopping()),
                 Some((true, _)) => thread::sleep(CHECK_INTERVAL),
                 Some((false, restored)) if restored == before => {
-                    return Err(BackupError::NotNow("the server takes no database now: it stops".to_owned()));
+                    return Err(BackupCommandError::NotNow("the server takes no database now: it stops".to_owned()));
                 }
                 Some((false, _)) => break,
             }
@@ -89,11 +89,11 @@ impl BackupService for ServerBackups {
         Ok(self.snapshots.database.read().last_zxid())
     }
 
-    fn stored_snapshot(&self, zxid: Option<Zxid>) -> Result<StoredSnapshot, BackupError> {
+    fn stored_snapshot(&self, zxid: Option<Zxid>) -> Result<StoredSnapshot, BackupCommandError> {
         self.stored.snapshot(zxid)
     }
 
-    fn txns_after(&self, after: Zxid) -> Result<Option<StoredTxns>, BackupError> {
+    fn txns_after(&self, after: Zxid) -> Result<Option<StoredTxns>, BackupCommandError> {
         self.stored.txns_after(after)
     }
 
@@ -103,7 +103,12 @@ impl BackupService for ServerBackups {
 }
 
 impl ServerBackups {
-    pub(super) fn new(settings: &Settings, data: &ServerData, view: &ServerView, owner: &OwnerHandle) -> Self {
+    pub(super) fn new(
+        settings: &ServerSettings,
+        data: &ServerData,
+        view: &ServerView,
+        owner: &EventLoopHandle,
+    ) -> Self {
         Self {
             snapshots: data.snapshots.clone(),
             owner: owner.clone(),
@@ -131,7 +136,7 @@ impl ServerBackups {
     }
 
     /// Begins a snapshot. It waits while another one is being written.
-    fn begin(&self) -> Result<SnapshotStart, BackupError> {
+    fn begin(&self) -> Result<SnapshotStart, BackupCommandError> {
         let deadline = Instant::now() + BUSY_MAX;
         loop {
             match self.owner.inspect(|peer| (peer.begin_snapshot(), peer.writes_snapshots())) {
@@ -139,11 +144,11 @@ impl ServerBackups {
                 Some((Some(start), _)) => return Ok(start),
                 Some((None, false)) => {
                     let why = "this server has no snapshot to give: it does not serve with a quorum, or keeps nothing on disk";
-                    return Err(BackupError::NotNow(why.to_owned()));
+                    return Err(BackupCommandError::NotNow(why.to_owned()));
                 }
                 Some((None, true)) if Instant::now() > deadline => {
                     let why = format!("another snapshot is still being written after {} s", BUSY_MAX.as_secs());
-                    return Err(BackupError::NotNow(why));
+                    return Err(BackupCommandError::NotNow(why));
                 }
                 Some((None, true)) => thread::sleep(CHECK_INTERVAL),
             }
@@ -151,7 +156,7 @@ impl ServerBackups {
     }
 
     /// Reads a snapshot, compressed or not. Apache accepts only uncompressed ones.
-    fn read(&self, source: Box<dyn Read + Send>) -> Result<DatabaseBuilder, BackupError> {
+    fn read(&self, source: Box<dyn Read + Send>) -> Result<DatabaseBuilder, BackupCommandError> {
         let mut builder = DatabaseBuilder::new(self.tree);
         let source = Compression::detect(source).map_err(unusable)?;
         let trailer = read_snapshot(source, Compression::Plain, "what was sent", &mut builder).map_err(unusable)?;
@@ -176,14 +181,14 @@ impl ServerBackups {
     }
 }
 
-fn unusable(error: impl ToString) -> BackupError {
-    BackupError::Unusable(error.to_string())
+fn unusable(error: impl ToString) -> BackupCommandError {
+    BackupCommandError::Unusable(error.to_string())
 }
 
-fn is_stopping() -> BackupError {
-    BackupError::NotNow("the server stops".to_owned())
+fn is_stopping() -> BackupCommandError {
+    BackupCommandError::NotNow("the server stops".to_owned())
 }
 
-fn failed(error: impl ToString) -> BackupError {
-    BackupError::Failed(error.to_string())
+fn failed(error: impl ToString) -> BackupCommandError {
+    BackupCommandError::Failed(error.to_string())
 }

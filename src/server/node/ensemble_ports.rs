@@ -6,11 +6,11 @@ use std::sync::atomic::AtomicI32;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use super::event_loop::EventLoopHandle;
 use super::member_files::MemberFiles;
-use super::owner::OwnerHandle;
 use super::server_data::ServerData;
 use super::server_error::ServerError;
-use super::settings::{EnsembleSettings, Settings};
+use super::settings::{EnsembleSettings, ServerSettings};
 use super::threads::Threads;
 use super::tls_keys::TlsKeys;
 use crate::config::ClientAddress;
@@ -35,10 +35,10 @@ impl EnsemblePorts {
     /// Opens the election port. The quorum port is opened later, when the peer leads or becomes an observer master. Returns
     /// `None` for a standalone server.
     pub(super) fn open(
-        settings: &Settings,
+        settings: &ServerSettings,
         tls_keys: &TlsKeys,
         data: &ServerData,
-        owner: &OwnerHandle,
+        owner: &EventLoopHandle,
         threads: &Threads,
     ) -> Result<Option<Self>, ServerError> {
         let quorum_tls = tls_keys.quorum_tls(&settings.tls);
@@ -65,7 +65,7 @@ impl EnsemblePorts {
     /// Adds the client port. `number` holds its port number for reports.
     pub(super) fn with_client_port(
         self,
-        settings: &Settings,
+        settings: &ServerSettings,
         port: &ClientPort,
         number: &Arc<AtomicI32>,
     ) -> EnsembleOutputs {

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use super::backups::ServerBackups;
 use super::server_error::ServerError;
-use super::settings::{MetricsSettings, Settings};
+use super::settings::{MetricsSettings, ServerSettings};
 use super::tls_keys::TlsKeys;
 use crate::security::TlsMode;
-use crate::server::admin::{AdminRules, AdminServer, HttpError, MetricsServer, ServerView};
+use crate::server::admin::{AdminServer, AdminServerConfig, HttpError, MetricsServer, ServerView};
 
 pub(super) struct HttpPorts {
     admin: Option<AdminServer>,
@@ -21,10 +21,10 @@ pub(super) struct HttpPorts {
 impl HttpPorts {
     /// Opens the ports that the configuration asks for. If `admin.serverPort` is in use, a member of an ensemble starts
     /// without an admin server; a standalone server does not start, as with Apache.
-    pub(super) fn open(settings: &Settings, tls_keys: &TlsKeys) -> Result<Self, ServerError> {
+    pub(super) fn open(settings: &ServerSettings, tls_keys: &TlsKeys) -> Result<Self, ServerError> {
         let metrics = settings.metrics.as_ref().map(|metrics| open_metrics(metrics, tls_keys)).transpose();
         let metrics = metrics.map_err(ServerError::Metrics)?.unwrap_or_default();
-        let open = |rules: AdminRules| {
+        let open = |rules: AdminServerConfig| {
             let tls_mode = match &tls_keys.admin {
                 None => TlsMode::Plain,
                 Some(tls) if rules.force_https => TlsMode::Secure(Arc::clone(tls)),

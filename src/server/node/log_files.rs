@@ -10,10 +10,10 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::clock::millis;
+use super::event_loop::EventLoopHandle;
 use super::last_logged::LastLoggedFile;
-use super::owner::OwnerHandle;
 use super::server_data::ServerData;
-use super::settings::Settings;
+use super::settings::ServerSettings;
 use crate::database::storage::log_range::read_txns_between;
 use crate::database::storage::recovery::RecoveryOptions;
 use crate::database::storage::snapshot_files::list_snapshots;
@@ -62,7 +62,7 @@ impl LogFiles {
     ///
     /// # Errors
     /// If the system has no thread or no file descriptor left.
-    pub(super) fn open(settings: &Settings, data: &ServerData, reports: LogReports) -> io::Result<Self> {
+    pub(super) fn open(settings: &ServerSettings, data: &ServerData, reports: LogReports) -> io::Result<Self> {
         let mut log = Self {
             disk: Arc::clone(&data.disk),
             last_logged: Arc::clone(&data.last_logged),
@@ -147,7 +147,7 @@ impl LogFiles {
     }
 
     /// Reads the txns between two zxids for a learner, on another thread, and gives them to the owner.
-    pub(super) fn read_on_thread(&self, link: LinkId, from: Zxid, until: Zxid, owner: &OwnerHandle) {
+    pub(super) fn read_on_thread(&self, link: LinkId, from: Zxid, until: Zxid, owner: &EventLoopHandle) {
         let (disk, factor, body_bytes_max) = (Arc::clone(&self.disk), self.sync_factor, self.recovery.body_bytes_max);
         let thread_owner = owner.clone();
         let work = move || {
@@ -181,10 +181,10 @@ fn sync_bytes_max(disk: &dyn Disk, factor: f64) -> io::Result<u64> {
 
 /// Handles the reports of the log thread: passes them to the owner, counts them, and stops the server if the log has failed.
 pub(super) fn log_reports(
-    settings: &Settings,
+    settings: &ServerSettings,
     view: &ServerView,
     data: &ServerData,
-    owner: &OwnerHandle,
+    owner: &EventLoopHandle,
     failures: &mpsc::Sender<String>,
 ) -> LogReports {
     let slow_ms = settings.log.fsync_warning_ms;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use super::owner::OwnerHandle;
-use super::settings::Settings;
+use super::event_loop::EventLoopHandle;
+use super::settings::ServerSettings;
 use crate::config::decode;
 use crate::net::Clock;
 use crate::replication::peer::{Input, OracleAnswer};
@@ -19,7 +19,11 @@ const READ_EVERY: Duration = Duration::from_millis(100);
 const VALID_MS: u64 = 1000;
 
 /// Starts the thread, if there is an oracle. It lives as long as the process.
-pub(super) fn watch_oracle(settings: &Settings, clock: &Arc<dyn Clock>, owner: &OwnerHandle) -> io::Result<()> {
+pub(super) fn watch_oracle(
+    settings: &ServerSettings,
+    clock: &Arc<dyn Clock>,
+    owner: &EventLoopHandle,
+) -> io::Result<()> {
     let Some(file) = settings.ensemble.as_ref().and_then(|ensemble| ensemble.oracle.clone()) else { return Ok(()) };
     let (clock, owner) = (Arc::clone(clock), owner.clone());
     // Even while the file hangs, this server follows a leader that serves alone.

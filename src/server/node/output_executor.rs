@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc};
 
 use super::ensemble_ports::EnsembleOutputs;
+use super::event_loop::EventLoopHandle;
 use super::log_files::LogFiles;
-use super::owner::OwnerHandle;
 use super::role_times::RoleTimes;
-use super::snapshot_writer::SnapshotWriter;
+use super::snapshot_writer::SnapshotTask;
 use crate::database::storage::Disk;
 use crate::database::storage::disk::is_full;
 use crate::database::storage::epochs::{EpochError, EpochFile, write_epoch};
@@ -31,8 +31,8 @@ const FULL_DISK_RETRY: Duration = Duration::from_millis(500);
 /// Everything that is needed to carry out outputs.
 pub(super) struct OutputExecutor {
     pub(super) log: LogFiles,
-    pub(super) snapshots: SnapshotWriter,
-    pub(super) owner: OwnerHandle,
+    pub(super) snapshots: SnapshotTask,
+    pub(super) owner: EventLoopHandle,
     /// Tells the server why it has to stop.
     pub(super) failures: mpsc::Sender<String>,
     pub(super) role_status: SharedRoleStatus,

@@ -2,14 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use super::settings::Settings;
+use super::settings::ServerSettings;
 use crate::database::storage::recovery::RecoveryError;
 use crate::database::storage::txn_log::{LogError, LogFault};
 
 /// Returns the advice that completes the message of `error`. A member of an ensemble can copy all data from the others; a
 /// standalone server has only its own files and their backups.
 #[must_use]
-pub fn recovery_advice(error: &RecoveryError, settings: &Settings) -> String {
+pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> String {
     let absolute = |dir: &Path| std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     let dirs = Dirs { data: absolute(&settings.data_dir), logs: absolute(&settings.data_log_dir) };
     let is_member = settings.ensemble.is_some();
@@ -95,11 +95,11 @@ mod tests {
     use crate::config::Config;
     use crate::wire::ids::{Sid, Zxid};
 
-    fn settings(lines: &[(&str, &str)]) -> Settings {
+    fn settings(lines: &[(&str, &str)]) -> ServerSettings {
         let lines: Vec<_> = lines.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         let mut config = Config::parse_embedded(&lines).expect("a configuration");
         config.my_id = config.is_distributed().then_some(Sid(1));
-        Settings::from_config(&config).expect("settings")
+        ServerSettings::from_config(&config).expect("settings")
     }
 
     #[test]

@@ -11,17 +11,17 @@ use super::autopurge::start_purging;
 use super::backups::ServerBackups;
 use super::clock::SystemClock;
 use super::ensemble_ports::EnsemblePorts;
+use super::event_loop::{EventLoop, EventLoopHandle};
 use super::http_ports::HttpPorts;
 use super::log_files::{LogFiles, log_reports};
 use super::oracle_file::watch_oracle;
 use super::output_executor::OutputExecutor;
-use super::owner::{OwnerHandle, OwnerLoop};
-use super::peer_rules::peer_rules;
+use super::peer_config::peer_config;
 use super::role_times::RoleTimes;
 use super::server_data::ServerData;
 use super::server_error::ServerError;
 use super::server_view::{client_context, server_view};
-use super::settings::Settings;
+use super::settings::ServerSettings;
 use super::threads::Threads;
 use super::tls_keys::TlsKeys;
 use crate::database::pipeline::audit_server;
@@ -37,10 +37,10 @@ const CLOSE_CONNECTIONS_MAX: Duration = Duration::from_millis(500);
 /// A running server.
 pub struct Server {
     view: ServerView,
-    owner: OwnerHandle,
+    owner: EventLoopHandle,
     client_port: ClientPort,
     /// Ends when the owner task has stopped.
-    owner_task: JoinHandle<()>,
+    event_loop_task: JoinHandle<()>,
     /// Receives the reason when the server cannot go on.
     failures: mpsc::Receiver<String>,
     /// The user who runs the server, if there is an audit log.
@@ -53,7 +53,7 @@ impl Server {
     ///
     /// # Errors
     /// See [`ServerError`].
-    pub fn start(settings: &Settings) -> Result<Self, ServerError> {
+    pub fn start(settings: &ServerSettings) -> Result<Self, ServerError> {
         let began = Instant::now();
         let (metrics, clock) = (Arc::<Metrics>::default(), Arc::<SystemClock>::default());
         let started_ms = clock.now().steady_ms;
@@ -67,7 +67,7 @@ impl Server {
         let peer = new_peer(settings, &data, recovered, &metrics, &*clock);
 
         // From here on, requests and packets may come in. They wait in `inbox` until the owner task runs.
-        let (owner, inbox) = OwnerHandle::new();
+        let (owner, inbox) = EventLoopHandle::new();
         let (failure_sender, failures) = mpsc::channel(1);
         let ensemble_ports = EnsemblePorts::open(settings, &tls_keys, &data, &owner, &threads)?;
         let view = server_view(settings, started_ms, &data.database, metrics, clock, &owner, tls_keys.all());
@@ -92,14 +92,14 @@ impl Server {
             unwritten_record: None,
             history_changed: backups.history_changed(),
         };
-        let owner_loop = OwnerLoop::new(peer, executor, data.committed_zxid, Arc::clone(&view.clock))?;
+        let event_loop = EventLoop::new(peer, executor, data.committed_zxid, Arc::clone(&view.clock))?;
         view.metrics.pulse.beat(view.clock.now().steady_ms, 0, 0);
-        let owner_task = threads.owner.spawn(owner_loop.run(inbox));
+        let event_loop_task = threads.owner.spawn(event_loop.run(inbox));
         start_purging(settings, &data.disk)?;
         start_history(view.clone())?;
         http_ports.serve(view.clone(), backups)?;
         log_started(settings, listening, began.elapsed());
-        Ok(Self { view, owner, client_port, owner_task, failures, audit_user: settings.audit.clone() })
+        Ok(Self { view, owner, client_port, event_loop_task, failures, audit_user: settings.audit.clone() })
     }
 
     /// What reports show of this server.
@@ -129,7 +129,7 @@ impl Server {
         }
         self.client_port.stop_all();
         self.owner.stop();
-        if self.owner_task.await.is_err() {
+        if self.event_loop_task.await.is_err() {
             tracing::error!("the owner task has failed while the server stopped");
         }
         self.view.connections.close_all();
@@ -141,7 +141,7 @@ impl Server {
     }
 }
 
-fn lock_data_directories(settings: &Settings) -> Result<Arc<RealDisk>, OpenError> {
+fn lock_data_directories(settings: &ServerSettings) -> Result<Arc<RealDisk>, OpenError> {
     let directories = Directories {
         data_dir: settings.data_dir.clone(),
         data_log_dir: settings.data_log_dir.clone(),
@@ -152,14 +152,14 @@ fn lock_data_directories(settings: &Settings) -> Result<Arc<RealDisk>, OpenError
 
 /// Fails if another process listens on a client port. Apache's servers do not lock their directories: if one runs here, its
 /// port is the only sign of it, and its files must stay as they are (storage.md 7).
-fn check_client_ports_free(settings: &Settings, threads: &Threads) -> Result<(), ListenError> {
+fn check_client_ports_free(settings: &ServerSettings, threads: &Threads) -> Result<(), ListenError> {
     let addresses = [settings.client_listen_address(), settings.secure_listen_address()];
     addresses.into_iter().flatten().try_for_each(|address| check_port_free(&address, &threads.owner))
 }
 
 /// Creates the peer, which decides everything that happens to the recovered data.
 fn new_peer(
-    settings: &Settings,
+    settings: &ServerSettings,
     data: &ServerData,
     recovered: RecoveredState,
     metrics: &Arc<Metrics>,
@@ -167,13 +167,13 @@ fn new_peer(
 ) -> QuorumPeer {
     // Another seed than the one of the database: session ids depend on it, and clients must not learn from them how the
     // database hashes names.
-    let rules = peer_rules(settings, &data.database, metrics, random_seed(clock));
+    let rules = peer_config(settings, &data.database, metrics, random_seed(clock));
     QuorumPeer::new(rules, recovered, clock.now())
 }
 
 /// Opens the client ports. Returns them, and the addresses of `clientPort` and `secureClientPort`.
 fn listen_for_clients(
-    settings: &Settings,
+    settings: &ServerSettings,
     tls_keys: &TlsKeys,
     clients: &Arc<ClientContext>,
     threads: &Threads,
@@ -187,7 +187,7 @@ fn listen_for_clients(
     listen(clients, ports, settings.backlog, &threads.accepting, &threads.clients)
 }
 
-fn log_started(settings: &Settings, [address, secure]: [Option<SocketAddr>; 2], took: Duration) {
+fn log_started(settings: &ServerSettings, [address, secure]: [Option<SocketAddr>; 2], took: Duration) {
     let ms = took.as_millis();
     match (address, secure) {
         (Some(address), Some(secure)) => tracing::info!(%address, %secure, ms, "listening for clients"),

@@ -11,8 +11,8 @@ use super::log_index::LogIndex;
 use super::recovery_advice::recovery_advice;
 use super::restart_files::{CommittedZxidFile, read_restart_files};
 use super::server_error::ServerError;
-use super::settings::{Settings, absolute};
-use super::snapshot_writer::SnapshotWriter;
+use super::settings::{ServerSettings, absolute};
+use super::snapshot_writer::SnapshotTask;
 use crate::database::pipeline::{Database, SharedDatabase};
 use crate::database::storage::epochs::{Epochs, is_epoch_of_restore, open_epochs, standalone_epochs};
 use crate::database::storage::misnamed_files::{describe, misnamed_files};
@@ -34,7 +34,7 @@ pub(super) struct ServerData {
     pub(super) disk: Arc<RealDisk>,
     pub(super) tree: TreeOptions,
     pub(super) database: SharedDatabase,
-    pub(super) snapshots: SnapshotWriter,
+    pub(super) snapshots: SnapshotTask,
     pub(super) last_logged: Arc<LastLoggedFile>,
     pub(super) log_index: Arc<LogIndex>,
     pub(super) committed_zxid: CommittedZxidFile,
@@ -43,7 +43,7 @@ pub(super) struct ServerData {
 impl ServerData {
     /// Recovers the database from its snapshots and logs. If there was no snapshot, it writes one at once.
     pub(super) fn recover(
-        settings: &Settings,
+        settings: &ServerSettings,
         disk: Arc<RealDisk>,
         metrics: &Arc<Metrics>,
         hash_seed: u64,
@@ -60,7 +60,7 @@ impl ServerData {
         let database = Arc::new(RwLock::new(database));
         let last_logged =
             LastLoggedFile::new(Arc::clone(&disk), &absolute(&settings.data_log_dir), settings.log.force_sync);
-        let snapshots = SnapshotWriter {
+        let snapshots = SnapshotTask {
             disk: Arc::clone(&disk),
             database: Arc::clone(&database),
             compression: settings.compression,
@@ -126,7 +126,7 @@ fn warn_of_misnamed_files(disk: &RealDisk) {
 
 /// Loads the newest snapshot that is good, and applies the txns of the log after it.
 fn load(
-    settings: &Settings,
+    settings: &ServerSettings,
     disk: &RealDisk,
     options: TreeOptions,
     metrics: &Metrics,

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicI32};
 
 use parking_lot::RwLock;
 
-use super::owner::OwnerHandle;
-use super::settings::{Settings, absolute};
+use super::event_loop::EventLoopHandle;
+use super::settings::{ServerSettings, absolute};
 use crate::database::pipeline::{ServerStatistics, SharedDatabase};
 use crate::disk::VERSION_DIR;
 use crate::metrics::Metrics;
@@ -21,12 +21,12 @@ use crate::server::admin::{
 const NO_PORT: i32 = -1;
 
 pub(super) fn server_view(
-    settings: &Settings,
+    settings: &ServerSettings,
     started_ms: u64,
     database: &SharedDatabase,
     metrics: Arc<Metrics>,
     clock: Arc<dyn Clock>,
-    owner: &OwnerHandle,
+    owner: &EventLoopHandle,
     certificates: Vec<Arc<Tls>>,
 ) -> ServerView {
     let statistics = Arc::new(ServerStatistics::new(Arc::clone(&metrics)));
@@ -59,7 +59,11 @@ pub(super) fn server_view(
     }
 }
 
-pub(super) fn client_context(settings: &Settings, view: &ServerView, owner: &OwnerHandle) -> Arc<ClientContext> {
+pub(super) fn client_context(
+    settings: &ServerSettings,
+    view: &ServerView,
+    owner: &EventLoopHandle,
+) -> Arc<ClientContext> {
     Arc::new(ClientContext {
         database: Arc::clone(&view.database),
         owner: Arc::new(owner.clone()),
@@ -74,14 +78,14 @@ pub(super) fn client_context(settings: &Settings, view: &ServerView, owner: &Own
 }
 
 /// The role until the peer reports one. A standalone server serves clients from the start.
-fn first_role_status(settings: &Settings) -> SharedRoleStatus {
+fn first_role_status(settings: &ServerSettings) -> SharedRoleStatus {
     let mode = if settings.ensemble.is_some() { Mode::Looking } else { Mode::Standalone };
     let membership = settings.ensemble.as_ref().map(|ensemble| ensemble.rules.membership.clone());
     let first = RoleStatus { mode, serves: mode == Mode::Standalone, membership, ..RoleStatus::default() };
     Arc::new(RwLock::new(Arc::new(first)))
 }
 
-fn server_info(settings: &Settings, started_ms: u64) -> ServerInfo {
+fn server_info(settings: &ServerSettings, started_ms: u64) -> ServerInfo {
     ServerInfo {
         client_address: settings.client_address.clone(),
         backlog: settings.backlog,

@@ -29,11 +29,11 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// The service manager that has started this process. Without one, nothing is reported.
 #[derive(Debug, Default)]
 pub struct ServiceManager {
-    connection: Option<Connection>,
+    connection: Option<NotifyConnection>,
 }
 
 #[derive(Debug)]
-struct Connection {
+struct NotifyConnection {
     socket: NotifySocket,
     /// Tells the thread that reports that the server has started, and how to ask for its health.
     started: Sender<HealthCheck>,
@@ -55,7 +55,7 @@ impl ServiceManager {
     #[must_use]
     pub fn from_environment() -> Self {
         let Some(name) = env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return Self::default() };
-        let connection = Connection::open(&name, watchdog_interval())
+        let connection = NotifyConnection::open(&name, watchdog_interval())
             .inspect_err(|error| {
                 tracing::warn!(%error, socket = %name.display(), "cannot tell systemd how the server is; it may restart the server")
             })
@@ -80,7 +80,7 @@ impl ServiceManager {
     }
 }
 
-impl Connection {
+impl NotifyConnection {
     fn open(name: &OsStr, watchdog: Option<Duration>) -> io::Result<Self> {
         let socket = NotifySocket::open(name)?;
         let reporter = Reporter {
@@ -211,13 +211,13 @@ mod tests {
     use super::*;
 
     /// The other end of a reporter's socket. No message is late: each is expected within this time.
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     fn reporter() -> (TempDir, UnixDatagram, Reporter) {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("notify");
         let systemd = UnixDatagram::bind(&path).expect("a socket");
-        systemd.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        systemd.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         let socket = NotifySocket::open(path.as_os_str()).expect("a socket");
         let interval = Duration::from_millis(1);
         (directory, systemd, Reporter { socket, loading_interval: interval, running_interval: interval })

@@ -8,27 +8,27 @@ use crate::config::{
     AcceptedLogins, ClientAddress, Config, OwnLogin, PrometheusConfig, ServerRole, ServerSpec, SnapshotCompression,
     TlsConfig, TlsSettings,
 };
-use crate::database::auth::sasl::{NonceGenerator, SaslLogins, SaslMechanism, SaslRules};
-use crate::database::auth::{AuthRules, EnsembleNames};
-use crate::database::pipeline::{EarlyRefusalRules, LargeRequestRules, ReceiveRules};
+use crate::database::auth::sasl::{ClientLoginConfig, NonceGenerator, SaslLogins, SaslMechanism};
+use crate::database::auth::{AuthConfig, EnsembleNames};
+use crate::database::pipeline::{EarlyRefusalConfig, LargeRequestConfig, ReceiveConfig};
 use crate::database::session::SessionTimeoutBounds;
 use crate::database::storage::compression::Compression;
 use crate::database::storage::recovery::RecoveryOptions;
 use crate::database::tree::{TreeOptions, TtlEncoding};
-use crate::disk::{FlushRules, LogOptions};
+use crate::disk::{FlushConfig, LogOptions};
 use crate::net::{
-    ConnectionLimits, ConnectionThrottleRules, ElectionPortConfig, QuorumPortConfig, QuorumSasl, QuorumSaslRules,
-    RequestThrottleRules, ShownLogin,
+    ConnectionLimits, ConnectionThrottleConfig, ElectionPortConfig, QuorumLoginConfig, QuorumPortConfig, QuorumSasl,
+    RequestThrottleConfig, ShownLogin,
 };
-use crate::replication::peer::{EnsembleRules, ReaperRules, SnapshotRules};
-use crate::replication::zab::{ElectionRules, Ensemble, EnsembleError, Membership};
+use crate::replication::peer::{EnsembleConfig, ReaperConfig, SnapshotConfig};
+use crate::replication::zab::{ElectionConfig, Ensemble, EnsembleError, Membership};
 use crate::security::{QuorumTls, secret_bytes};
-use crate::server::admin::{AdminRules, user_name};
+use crate::server::admin::{AdminServerConfig, user_name};
 use crate::wire::ids::Sid;
 
 /// The settings of a server.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct ServerSettings {
     /// `clientPortAddress` and `clientPort`. A member of an ensemble may have no client port.
     pub client_address: Option<ClientAddress>,
     /// `secureClientPortAddress` and `secureClientPort`.
@@ -52,11 +52,11 @@ pub struct Settings {
     /// Limits for connections and their requests.
     pub limits: ConnectionLimits,
     /// Limits the rate at which clients open sessions.
-    pub connection_throttle: ConnectionThrottleRules,
+    pub connection_throttle: ConnectionThrottleConfig,
     /// How many requests may be in flight.
-    pub request_throttle: RequestThrottleRules,
+    pub request_throttle: RequestThrottleConfig,
     /// How clients authenticate, and what ACLs allow.
-    pub auth: AuthRules,
+    pub auth: AuthConfig,
     /// The keytabs of this server.
     pub kerberos: KerberosKeys,
     /// `zookeeper.extendedTypesEnabled`.
@@ -72,7 +72,7 @@ pub struct Settings {
     /// `zookeeper.closeSessionTxn.enabled`.
     pub close_session_txn: bool,
     /// `snapCount` and `snapSizeLimitInKb`.
-    pub snapshots: SnapshotRules,
+    pub snapshots: SnapshotConfig,
     /// `zookeeper.snapshot.compression.method`.
     pub compression: Compression,
     /// `zookeeper.serializeLastProcessedZxid.enabled`.
@@ -82,7 +82,7 @@ pub struct Settings {
     /// How the database is recovered.
     pub recovery: RecoveryOptions,
     /// When containers and TTL znodes are removed.
-    pub reaper: ReaperRules,
+    pub reaper: ReaperConfig,
     /// `autopurge.purgeInterval`; `None` switches it off.
     pub purge_interval: Option<Duration>,
     /// `autopurge.snapRetainCount`.
@@ -92,7 +92,7 @@ pub struct Settings {
     /// `audit.enable`: the user who runs this server, if there is an audit log.
     pub audit: Option<String>,
     /// `admin.*`, if the admin server is enabled.
-    pub admin: Option<AdminRules>,
+    pub admin: Option<AdminServerConfig>,
     /// `metricsProvider.*`, if metrics are provided for Prometheus.
     pub metrics: Option<MetricsSettings>,
     /// The text of the configuration, without secrets.
@@ -122,7 +122,7 @@ pub struct EnsembleSettings {
     /// `myid`.
     pub me: Sid,
     /// What the peer decides by.
-    pub rules: EnsembleRules,
+    pub rules: EnsembleConfig,
     /// `snapshotSizeFactor`; 0 if learners get no txns from the log.
     pub log_sync_factor: f64,
     /// The server line of this server, if the configuration has one that is not among the members.
@@ -169,7 +169,7 @@ pub enum SettingsError {
     Kerberos(#[from] KerberosKeysError),
 }
 
-impl Settings {
+impl ServerSettings {
     /// Translates a configuration.
     ///
     /// # Errors
@@ -199,7 +199,7 @@ impl Settings {
             session_timeouts: SessionTimeoutBounds { min_ms, max_ms },
             limits: limits(config),
             connection_throttle: connection_throttle(config),
-            request_throttle: RequestThrottleRules {
+            request_throttle: RequestThrottleConfig {
                 requests_max: config.throttle.requests_max,
                 stall: Duration::from_millis(config.throttle.stall_ms),
                 drop_stale: config.throttle.drop_stale,
@@ -218,7 +218,7 @@ impl Settings {
             reconfig_enabled: config.reconfig,
             digest: config.digest,
             close_session_txn: config.close_session_txn,
-            snapshots: SnapshotRules { txns: config.snapshot_txns, bytes: config.snapshot_bytes },
+            snapshots: SnapshotConfig { txns: config.snapshot_txns, bytes: config.snapshot_bytes },
             compression: match config.snapshot_compression {
                 SnapshotCompression::None => Compression::Plain,
                 SnapshotCompression::Gz => Compression::Gz,
@@ -230,7 +230,7 @@ impl Settings {
                 force_sync: config.force_sync,
                 fsync_warning_ms: config.fsync_warning_ms,
                 size_limit_bytes: config.log_bytes_max,
-                flush: FlushRules {
+                flush: FlushConfig {
                     delay: Duration::from_millis(config.flush_delay_ms),
                     poll: Duration::from_millis(config.flush_poll_ms.unwrap_or(config.flush_delay_ms / 3)),
                     txns_max: config.flush_txns_max,
@@ -242,7 +242,7 @@ impl Settings {
                 body_bytes_max: body_bytes_max(config),
                 is_ensemble_member: config.is_distributed(),
             },
-            reaper: ReaperRules {
+            reaper: ReaperConfig {
                 interval_ms: config.container_check_ms,
                 per_minute_max: config.container_per_minute_max,
                 never_used_ms: config.container_never_used_ms,
@@ -290,9 +290,9 @@ fn metrics(config: &PrometheusConfig) -> MetricsSettings {
     }
 }
 
-fn admin(config: &Config) -> AdminRules {
+fn admin(config: &Config) -> AdminServerConfig {
     let admin = &config.admin;
-    AdminRules {
+    AdminServerConfig {
         address: place(admin.host.as_ref(), admin.port),
         command_url: admin.command_url.clone(),
         idle: Duration::from_millis(admin.idle_ms),
@@ -351,17 +351,17 @@ fn ensemble(config: &Config, kerberos: &mut KerberosKeys) -> Result<EnsembleSett
             sasl,
         },
         oracle: quorum.oracle.clone(),
-        rules: EnsembleRules {
+        rules: EnsembleConfig {
             membership: Membership::with_proposed(ensemble, proposed.filter(|_| config.reconfig)),
             standalone_enabled: config.standalone,
             several_addresses: config.quorum.multi_address,
             init_limit,
             sync_limit,
             connect_limit,
-            election: ElectionRules {
+            election: ElectionConfig {
                 resend_min_ms: quorum.notification_min_ms,
                 resend_max_ms: quorum.notification_max_ms,
-                ..ElectionRules::default()
+                ..ElectionConfig::default()
             },
             leader_serves: quorum.leader_serves,
             history_txns: quorum.committed_log_max,
@@ -400,12 +400,12 @@ fn limits(config: &Config) -> ConnectionLimits {
         per_address_max: config.connections_per_address_max,
         total_max: config.connections_max,
         outstanding_max: outstanding_max(config),
-        receive: ReceiveRules {
-            large: LargeRequestRules {
+        receive: ReceiveConfig {
+            large: LargeRequestConfig {
                 threshold: config.large_request_threshold,
                 bytes_max: config.large_request_bytes_max,
             },
-            early: EarlyRefusalRules {
+            early: EarlyRefusalConfig {
                 op_wait_max_ms: config.throttle.op_wait_max_ms,
                 // A standalone server checks ACLs only once, when it prepares the txn.
                 check_acls: config.eager_acl_check && config.is_distributed(),
@@ -418,10 +418,10 @@ fn limits(config: &Config) -> ConnectionLimits {
     }
 }
 
-fn connection_throttle(config: &Config) -> ConnectionThrottleRules {
+fn connection_throttle(config: &Config) -> ConnectionThrottleConfig {
     let (throttle, weights) = (&config.throttle, config.throttle.weights());
     let local = config.is_distributed() && config.quorum.local_sessions;
-    ConnectionThrottleRules {
+    ConnectionThrottleConfig {
         tokens_max: throttle.tokens.saturating_mul(weights.global),
         fill_count: throttle.fill_count.saturating_mul(weights.global),
         fill_ms: throttle.fill_ms,
@@ -444,8 +444,8 @@ fn outstanding_max(config: &Config) -> i64 {
     }
 }
 
-fn auth(config: &Config, kerberos: &mut KerberosKeys) -> Result<AuthRules, SettingsError> {
-    Ok(AuthRules {
+fn auth(config: &Config, kerberos: &mut KerberosKeys) -> Result<AuthConfig, SettingsError> {
+    Ok(AuthConfig {
         skip_acl: config.skip_acl,
         digest_enabled: config.digest_auth,
         digest_algorithm: config.digest_algorithm,
@@ -464,9 +464,9 @@ fn ensemble_names(config: &Config) -> EnsembleNames {
     EnsembleNames(config.ensemble_names.as_ref().map(names))
 }
 
-fn sasl(config: &Config, kerberos: &mut KerberosKeys) -> Result<SaslRules, SettingsError> {
+fn sasl(config: &Config, kerberos: &mut KerberosKeys) -> Result<ClientLoginConfig, SettingsError> {
     let sasl = &config.sasl;
-    Ok(SaslRules {
+    Ok(ClientLoginConfig {
         logins: sasl.logins.as_ref().map(|accepted| logins(accepted, kerberos)).transpose()?,
         names: kerberos.names(config),
         provider: sasl.provider,
@@ -494,7 +494,7 @@ fn quorum_sasl(config: &Config, kerberos: &mut KerberosKeys) -> Result<QuorumSas
         Some(OwnLogin::Kerberos(own)) => Some(kerberos.login(own, &config.kerberos.quorum_service)?),
         None => None,
     };
-    Ok(QuorumSasl::new(QuorumSaslRules {
+    Ok(QuorumSasl::new(QuorumLoginConfig {
         accepted: logins(accepted, kerberos)?,
         required: quorum.server_required,
         own,

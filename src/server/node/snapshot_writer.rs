@@ -6,8 +6,8 @@ use std::thread;
 use std::time::Instant;
 
 use super::clock::millis;
+use super::event_loop::EventLoopHandle;
 use super::last_logged::LastLoggedFile;
-use super::owner::OwnerHandle;
 use crate::database::pipeline::SharedDatabase;
 use crate::database::storage::Durable;
 use crate::database::storage::compression::Compression;
@@ -23,7 +23,7 @@ use crate::wire::ids::Zxid;
 const STEP_BYTES: usize = 16 * 1024;
 
 #[derive(Clone, Debug)]
-pub(super) struct SnapshotWriter {
+pub(super) struct SnapshotTask {
     pub(super) disk: Arc<RealDisk>,
     pub(super) database: SharedDatabase,
     pub(super) compression: Compression,
@@ -33,9 +33,9 @@ pub(super) struct SnapshotWriter {
     pub(super) last_logged: Arc<LastLoggedFile>,
 }
 
-impl SnapshotWriter {
+impl SnapshotTask {
     /// Writes a snapshot that the peer has begun, on a thread of its own, and tells the peer when it is done.
-    pub(super) fn write_on_thread(&self, start: SnapshotStart, owner: &OwnerHandle) {
+    pub(super) fn write_on_thread(&self, start: SnapshotStart, owner: &EventLoopHandle) {
         let (this, thread_owner, walk) = (self.clone(), owner.clone(), start.walk);
         let work = move || {
             let written = this.write_and_log(&start, BackgroundSpeed::Normal);

@@ -6,15 +6,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::event_loop::EventLoopHandle;
 use super::log_index::LogIndex;
-use super::owner::OwnerHandle;
 use crate::database::storage::snapshot_files::{list_snapshots, looks_complete};
 use crate::database::storage::txn_log::{LogError, LogFault};
 use crate::database::storage::txns_after::{KnownHistory, LogPart, TxnsAfter, find_txns_after};
 use crate::disk::{BackgroundPace, BackgroundSpeed, RealDisk, ReportingDisk};
 use crate::metrics::Metrics;
 use crate::replication::peer::HistoryExtent;
-use crate::server::admin::{BackupError, FilePart, StoredSnapshot, StoredTxns};
+use crate::server::admin::{BackupCommandError, FilePart, StoredSnapshot, StoredTxns};
 use crate::wire::ids::Zxid;
 
 /// About how many bytes of txns one answer has.
@@ -26,7 +26,7 @@ const SLOW_SEARCH_MAX: Duration = Duration::from_secs(15);
 
 pub(super) struct StoredBackups {
     disk: Arc<RealDisk>,
-    owner: OwnerHandle,
+    owner: EventLoopHandle,
     metrics: Arc<Metrics>,
     body_bytes_max: usize,
     index: Arc<LogIndex>,
@@ -36,7 +36,7 @@ impl StoredBackups {
     pub(super) fn new(
         disk: Arc<RealDisk>,
         index: Arc<LogIndex>,
-        owner: OwnerHandle,
+        owner: EventLoopHandle,
         metrics: Arc<Metrics>,
         body_bytes_max: usize,
     ) -> Self {
@@ -44,7 +44,7 @@ impl StoredBackups {
     }
 
     /// Opens the snapshot of this zxid, or the newest one.
-    pub(super) fn snapshot(&self, zxid: Option<Zxid>) -> Result<StoredSnapshot, BackupError> {
+    pub(super) fn snapshot(&self, zxid: Option<Zxid>) -> Result<StoredSnapshot, BackupCommandError> {
         self.extent()?;
         for found in list_snapshots(&*self.disk).map_err(failed)? {
             if zxid.is_some_and(|zxid| zxid != found.zxid) || !looks_complete(&*self.disk, &found).unwrap_or(false) {
@@ -56,15 +56,15 @@ impl StoredBackups {
                 return Ok(StoredSnapshot { name: found.name, file, bytes, zxid: found.zxid });
             }
         }
-        Err(BackupError::NoSnapshot(zxid))
+        Err(BackupCommandError::NoSnapshot(zxid))
     }
 
     /// Finds the next committed txns after `after`. `None`: there is none yet.
-    pub(super) fn txns_after(&self, after: Zxid) -> Result<Option<StoredTxns>, BackupError> {
+    pub(super) fn txns_after(&self, after: Zxid) -> Result<Option<StoredTxns>, BackupCommandError> {
         let HistoryExtent { applied, durable, epochs } = self.extent()?;
         if after > applied {
             let why = format!("the history of this server ends at {applied}, before {after}");
-            return Err(BackupError::NotInHistory(why));
+            return Err(BackupCommandError::NotInHistory(why));
         }
         let history = KnownHistory { upto: applied.min(durable), last_txns: epochs.last_txns() };
         let disk = self.slow_disk();
@@ -82,21 +82,21 @@ impl StoredBackups {
                     }
                 },
                 Ok(TxnsAfter::Nothing) => return Ok(None),
-                Ok(TxnsAfter::Gap) => return Err(BackupError::LogGap(after)),
+                Ok(TxnsAfter::Gap) => return Err(BackupCommandError::LogGap(after)),
                 Ok(TxnsAfter::Unknown) => {
                     let why =
                         format!("the history of this server does not contain {after}: it is that of another database");
-                    return Err(BackupError::NotInHistory(why));
+                    return Err(BackupCommandError::NotInHistory(why));
                 }
                 Err(LogError { fault: LogFault::Io(error), .. }) if error.kind() == ErrorKind::NotFound => {}
                 Err(error @ LogError { fault: LogFault::Io(_), .. }) => return Err(failed(error)),
                 Err(error) => {
                     tracing::warn!(%error, "a part of the log is damaged; a backup needs a new snapshot");
-                    return Err(BackupError::LogGap(after));
+                    return Err(BackupCommandError::LogGap(after));
                 }
             }
         }
-        Err(BackupError::LogGap(after))
+        Err(BackupCommandError::LogGap(after))
     }
 
     /// The log is not in the page cache, so a search competes with its flushes for the disk.
@@ -111,8 +111,8 @@ impl StoredBackups {
         })
     }
 
-    fn extent(&self) -> Result<HistoryExtent, BackupError> {
-        let not_now = |why: &str| BackupError::NotNow(why.to_owned());
+    fn extent(&self) -> Result<HistoryExtent, BackupCommandError> {
+        let not_now = |why: &str| BackupCommandError::NotNow(why.to_owned());
         let extent = self.owner.inspect(|peer| peer.history_extent()).ok_or_else(|| not_now("the server stops"))?;
         extent.ok_or_else(|| not_now("this server does not serve with a quorum, or keeps nothing on disk"))
     }
@@ -127,6 +127,6 @@ fn open_records(log_dir: &Path, part: &LogPart) -> std::io::Result<Vec<FilePart>
         .collect()
 }
 
-fn failed(error: impl ToString) -> BackupError {
-    BackupError::Failed(error.to_string())
+fn failed(error: impl ToString) -> BackupCommandError {
+    BackupCommandError::Failed(error.to_string())
 }

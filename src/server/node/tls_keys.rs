@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
-use super::settings::Settings;
+use super::settings::ServerSettings;
 use crate::config::TlsConfig;
 use crate::security::{QuorumTls, Tls, TlsError};
 
@@ -17,7 +17,7 @@ pub(super) struct TlsKeys {
 }
 
 impl TlsKeys {
-    pub(super) fn load(settings: &Settings) -> Result<Self, TlsError> {
+    pub(super) fn load(settings: &ServerSettings) -> Result<Self, TlsError> {
         let config = &settings.tls;
         let clients = config.serves_clients().then(|| Tls::for_clients(&config.client)).transpose()?;
         let servers = config.serves_servers().then(|| Tls::for_servers(&config.quorum_settings)).transpose()?;

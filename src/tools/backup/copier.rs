@@ -11,12 +11,12 @@ use super::servers::{AskError, Download, Servers};
 use crate::database::storage::snapshot::RECORD_BYTES_MAX;
 use crate::database::storage::txn_log::{LogError, LogFault, LogReader, LogStep};
 use crate::terminal::progress::{Progress, Unit};
-use crate::tools::backup::store::{BackupWriter, Part, SnapshotOrigin, WriteError};
+use crate::tools::backup::store::{BackupPart, BackupWriter, SnapshotOrigin, WriteError};
 use crate::wire::ids::Zxid;
 use crate::wire::txn::TxnHeader;
 
 /// How long the beginning of an answer with txns may take, besides the time that the server was asked to wait.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// If all members say for this time that their history lacks the last txn of the backup, it is another history. A member that has
 /// just started may lack it for a moment.
 const OTHER_HISTORY_AFTER: Duration = Duration::from_secs(10);
@@ -44,7 +44,7 @@ pub(super) struct Copier {
 #[derive(Debug)]
 pub(super) enum Followed {
     /// They were added.
-    Added(Part),
+    Added(BackupPart),
     /// There are none yet.
     Nothing,
     /// No member can send its log. Apache servers cannot.
@@ -165,8 +165,8 @@ impl Copier {
                 let why = format!("txn {after} of {} is not that of the backup", Servers::name(&url));
                 return Ok(Followed::NeedsSnapshot(why));
             }
-            let patience = PATIENCE + Duration::from_secs(wait_seconds);
-            let answer = self.servers.get(&format!("{url}/txn_log?after={after}&wait={wait_seconds}"), patience);
+            let timeout = TIMEOUT + Duration::from_secs(wait_seconds);
+            let answer = self.servers.get(&format!("{url}/txn_log?after={after}&wait={wait_seconds}"), timeout);
             match answer {
                 // Apache servers answer with the status 200 that there is no such command.
                 Ok(answer) if answer.status == StatusCode::OK && answer.zxid("first_zxid").is_none() => {
@@ -207,7 +207,7 @@ impl Copier {
     /// The time of a txn, if the server has it in its log.
     fn txn_time(&self, url: &str, zxid: Zxid) -> Option<Timestamp> {
         let before = Zxid(zxid.0.checked_sub(1)?);
-        let answer = self.servers.get(&format!("{url}/txn_log?after={before}&wait=0"), PATIENCE).ok()?;
+        let answer = self.servers.get(&format!("{url}/txn_log?after={before}&wait=0"), TIMEOUT).ok()?;
         let mut reader = LogReader::open(answer, "the log", RECORD_BYTES_MAX).ok()?;
         let Ok(LogStep::Record) = reader.advance() else { return None };
         let (_, header) = TxnHeader::decode(reader.body()).ok()?;

@@ -6,7 +6,7 @@ use indicatif::{HumanBytes, HumanCount};
 use jiff::Timestamp;
 
 use super::copier::{Copied, Copier, Followed};
-use super::kept::KeepRules;
+use super::kept::RetentionConfig;
 use crate::tools::backup::store::{Backup, WriteError};
 
 /// How long a server waits for the next txn before it answers that there is none, in seconds.
@@ -35,7 +35,7 @@ enum CopiedLog {
 pub(super) fn copy_once(
     copier: &mut Copier,
     snapshot_every: Option<Duration>,
-    keep: &KeepRules,
+    keep: &RetentionConfig,
 ) -> anyhow::Result<String> {
     copier.writer.remove_leftovers()?;
     let is_due = snapshot_every.is_none_or(|every| is_due(copier.writer.current(), every));
@@ -74,7 +74,7 @@ fn summary(copier: &Copier, znodes: Option<u64>, log: CopiedLog) -> String {
 }
 
 /// Copies until a signal comes. Failures are logged, and it goes on.
-pub(super) fn follow(copier: &mut Copier, snapshot_every: Duration, log_every: Duration, keep: &KeepRules) {
+pub(super) fn follow(copier: &mut Copier, snapshot_every: Duration, log_every: Duration, keep: &RetentionConfig) {
     let mut follower = Follower {
         copier,
         snapshot_every,
@@ -115,7 +115,7 @@ struct Follower<'a> {
     copier: &'a mut Copier,
     snapshot_every: Duration,
     log_every: Duration,
-    keep: &'a KeepRules,
+    keep: &'a RetentionConfig,
     has_log: bool,
     needs_snapshot: bool,
     /// When the last snapshot was taken. It is not stored if nothing had changed.
@@ -186,7 +186,7 @@ fn is_due(current: Option<&Backup>, every: Duration) -> bool {
     current.is_none_or(|backup| age(backup).is_ok_and(|age| age >= every))
 }
 
-fn remove_outdated(copier: &Copier, keep: &KeepRules) -> Result<(), WriteError> {
+fn remove_outdated(copier: &Copier, keep: &RetentionConfig) -> Result<(), WriteError> {
     let (backups, _) = copier.writer.location().usable_backups()?;
     for backup in keep.outdated(&backups, Timestamp::now()) {
         copier.writer.remove(backup)?;

@@ -10,7 +10,7 @@ use crate::tools::backup::store::Backup;
 
 /// Without an option, all backups stay. With both, a backup goes if neither keeps it.
 #[derive(Clone, Debug, Default, Args)]
-pub(super) struct KeepRules {
+pub(super) struct RetentionConfig {
     /// Keep the newest COUNT backups, and remove older ones after a new one is complete.
     #[arg(long = "keep", value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     count: Option<u32>,
@@ -19,7 +19,7 @@ pub(super) struct KeepRules {
     time: Option<Duration>,
 }
 
-impl KeepRules {
+impl RetentionConfig {
     /// The backups that no rule keeps. `backups` begins with the newest one, which always stays.
     pub(super) fn outdated<'a>(&self, backups: &'a [Backup], now: Timestamp) -> Vec<&'a Backup> {
         let is_kept = |index: usize| {

@@ -18,7 +18,7 @@ use jiff::{Span, SpanRelativeTo};
 use rustix::process::setpriority_process;
 
 use self::copier::Copier;
-use self::kept::KeepRules;
+use self::kept::RetentionConfig;
 use self::list::{ListArgs, VerifyArgs};
 use self::servers::Servers;
 use crate::server::logging;
@@ -67,9 +67,9 @@ pub(crate) struct BackupArgs {
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "3s")]
     log_every: Duration,
     #[command(flatten)]
-    keep: KeepRules,
+    keep: RetentionConfig,
     #[command(flatten)]
-    log: logging::LogArgs,
+    log: logging::LoggingArgs,
 }
 
 #[derive(Debug, Subcommand)]

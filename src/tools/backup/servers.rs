@@ -22,9 +22,9 @@ use crate::wire::ids::Zxid;
 /// The path of the commands, if the address has none (`admin.commandURL`).
 const COMMANDS: &str = "/commands";
 /// How long a server may take to connect, or to send the next bytes.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a server may take to write a snapshot.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(1800);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1800);
 /// A download that breaks off is continued so many times without getting any further.
 const ATTEMPTS_MAX: u32 = 30;
 /// The pause before a download is continued.
@@ -42,7 +42,7 @@ pub(super) struct Servers {
 }
 
 /// An answer without an error. Its body is read while it arrives.
-pub(super) struct Answer<'a> {
+pub(super) struct AdminResponse<'a> {
     servers: &'a Servers,
     pub(super) status: StatusCode,
     pub(super) headers: HeaderMap,
@@ -80,7 +80,7 @@ impl Servers {
         interrupt: Interrupt,
     ) -> anyhow::Result<Self> {
         // A proxy is for the way to a bucket. The admin server is near, and no proxy may see the password.
-        let mut http = Client::builder().no_proxy().connect_timeout(PATIENCE);
+        let mut http = Client::builder().no_proxy().connect_timeout(TIMEOUT);
         if let Some(file) = ca {
             let read = || format!("read the certificates in {}", file.display());
             let pem = fs::read(file).with_context(read)?;
@@ -113,20 +113,20 @@ impl Servers {
         self.interrupt.check()
     }
 
-    /// Sends a request, and waits at most `patience` for the beginning of the answer.
-    pub(super) fn get(&self, url: &str, patience: Duration) -> Result<Answer<'_>, AskError> {
-        self.get_from(url, 0, patience)
+    /// Sends a request, and waits at most `time_limit` for the beginning of the answer.
+    pub(super) fn get(&self, url: &str, time_limit: Duration) -> Result<AdminResponse<'_>, AskError> {
+        self.get_from(url, 0, time_limit)
     }
 
-    fn get_from(&self, url: &str, offset: u64, patience: Duration) -> Result<Answer<'_>, AskError> {
+    fn get_from(&self, url: &str, offset: u64, time_limit: Duration) -> Result<AdminResponse<'_>, AskError> {
         let mut request = self.http.get(url).header(AUTHORIZATION, self.authorization.clone());
         if offset > 0 {
             request = request.header(RANGE, format!("bytes={offset}-"));
         }
         let lost = |error: io::Error| AskError::Connection { url: url.to_owned(), why: error.to_string() };
-        let response = self.wait(patience, request.send()).map_err(lost)?;
+        let response = self.wait(time_limit, request.send()).map_err(lost)?;
         let (status, headers) = (response.status(), response.headers().clone());
-        let mut answer = Answer { servers: self, status, headers, response, piece: Bytes::new() };
+        let mut answer = AdminResponse { servers: self, status, headers, response, piece: Bytes::new() };
         if status.is_success() {
             return Ok(answer);
         }
@@ -138,13 +138,13 @@ impl Servers {
     pub(super) fn sends_log(&self, url: &str) -> Result<bool, AskError> {
         let mut text = String::new();
         let lost = |error: io::Error| AskError::Connection { url: url.to_owned(), why: error.to_string() };
-        self.get(url, PATIENCE)?.take(ERROR_BYTES_MAX).read_to_string(&mut text).map_err(lost)?;
+        self.get(url, TIMEOUT)?.take(ERROR_BYTES_MAX).read_to_string(&mut text).map_err(lost)?;
         Ok(text.contains("/txn_log\""))
     }
 
     /// Makes a server write a snapshot. Returns its zxid, or `None` if the newest one is new enough.
     pub(super) fn make_snapshot(&self, url: &str) -> Result<Option<Zxid>, AskError> {
-        match self.get(&format!("{url}/snapshot?streaming=false&slowly=true"), SNAPSHOT_PATIENCE) {
+        match self.get(&format!("{url}/snapshot?streaming=false&slowly=true"), SNAPSHOT_TIMEOUT) {
             Ok(answer) => Ok(answer.zxid("last_zxid")),
             Err(AskError::Refused { status: StatusCode::TOO_MANY_REQUESTS, .. }) => Ok(None),
             Err(error) => Err(error),
@@ -154,17 +154,22 @@ impl Servers {
     /// Begins to download a snapshot file that the server has on its disk: that of `zxid`, or the newest one.
     pub(super) fn snapshot_file(&self, url: &str, zxid: Option<Zxid>) -> Result<Download<'_>, AskError> {
         let query = zxid.map(|zxid| format!("?zxid={zxid}")).unwrap_or_default();
-        let answer = self.get(&format!("{url}/snapshot_file{query}"), PATIENCE)?;
+        let answer = self.get(&format!("{url}/snapshot_file{query}"), TIMEOUT)?;
         self.download(url, answer, true)
     }
 
     /// Makes a server write a snapshot, and begins to download it. This is all that Apache servers can do.
     pub(super) fn stream_snapshot(&self, url: &str) -> Result<Download<'_>, AskError> {
-        let answer = self.get(&format!("{url}/snapshot"), SNAPSHOT_PATIENCE)?;
+        let answer = self.get(&format!("{url}/snapshot"), SNAPSHOT_TIMEOUT)?;
         self.download(url, answer, false)
     }
 
-    fn download<'a>(&'a self, url: &str, mut answer: Answer<'a>, resumes: bool) -> Result<Download<'a>, AskError> {
+    fn download<'a>(
+        &'a self,
+        url: &str,
+        mut answer: AdminResponse<'a>,
+        resumes: bool,
+    ) -> Result<Download<'a>, AskError> {
         let size = answer.headers.get("snapshot_size").and_then(|value| value.to_str().ok()?.parse().ok());
         let (Some(zxid), Some(size)) = (answer.zxid("last_zxid"), size) else {
             // Apache reports some errors with the status 200.
@@ -187,14 +192,14 @@ impl Servers {
         self.interrupt.check()
     }
 
-    fn wait<T>(&self, patience: Duration, work: impl Future<Output = reqwest::Result<T>>) -> io::Result<T> {
+    fn wait<T>(&self, time_limit: Duration, work: impl Future<Output = reqwest::Result<T>>) -> io::Result<T> {
         let mut interrupt = self.interrupt.clone();
         self.runtime.block_on(async {
             tokio::select! {
                 () = interrupt.wait() => Err(io::Error::other(Interrupted)),
-                done = timeout(patience, work) => match done {
+                done = timeout(time_limit, work) => match done {
                     Ok(done) => done.map_err(|error| io::Error::other(describe(error))),
-                    Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer for {} s", patience.as_secs()))),
+                    Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer for {} s", time_limit.as_secs()))),
                 },
             }
         })
@@ -224,7 +229,7 @@ fn url(address: &str) -> anyhow::Result<String> {
     Ok(if path.is_empty() { format!("{scheme}://{host}{COMMANDS}") } else { format!("{scheme}://{host}/{path}") })
 }
 
-impl Answer<'_> {
+impl AdminResponse<'_> {
     /// A zxid in a header.
     pub(super) fn zxid(&self, name: &str) -> Option<Zxid> {
         zxid(self.headers.get(name)?.to_str().ok()?).ok()
@@ -240,10 +245,10 @@ impl Answer<'_> {
     }
 }
 
-impl Read for Answer<'_> {
+impl Read for AdminResponse<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.piece.is_empty() {
-            match self.servers.wait(PATIENCE, self.response.chunk())? {
+            match self.servers.wait(TIMEOUT, self.response.chunk())? {
                 Some(piece) => self.piece = piece,
                 None => return Ok(0),
             }
@@ -257,7 +262,7 @@ impl Read for Answer<'_> {
 /// A snapshot file on its way. If the connection is lost, the download continues where it was.
 pub(super) struct Download<'a> {
     servers: &'a Servers,
-    answer: Answer<'a>,
+    answer: AdminResponse<'a>,
     /// Where the same file can be asked for again. Apache servers have no such address.
     url: Option<String>,
     pub(super) zxid: Zxid,
@@ -276,7 +281,7 @@ impl Download<'_> {
         while self.attempts < ATTEMPTS_MAX {
             self.attempts += 1;
             self.servers.pause(PAUSE).map_err(io::Error::other)?;
-            match self.servers.get_from(url, self.read, PATIENCE) {
+            match self.servers.get_from(url, self.read, TIMEOUT) {
                 Ok(answer) if continues(&answer, self.read, self.size) => {
                     self.answer = answer;
                     return Ok(());
@@ -294,7 +299,7 @@ impl Download<'_> {
 }
 
 /// Whether an answer has the bytes of the same file from `offset` on.
-fn continues(answer: &Answer<'_>, offset: u64, size: u64) -> bool {
+fn continues(answer: &AdminResponse<'_>, offset: u64, size: u64) -> bool {
     let range = answer.headers.get(CONTENT_RANGE).and_then(|range| range.to_str().ok());
     offset == 0 || range == Some(&*format!("bytes {offset}-{}/{size}", size - 1))
 }

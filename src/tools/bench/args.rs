@@ -15,7 +15,7 @@ use crate::tools::client_args::ClientArgs;
 
 /// What `zkd bench` does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum Mode {
+pub enum Workload {
     /// Measure throughput and latency: every connection always has requests in flight, for a time or a number of operations.
     Load,
     /// The same with one connection and one request in flight: the latency without load.
@@ -40,7 +40,7 @@ pub enum Mode {
 /// What this process does in a `watch` that several processes share: one process may not have enough descriptors for all
 /// watchers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum Part {
+pub enum WatchRole {
     /// Everything: there is only this process.
     All,
     /// Create the znodes, write each of them once for every line on standard input, and delete them at the end.
@@ -54,7 +54,7 @@ pub enum Part {
 pub struct BenchArgs {
     /// What to measure or do.
     #[arg(value_enum, default_value = "load")]
-    pub mode: Mode,
+    pub mode: Workload,
     /// Servers, separated by commas. Connections are distributed to them in turn.
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:2181", value_name = "HOST:PORT")]
     pub server: Vec<String>,
@@ -122,7 +122,7 @@ pub struct BenchArgs {
     /// watch: the part of this process if several share the work. It then does one step for each line on standard input, until
     /// that is closed, and reports each step on standard error.
     #[arg(long, value_enum, default_value = "all")]
-    pub part: Part,
+    pub part: WatchRole,
     /// slow: bytes that each client reads in a second.
     #[arg(long, default_value_t = 0)]
     pub read_rate: u64,

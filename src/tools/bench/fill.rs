@@ -8,8 +8,8 @@ use tokio::task::JoinSet;
 
 use super::args::BenchArgs;
 use super::load::single_thread;
-use super::process::Usage;
-use super::report::Report;
+use super::process::ProcessUsage;
+use super::report::BenchReport;
 use super::request;
 use super::shape::Shape;
 use super::znodes::{ZnodePlace, Znodes, remove};
@@ -19,14 +19,14 @@ use crate::client::Connection;
 ///
 /// # Errors
 /// When the root exists or a create fails.
-pub(super) fn fill(args: &BenchArgs) -> anyhow::Result<Report> {
-    let before = (Usage::of(&args.server_pid)?, Usage::of_this_process()?);
+pub(super) fn fill(args: &BenchArgs) -> anyhow::Result<BenchReport> {
+    let before = (ProcessUsage::of(&args.server_pid)?, ProcessUsage::of_this_process()?);
     let start = Instant::now();
     let znodes = Arc::new(args.filled_znodes());
     single_thread()?.block_on(fill_all(args, &znodes))?;
     let elapsed = start.elapsed();
-    let after = (Usage::of(&args.server_pid)?, Usage::of_this_process()?);
-    let mut report = Report::default();
+    let after = (ProcessUsage::of(&args.server_pid)?, ProcessUsage::of_this_process()?);
+    let mut report = BenchReport::default();
     report.count("znodes", args.znodes);
     report.count("size_bytes", args.size as u64);
     report.number("seconds", elapsed.as_secs_f64());
@@ -111,7 +111,7 @@ async fn fill_some(
 ///
 /// # Errors
 /// When it does not exist, or a getChildren or delete fails.
-pub(super) fn clean(args: &BenchArgs) -> anyhow::Result<Report> {
+pub(super) fn clean(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     let route = args.first_route()?;
     let start = Instant::now();
     let removed = single_thread()?.block_on(async {
@@ -120,7 +120,7 @@ pub(super) fn clean(args: &BenchArgs) -> anyhow::Result<Report> {
         connection.close().await?;
         anyhow::Ok(removed)
     })?;
-    let mut report = Report::default();
+    let mut report = BenchReport::default();
     report.count("removed_znodes", removed);
     report.number("seconds", start.elapsed().as_secs_f64());
     Ok(report)

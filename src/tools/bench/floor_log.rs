@@ -13,7 +13,7 @@ use tokio::sync::{Notify, oneshot};
 
 /// The log file, and the connections that wait for it.
 pub(super) struct FloorLog {
-    state: Mutex<Waiting>,
+    state: Mutex<UnflushedLog>,
     /// Notified when there are bytes to write.
     wanted: Notify,
 }
@@ -21,7 +21,7 @@ pub(super) struct FloorLog {
 /// The file grows in steps of this length, like a real log. A flush within a step need not write the length of the file.
 const GROWTH_BYTES: u64 = 64 << 20;
 
-struct Waiting {
+struct UnflushedLog {
     file: File,
     written: u64,
     allocated: u64,
@@ -36,7 +36,7 @@ impl FloorLog {
     /// When the system refuses.
     pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
         let file = File::create(path).with_context(|| format!("create {}", path.display()))?;
-        let state = Mutex::new(Waiting { file, written: 0, allocated: 0, bytes: Vec::new(), waiters: Vec::new() });
+        let state = Mutex::new(UnflushedLog { file, written: 0, allocated: 0, bytes: Vec::new(), waiters: Vec::new() });
         Ok(Self { state, wanted: Notify::new() })
     }
 

@@ -8,8 +8,8 @@ use tokio::task::JoinSet;
 
 use super::args::BenchArgs;
 use super::load::single_thread;
-use super::process::{Usage, raise_descriptors};
-use super::report::Report;
+use super::process::{ProcessUsage, raise_descriptors};
+use super::report::BenchReport;
 use super::request;
 use crate::client::{Connection, expect_reply};
 use crate::wire::proto::ReplyHeader;
@@ -21,13 +21,13 @@ const PINGS_PER_TIMEOUT: u32 = 3;
 ///
 /// # Errors
 /// When a session cannot be opened or is lost, or the reply to a ping is wrong.
-pub(super) fn run(args: &BenchArgs) -> anyhow::Result<Report> {
+pub(super) fn run(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     raise_descriptors(args.connections)?;
     single_thread()?.block_on(hold(args))
 }
 
-async fn hold(args: &BenchArgs) -> anyhow::Result<Report> {
-    let before = Usage::of(&args.server_pid)?;
+async fn hold(args: &BenchArgs) -> anyhow::Result<BenchReport> {
+    let before = ProcessUsage::of(&args.server_pid)?;
     let start = Instant::now();
     let sessions = open_all(args).await?;
     let opened = start.elapsed();
@@ -38,11 +38,11 @@ async fn hold(args: &BenchArgs) -> anyhow::Result<Report> {
     );
     // Scripts wait for this line, then examine the server.
     writeln!(std::io::stderr().lock(), "holding {} sessions", sessions.len())?;
-    let (holding, own) = (Usage::of(&args.server_pid)?, Usage::of_this_process()?);
+    let (holding, own) = (ProcessUsage::of(&args.server_pid)?, ProcessUsage::of_this_process()?);
     let (sessions, pings) = ping_all(sessions, args).await?;
-    let (after, own_after) = (Usage::of(&args.server_pid)?, Usage::of_this_process()?);
+    let (after, own_after) = (ProcessUsage::of(&args.server_pid)?, ProcessUsage::of_this_process()?);
     close_all(sessions).await?;
-    let mut report = Report::default();
+    let mut report = BenchReport::default();
     report.count("sessions", args.connections as u64);
     report.number("opened_per_second", args.connections as f64 / opened.as_secs_f64());
     report.number("held_seconds", args.seconds);

@@ -10,8 +10,8 @@ use anyhow::{Context, bail};
 use tokio::runtime::Runtime;
 
 use super::args::BenchArgs;
-use super::process::{Usage, raise_descriptors};
-use super::report::Report;
+use super::process::{ProcessUsage, raise_descriptors};
+use super::report::BenchReport;
 use super::tally::Tally;
 use super::worker::{ConnectionPlan, Event, LoadPhase, LoadPlan, run_thread};
 use super::znodes::Znodes;
@@ -25,7 +25,7 @@ const COUNT_MAX: Duration = Duration::from_secs(3600);
 ///
 /// # Errors
 /// When the server fails or gives a wrong reply.
-pub(super) fn run(args: &BenchArgs) -> anyhow::Result<Report> {
+pub(super) fn run(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     raise_descriptors(args.connections)?;
     let route = args.first_route()?;
     let runtime = single_thread()?;
@@ -56,7 +56,7 @@ pub(super) fn single_thread() -> anyhow::Result<Runtime> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().context("start a runtime")
 }
 
-fn measure(args: &BenchArgs, znodes: Znodes) -> anyhow::Result<Report> {
+fn measure(args: &BenchArgs, znodes: Znodes) -> anyhow::Result<BenchReport> {
     let plan = Arc::new(LoadPlan {
         mix: args.ops.clone(),
         znodes,
@@ -99,13 +99,13 @@ fn deal_seats(args: &BenchArgs, threads: usize) -> anyhow::Result<Vec<Vec<Connec
     Ok(seats)
 }
 
-fn watch(args: &BenchArgs, plan: &LoadPlan, events: &Receiver<Event>, threads: usize) -> anyhow::Result<Report> {
-    let mut watch = Watch { events, tally: Tally::default(), ended: 0 };
+fn watch(args: &BenchArgs, plan: &LoadPlan, events: &Receiver<Event>, threads: usize) -> anyhow::Result<BenchReport> {
+    let mut watch = LoadObserver { events, tally: Tally::default(), ended: 0 };
     for _ in 0..threads {
         watch.expect(SETTLE_MAX, |event| matches!(event, Event::Ready)).context("open the connections")?;
     }
     watch.pass_time(Duration::from_secs_f64(args.warmup)).context("warm up")?;
-    let before = (Usage::of(&args.server_pid)?, Usage::of_this_process()?);
+    let before = (ProcessUsage::of(&args.server_pid)?, ProcessUsage::of_this_process()?);
     let (start, began) = (Instant::now(), SystemTime::now());
     if args.per_second {
         plan.seconds_since.get_or_init(|| start);
@@ -120,7 +120,7 @@ fn watch(args: &BenchArgs, plan: &LoadPlan, events: &Receiver<Event>, threads: u
     }
     plan.phase.store(LoadPhase::Stop as u8, Ordering::Relaxed);
     let elapsed = start.elapsed();
-    let after = (Usage::of(&args.server_pid)?, Usage::of_this_process()?);
+    let after = (ProcessUsage::of(&args.server_pid)?, ProcessUsage::of_this_process()?);
     while watch.ended < threads {
         watch.expect(SETTLE_MAX, |event| matches!(event, Event::Done(_))).context("stop")?;
     }
@@ -131,13 +131,13 @@ fn watch(args: &BenchArgs, plan: &LoadPlan, events: &Receiver<Event>, threads: u
 
 /// Receives the events of the load threads. If one fails, the run fails. With `--count`, threads may end before the last one has
 /// counted its quota.
-struct Watch<'a> {
+struct LoadObserver<'a> {
     events: &'a Receiver<Event>,
     tally: Tally,
     ended: usize,
 }
 
-impl Watch<'_> {
+impl LoadObserver<'_> {
     /// Waits for an event, and adds up the tallies of threads that end meanwhile.
     fn expect(&mut self, max: Duration, wanted: fn(&Event) -> bool) -> anyhow::Result<()> {
         let deadline = Instant::now() + max;
@@ -165,8 +165,14 @@ impl Watch<'_> {
     }
 }
 
-fn report(args: &BenchArgs, tally: &Tally, elapsed: Duration, before: (Usage, Usage), after: (Usage, Usage)) -> Report {
-    let mut report = Report::default();
+fn report(
+    args: &BenchArgs,
+    tally: &Tally,
+    elapsed: Duration,
+    before: (ProcessUsage, ProcessUsage),
+    after: (ProcessUsage, ProcessUsage),
+) -> BenchReport {
+    let mut report = BenchReport::default();
     report.text("mix", args.ops.to_string());
     report.count("size_bytes", args.size as u64);
     report.count("connections", args.connections as u64);

@@ -31,7 +31,7 @@ mod watch_part;
 mod worker;
 mod znodes;
 
-pub use args::{BenchArgs, Mode, Part};
+pub use args::{BenchArgs, WatchRole, Workload};
 pub use mix::{BenchOp, Mix};
 pub use shape::Shape;
 
@@ -42,16 +42,16 @@ pub use shape::Shape;
 pub fn run(args: &BenchArgs) -> anyhow::Result<()> {
     args.check()?;
     let report = match args.mode {
-        Mode::Load => load::run(args)?,
-        Mode::Latency => load::run(&args.one_at_a_time())?,
-        Mode::Fill => fill::fill(args)?,
-        Mode::Clean => fill::clean(args)?,
-        Mode::Idle => idle::run(args)?,
-        Mode::Watch if args.part != Part::All => watch_part::run(args)?,
-        Mode::Watch => watch::run(args)?,
-        Mode::Slow => slow::run(args)?,
-        Mode::Wait => wait::run(args)?,
-        Mode::Floor => return floor::run(args),
+        Workload::Load => load::run(args)?,
+        Workload::Latency => load::run(&args.one_at_a_time())?,
+        Workload::Fill => fill::fill(args)?,
+        Workload::Clean => fill::clean(args)?,
+        Workload::Idle => idle::run(args)?,
+        Workload::Watch if args.part != WatchRole::All => watch_part::run(args)?,
+        Workload::Watch => watch::run(args)?,
+        Workload::Slow => slow::run(args)?,
+        Workload::Wait => wait::run(args)?,
+        Workload::Floor => return floor::run(args),
     };
     report.print(args.json)
 }

@@ -7,7 +7,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// CPU time and memory of one or more processes.
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Usage {
+pub(super) struct ProcessUsage {
     /// User and system time of all threads since the start, including threads that have ended.
     pub(super) cpu: Duration,
     /// Resident memory, bytes.
@@ -17,7 +17,7 @@ pub(super) struct Usage {
 /// Ticks in a second in `/proc/PID/stat`: USER_HZ of the kernel, which is 100 on every architecture that Rust supports.
 const TICKS_PER_SECOND: u64 = 100;
 
-impl Usage {
+impl ProcessUsage {
     /// The sum of these processes.
     ///
     /// # Errors
@@ -46,7 +46,7 @@ impl Usage {
     }
 }
 
-/// CPU time of these processes, more exact than in [`Usage`], which counts hundredths of a second. Threads that have ended do not
+/// CPU time of these processes, more exact than in [`ProcessUsage`], which counts hundredths of a second. Threads that have ended do not
 /// count, so only the difference of two values is of use.
 ///
 /// # Errors
@@ -112,7 +112,7 @@ mod tests {
         let stat = "12 (a (b) c) S 1 12 12 0 -1 4194304 100 0 0 0 250 50 0 0 20 0 3 0 1 2 3";
         assert_eq!(parse_ticks(stat), Some(300));
         assert_eq!(parse_resident("Name:\tx\nVmRSS:\t    2048 kB\n"), Some(2 << 20));
-        assert!(Usage::of_this_process().unwrap().resident > 0);
+        assert!(ProcessUsage::of_this_process().unwrap().resident > 0);
         assert!(thread_time(&[std::process::id()]).unwrap() > Duration::ZERO);
     }
 }

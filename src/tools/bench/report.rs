@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::io::Write as _;
 use std::time::Duration;
 
-use super::process::Usage;
+use super::process::ProcessUsage;
 
 /// One value of a report.
 #[derive(Clone, PartialEq, Debug)]
@@ -17,9 +17,9 @@ enum Value {
 
 /// Names and values in the order of printing. Each name ends with its unit.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Report(Vec<(String, Value)>);
+pub(super) struct BenchReport(Vec<(String, Value)>);
 
-impl Report {
+impl BenchReport {
     /// Adds a text.
     pub(super) fn text(&mut self, name: &str, value: impl Into<String>) {
         self.0.push((name.to_owned(), Value::Text(value.into())));
@@ -41,14 +41,14 @@ impl Report {
     }
 
     /// Adds the CPU time between two measurements of `whose` processes: per operation, and as a share of one core.
-    pub(super) fn cpu(&mut self, whose: &str, before: Usage, after: Usage, ops: u64, elapsed: Duration) {
+    pub(super) fn cpu(&mut self, whose: &str, before: ProcessUsage, after: ProcessUsage, ops: u64, elapsed: Duration) {
         let spent = after.cpu.saturating_sub(before.cpu).as_secs_f64();
         self.number(&format!("{whose}_cpu_us_per_op"), spent * 1e6 / ops.max(1) as f64);
         self.number(&format!("{whose}_cpu_cores"), spent / elapsed.as_secs_f64().max(1e-9));
     }
 
     /// Adds the memory of the servers at two times, in bytes.
-    pub(super) fn memory(&mut self, before: Usage, after: Usage) {
+    pub(super) fn memory(&mut self, before: ProcessUsage, after: ProcessUsage) {
         self.count("server_rss_before_bytes", before.resident);
         self.count("server_rss_after_bytes", after.resident);
     }
@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn the_json_is_json() {
-        let mut report = Report::default();
+        let mut report = BenchReport::default();
         report.text("ops", "say \"get\"\n");
         report.count("count", 3);
         report.number("cpu_us", f64::NAN);

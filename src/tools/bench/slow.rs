@@ -11,8 +11,8 @@ use tokio::task::JoinSet;
 use super::args::BenchArgs;
 use super::idle::open_all;
 use super::load::single_thread;
-use super::process::{Usage, raise_descriptors};
-use super::report::Report;
+use super::process::{ProcessUsage, raise_descriptors};
+use super::report::BenchReport;
 use super::request;
 use super::znodes::remove;
 use crate::wire::proto::OpCode;
@@ -26,17 +26,17 @@ const BATCH: u64 = 64;
 ///
 /// # Errors
 /// When the server cannot be reached. Connections that it closes later are no error.
-pub(super) fn run(args: &BenchArgs) -> anyhow::Result<Report> {
+pub(super) fn run(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     raise_descriptors(args.connections)?;
     single_thread()?.block_on(hold(args))
 }
 
-async fn hold(args: &BenchArgs) -> anyhow::Result<Report> {
+async fn hold(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     let znodes = args.loaded_znodes();
     let mut connection = args.first_route()?.open_session(args.timeout_ms).await?;
     znodes.prepare_znodes(&mut connection).await?;
     let sessions = open_all(args).await?;
-    let before = Usage::of(&args.server_pid)?;
+    let before = ProcessUsage::of(&args.server_pid)?;
     // Scripts wait for this line, then start their own load.
     writeln!(std::io::stderr().lock(), "holding {} clients", sessions.len())?;
     let mut batch = Vec::new();
@@ -47,7 +47,7 @@ async fn hold(args: &BenchArgs) -> anyhow::Result<Report> {
     let mut clients = JoinSet::new();
     for connection in sessions {
         let stream = connection.into_socket().context("slow works without TLS only")?;
-        let client = Client { stream, batch: batch.clone(), sent: 0, read: 0 };
+        let client = SlowClient { stream, batch: batch.clone(), sent: 0, read: 0 };
         clients.spawn(client.run(args.read_rate, end));
     }
     let (mut sent, mut read, mut closed, mut most) = (0, 0, 0, before.resident);
@@ -58,12 +58,12 @@ async fn hold(args: &BenchArgs) -> anyhow::Result<Report> {
             read += client.read;
             closed += u64::from(!open);
         }
-        most = most.max(Usage::of(&args.server_pid)?.resident);
+        most = most.max(ProcessUsage::of(&args.server_pid)?.resident);
     }
     let seconds = start.elapsed().as_secs_f64();
     remove(&mut connection, &znodes.root).await?;
     connection.close().await?;
-    let mut report = Report::default();
+    let mut report = BenchReport::default();
     report.count("clients", args.connections as u64);
     report.count("closed_by_server", closed);
     report.number("seconds", seconds);
@@ -76,14 +76,14 @@ async fn hold(args: &BenchArgs) -> anyhow::Result<Report> {
     Ok(report)
 }
 
-struct Client {
+struct SlowClient {
     stream: TcpStream,
     batch: Vec<u8>,
     sent: u64,
     read: u64,
 }
 
-impl Client {
+impl SlowClient {
     /// Runs until `end`, or until the server closes the connection. Returns whether the connection is still open.
     async fn run(mut self, read_rate: u64, end: Instant) -> anyhow::Result<(Self, bool)> {
         let (start, mut input) = (Instant::now(), vec![0; 64 << 10]);

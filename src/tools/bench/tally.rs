@@ -6,7 +6,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 
 use super::mix::BenchOp;
-use super::report::Report;
+use super::report::BenchReport;
 
 /// A histogram of latencies, in nanoseconds, for each kind of operation that has occurred. With `--per-second`, also one of all
 /// operations for each second.
@@ -72,7 +72,7 @@ impl Tally {
     }
 
     /// Adds all latencies that have occurred to the report, in whole microseconds, and how many operations had each.
-    pub(super) fn report_histogram(&self, report: &mut Report) {
+    pub(super) fn report_histogram(&self, report: &mut BenchReport) {
         let mut counts = BTreeMap::<u64, u64>::new();
         for bucket in self.latencies.iter().flatten().flat_map(Histogram::iter_recorded) {
             *counts.entry(bucket.value_iterated_to() / 1000).or_default() += u64::from(bucket.count_at_value());
@@ -82,7 +82,7 @@ impl Tally {
     }
 
     /// Adds throughput and latencies to the report: for all operations together, then for each kind if there are several.
-    pub(super) fn report(&self, elapsed: Duration, report: &mut Report) {
+    pub(super) fn report(&self, elapsed: Duration, report: &mut BenchReport) {
         report.number("seconds", elapsed.as_secs_f64());
         report.count("ops", self.count());
         report.number("ops_per_second", self.count() as f64 / elapsed.as_secs_f64().max(1e-9));
@@ -109,7 +109,7 @@ impl Tally {
     }
 }
 
-fn report_latencies(prefix: &str, histogram: &Histogram<u32>, report: &mut Report) {
+fn report_latencies(prefix: &str, histogram: &Histogram<u32>, report: &mut BenchReport) {
     for (name, quantile) in [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p999", 0.999), ("max", 1.0)] {
         report.number(&format!("{prefix}{name}_us"), histogram.value_at_quantile(quantile) as f64 / 1e3);
     }

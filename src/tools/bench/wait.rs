@@ -6,7 +6,7 @@ use anyhow::{Context, anyhow};
 
 use super::args::BenchArgs;
 use super::load::single_thread;
-use super::report::Report;
+use super::report::BenchReport;
 use super::request;
 use super::route::Route;
 use crate::wire::proto::OpCode;
@@ -21,7 +21,7 @@ const TRY_MAX: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// The error of the last try, if there was no answer within `--seconds`.
-pub(super) fn run(args: &BenchArgs) -> anyhow::Result<Report> {
+pub(super) fn run(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     let route = args.first_route()?;
     let start = Instant::now();
     let trying = async {
@@ -39,7 +39,7 @@ pub(super) fn run(args: &BenchArgs) -> anyhow::Result<Report> {
     };
     let waited = single_thread()?.block_on(trying);
     let waited = waited.with_context(|| format!("{} did not answer for {} s", route.server, args.seconds))?;
-    let mut report = Report::default();
+    let mut report = BenchReport::default();
     report.number("waited_ms", waited.as_secs_f64() * 1e3);
     Ok(report)
 }

@@ -12,9 +12,9 @@ use tokio::task::JoinSet;
 use super::args::BenchArgs;
 use super::idle::{close_all, open_all};
 use super::load::single_thread;
-use super::process::{Usage, raise_descriptors, thread_time};
+use super::process::{ProcessUsage, raise_descriptors, thread_time};
 use super::reply::check_event;
-use super::report::Report;
+use super::report::BenchReport;
 use super::request;
 use super::znodes::{Znodes, remove};
 use crate::client::Connection;
@@ -28,13 +28,13 @@ const LATENCY_US_MAX: u64 = 600_000_000;
 ///
 /// # Errors
 /// When a session is lost, or an event is missing, unexpected or wrong.
-pub(super) fn run(args: &BenchArgs) -> anyhow::Result<Report> {
+pub(super) fn run(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     raise_descriptors(args.connections)?;
     single_thread()?.block_on(cycles(args))
 }
 
 /// The sums of all cycles.
-struct Sums {
+struct CycleTotals {
     register: Duration,
     register_cpu: Duration,
     events: Duration,
@@ -44,14 +44,14 @@ struct Sums {
     last: Histogram<u32>,
 }
 
-async fn cycles(args: &BenchArgs) -> anyhow::Result<Report> {
+async fn cycles(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     let znodes = args.loaded_znodes();
     let mut writer = args.first_route()?.open_session(args.timeout_ms).await?;
     znodes.prepare_znodes(&mut writer).await?;
     let opening = Instant::now();
     let mut watchers = open_all(args).await?;
     let opened = opening.elapsed();
-    let mut sums = Sums {
+    let mut sums = CycleTotals {
         register: Duration::ZERO,
         register_cpu: Duration::ZERO,
         events: Duration::ZERO,
@@ -59,7 +59,7 @@ async fn cycles(args: &BenchArgs) -> anyhow::Result<Report> {
         own_cpu: Duration::ZERO,
         last: Histogram::new_with_max(LATENCY_US_MAX, 3).context("make a histogram")?,
     };
-    let before = Usage::of(&args.server_pid)?;
+    let before = ProcessUsage::of(&args.server_pid)?;
     let mut registered = None;
     let count = args.count.unwrap_or(1);
     for _ in 0..count {
@@ -68,7 +68,7 @@ async fn cycles(args: &BenchArgs) -> anyhow::Result<Report> {
         sums.register += since.elapsed();
         sums.register_cpu += thread_time(&args.server_pid)?.saturating_sub(cpu);
         if registered.is_none() {
-            registered = Some(Usage::of(&args.server_pid)?);
+            registered = Some(ProcessUsage::of(&args.server_pid)?);
             hold(args, &znodes).await?;
         }
         watchers = fire(args, watchers, &mut writer, &znodes, &mut sums).await?;
@@ -112,7 +112,7 @@ async fn fire(
     watchers: Vec<Connection>,
     writer: &mut Connection,
     znodes: &Znodes,
-    sums: &mut Sums,
+    sums: &mut CycleTotals,
 ) -> anyhow::Result<Vec<Connection>> {
     let watching = wait_for_events(watchers, znodes).await;
     let (cpu, own) = (thread_time(&args.server_pid)?, thread_time(&[std::process::id()])?);
@@ -177,13 +177,13 @@ async fn join<T: Send + 'static>(mut tasks: JoinSet<anyhow::Result<T>>) -> anyho
 
 fn report(
     args: &BenchArgs,
-    sums: &Sums,
+    sums: &CycleTotals,
     opened: Duration,
-    (before, after): (Usage, Usage),
+    (before, after): (ProcessUsage, ProcessUsage),
     watches: u64,
     count: u64,
-) -> Report {
-    let mut report = Report::default();
+) -> BenchReport {
+    let mut report = BenchReport::default();
     let events = watches * count;
     let each_us = |time: Duration| time.as_secs_f64() * 1e6 / events as f64;
     report.count("watchers", args.connections as u64);

@@ -7,11 +7,11 @@ use std::time::{Instant, SystemTime};
 
 use anyhow::Context;
 
-use super::args::{BenchArgs, Part};
+use super::args::{BenchArgs, WatchRole};
 use super::idle::{close_all, open_all};
 use super::load::single_thread;
 use super::process::raise_descriptors;
-use super::report::Report;
+use super::report::BenchReport;
 use super::watch::{join_events, register, wait_for_events, write_each};
 use super::znodes::remove;
 
@@ -19,7 +19,7 @@ use super::znodes::remove;
 ///
 /// # Errors
 /// When a session is lost, a request fails, or an event is missing, unexpected or wrong.
-pub(super) fn run(args: &BenchArgs) -> anyhow::Result<Report> {
+pub(super) fn run(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     take_part(args, &mut std::io::stdin().lock(), &mut std::io::stderr().lock())
 }
 
@@ -27,18 +27,22 @@ pub(super) fn run(args: &BenchArgs) -> anyhow::Result<Report> {
 ///
 /// # Errors
 /// As [`run`].
-pub(super) fn take_part(args: &BenchArgs, cues: &mut impl BufRead, told: &mut impl Write) -> anyhow::Result<Report> {
+pub(super) fn take_part(
+    args: &BenchArgs,
+    cues: &mut impl BufRead,
+    told: &mut impl Write,
+) -> anyhow::Result<BenchReport> {
     raise_descriptors(args.connections)?;
     single_thread()?.block_on(async {
         match args.part {
-            Part::Write => write(args, cues, told).await,
-            Part::All | Part::Watch => watch(args, cues, told).await,
+            WatchRole::Write => write(args, cues, told).await,
+            WatchRole::All | WatchRole::Watch => watch(args, cues, told).await,
         }
     })
 }
 
 /// For each line of input, writes each znode once, and reports when the first write was sent.
-async fn write(args: &BenchArgs, cues: &mut impl BufRead, told: &mut impl Write) -> anyhow::Result<Report> {
+async fn write(args: &BenchArgs, cues: &mut impl BufRead, told: &mut impl Write) -> anyhow::Result<BenchReport> {
     let znodes = args.loaded_znodes();
     let mut writer = args.first_route()?.open_session(args.timeout_ms).await?;
     znodes.prepare_znodes(&mut writer).await?;
@@ -52,14 +56,14 @@ async fn write(args: &BenchArgs, cues: &mut impl BufRead, told: &mut impl Write)
     }
     remove(&mut writer, &znodes.root).await?;
     writer.close().await?;
-    let mut report = Report::default();
+    let mut report = BenchReport::default();
     report.count("znodes", znodes.count);
     report.count("cycles", cycles);
     Ok(report)
 }
 
 /// For each line of input, registers all watchers, and reports when the last of their events came.
-async fn watch(args: &BenchArgs, cues: &mut impl BufRead, told: &mut impl Write) -> anyhow::Result<Report> {
+async fn watch(args: &BenchArgs, cues: &mut impl BufRead, told: &mut impl Write) -> anyhow::Result<BenchReport> {
     let znodes = args.loaded_znodes();
     let mut watchers = open_all(args).await?;
     writeln!(told, "holding {} sessions", watchers.len())?;
@@ -75,7 +79,7 @@ async fn watch(args: &BenchArgs, cues: &mut impl BufRead, told: &mut impl Write)
         cycles += 1;
     }
     close_all(watchers).await?;
-    let mut report = Report::default();
+    let mut report = BenchReport::default();
     report.count("watchers", args.connections as u64);
     report.count("cycles", cycles);
     Ok(report)

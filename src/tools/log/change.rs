@@ -9,16 +9,16 @@ use crate::wire::txn::{CreateKind, CreateTxn, LogEntry, SetAclTxn, SetDataTxn, T
 
 /// One line of the output.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) struct Change<'a> {
+pub(super) struct LoggedChange<'a> {
     pub(super) header: &'a TxnHeader,
     pub(super) op: OpCode,
     pub(super) path: Option<&'a str>,
     /// The place in a multi.
-    pub(super) part: Option<Part>,
+    pub(super) part: Option<MultiPosition>,
     pub(super) what: What<'a>,
 }
 
-impl Change<'_> {
+impl LoggedChange<'_> {
     /// The operation by the name that users know. Clients send two kinds of create, which only differ in their answers.
     pub(super) fn operation(&self) -> Cow<'static, str> {
         match self.op {
@@ -30,7 +30,7 @@ impl Change<'_> {
 
 /// A part of a multi, counted from 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Part {
+pub(super) struct MultiPosition {
     pub(super) number: usize,
     pub(super) of: usize,
 }
@@ -77,13 +77,13 @@ pub(super) struct Filter {
 
 impl Filter {
     /// Calls `each` with the changes in a txn that are shown.
-    pub(super) fn each_change<'a>(&self, entry: &'a LogEntry<'a>, each: &mut impl FnMut(&Change<'a>)) {
+    pub(super) fn each_change<'a>(&self, entry: &'a LogEntry<'a>, each: &mut impl FnMut(&LoggedChange<'a>)) {
         let header = &entry.header;
         if self.session.is_some_and(|session| session != header.session) {
             return;
         }
-        let whole = |what| Change { header, op: header.op, path: None, part: None, what };
-        let mut show = |change: Change<'a>| {
+        let whole = |what| LoggedChange { header, op: header.op, path: None, part: None, what };
+        let mut show = |change: LoggedChange<'a>| {
             if self.path.as_ref().is_none_or(|top| change.path.is_some_and(|path| is_inside(path, top))) {
                 each(&change);
             }
@@ -93,15 +93,15 @@ impl Filter {
                 Some(code) => show(whole(What::Failed(code))),
                 None => {
                     for (at, (op, txn)) in parts.iter().enumerate() {
-                        let part = Some(Part { number: at + 1, of: parts.len() });
-                        show(Change { op: *op, part, ..of_one(header, txn) });
+                        let part = Some(MultiPosition { number: at + 1, of: parts.len() });
+                        show(LoggedChange { op: *op, part, ..of_one(header, txn) });
                     }
                 }
             },
             Txn::CloseSession(paths) => {
                 for path in paths.iter().flatten() {
                     let what = What::DeletedWithSession;
-                    show(Change { header, op: OpCode::DELETE, path: Some(path), part: None, what });
+                    show(LoggedChange { header, op: OpCode::DELETE, path: Some(path), part: None, what });
                 }
                 show(whole(What::SessionClosed { ephemerals: paths.as_ref().map(Vec::len) }));
             }
@@ -110,7 +110,7 @@ impl Filter {
     }
 }
 
-fn of_one<'a>(header: &'a TxnHeader, txn: &'a Txn<'a>) -> Change<'a> {
+fn of_one<'a>(header: &'a TxnHeader, txn: &'a Txn<'a>) -> LoggedChange<'a> {
     let what = match txn {
         Txn::Create(CreateTxn { data, kind, .. }) => What::Created { kind: *kind, data: *data },
         Txn::Delete(_) => What::Deleted,
@@ -128,7 +128,7 @@ fn of_one<'a>(header: &'a TxnHeader, txn: &'a Txn<'a>) -> Change<'a> {
         Txn::Check(path, _) => Some(&**path),
         txn => txn.path(),
     };
-    Change { header, op: header.op, path, part: None, what }
+    LoggedChange { header, op: header.op, path, part: None, what }
 }
 
 /// Why a multi has failed. In a failed one all parts are errors: the code of those before the culprit is 0.

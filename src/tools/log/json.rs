@@ -7,14 +7,14 @@ use base64::prelude::BASE64_STANDARD;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::change::{Change, What};
+use super::change::{LoggedChange, What};
 use super::table::AclText;
 use crate::database::storage::read_until::LogGap;
 use crate::terminal::safe_text::json_line;
 use crate::wire::txn::CreateKind;
 
 #[derive(Default, Serialize)]
-struct Line<'a> {
+struct JsonLine<'a> {
     /// In UTC.
     time: String,
     zxid: String,
@@ -49,9 +49,9 @@ struct Line<'a> {
     error: Option<String>,
 }
 
-pub(super) fn change(change: &Change<'_>, with_data: bool) -> serde_json::Result<String> {
-    let Change { header, path, part, what, .. } = change;
-    let mut line = Line {
+pub(super) fn change(change: &LoggedChange<'_>, with_data: bool) -> serde_json::Result<String> {
+    let LoggedChange { header, path, part, what, .. } = change;
+    let mut line = JsonLine {
         time: Timestamp::from_millisecond(header.time_ms).map_or_else(|_| String::new(), |time| time.to_string()),
         zxid: header.zxid.to_string(),
         session: header.session.to_string(),
@@ -59,7 +59,7 @@ pub(super) fn change(change: &Change<'_>, with_data: bool) -> serde_json::Result
         operation: change.operation(),
         path: *path,
         multi: part.map(|part| [part.number, part.of]),
-        ..Line::default()
+        ..JsonLine::default()
     };
     match what {
         What::Created { kind, data } => {
@@ -100,7 +100,7 @@ pub(super) fn gap(gap: LogGap) -> serde_json::Result<String> {
     json_line(&Gap { missing_after: gap.after.to_string(), missing_before: gap.before.to_string() })
 }
 
-impl<'a> Line<'a> {
+impl<'a> JsonLine<'a> {
     fn set_data(&mut self, data: Option<&'a [u8]>, with_data: bool) {
         self.bytes = Some(data.map_or(0, <[u8]>::len));
         match data.filter(|_| with_data).map(|data| (data, std::str::from_utf8(data))) {
@@ -123,13 +123,13 @@ mod tests {
         let header =
             TxnHeader { session: SessionId(9), cxid: 1, zxid: Zxid(3), time_ms: 1_797_761_700_007, op: OpCode::CREATE };
         let create = What::Created { kind: CreateKind::Ttl(5), data: Some(b"\xff") };
-        let shown = Change { header: &header, op: OpCode::CREATE, path: Some("/a"), part: None, what: create };
+        let shown = LoggedChange { header: &header, op: OpCode::CREATE, path: Some("/a"), part: None, what: create };
         assert_eq!(
             change(&shown, true).expect("an object"),
             "{\"time\":\"2026-12-20T10:15:00.007Z\",\"zxid\":\"0x3\",\"session\":\"0x9\",\"cxid\":1,\"operation\":\"create\",\
              \"path\":\"/a\",\"kind\":\"ttl\",\"ttl_ms\":5,\"bytes\":1,\"data_base64\":\"/w==\"}\n"
         );
-        let delete = Change { op: OpCode::DELETE, what: What::Deleted, ..shown };
+        let delete = LoggedChange { op: OpCode::DELETE, what: What::Deleted, ..shown };
         assert!(change(&delete, true).expect("an object").ends_with("\"path\":\"/a\"}\n"));
     }
 }

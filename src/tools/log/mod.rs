@@ -12,7 +12,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 
 use self::change::Filter;
-use self::table::Table;
+use self::table::TableWriter;
 use super::moment_args::{TimeOrZxid, show_time, time_or_zxid};
 use super::source::SourceArgs;
 use crate::database::storage::log_files::follows;
@@ -50,7 +50,7 @@ pub(crate) struct LogArgs {
 
 pub(crate) fn run(args: &LogArgs) -> anyhow::Result<ExitCode> {
     let disk = args.source.open()?;
-    let mut report = Report::new(args, BufWriter::with_capacity(OUTPUT_BYTES, io::stdout().lock()));
+    let mut report = LogPrinter::new(args, BufWriter::with_capacity(OUTPUT_BYTES, io::stdout().lock()));
     let from = match args.since {
         Some(TimeOrZxid::Zxid(zxid)) => zxid,
         _ => Zxid::ZERO,
@@ -67,11 +67,11 @@ pub(crate) fn run(args: &LogArgs) -> anyhow::Result<ExitCode> {
 }
 
 /// Prints the txns that the arguments select.
-struct Report<'a, W> {
+struct LogPrinter<'a, W> {
     args: &'a LogArgs,
     filter: Filter,
     out: W,
-    table: Table,
+    table: TableWriter,
     /// The lines of the current txn.
     lines: String,
     error: Option<io::Error>,
@@ -82,11 +82,11 @@ struct Report<'a, W> {
     unnamed: u64,
 }
 
-impl<'a, W: Write> Report<'a, W> {
+impl<'a, W: Write> LogPrinter<'a, W> {
     fn new(args: &'a LogArgs, out: W) -> Self {
         let filter = Filter { path: args.path.clone(), session: args.session };
         let lines = if args.json { String::new() } else { table::HEAD.to_owned() };
-        let table = Table::new(args.data);
+        let table = TableWriter::new(args.data);
         Self { args, filter, out, table, lines, error: None, first: None, last: Zxid::ZERO, shown: 0, unnamed: 0 }
     }
 

@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter, Write};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use super::change::{Change, Part, What};
+use super::change::{LoggedChange, MultiPosition, What};
 use crate::database::storage::read_until::LogGap;
 use crate::terminal::safe_text::{Safe, ShortData};
 use crate::tools::moment_args::show_time;
@@ -16,24 +16,24 @@ use crate::wire::txn::CreateKind;
 pub(super) const HEAD: &str = "TIME                     ZXID           SESSION             OPERATION        PATH                            DETAILS\n";
 
 /// Writes lines of the table. Formatting a time takes longer than all the rest, so the last second is kept.
-pub(super) struct Table {
+pub(super) struct TableWriter {
     with_data: bool,
     zone: TimeZone,
     second: i64,
     shown_second: String,
 }
 
-impl Table {
+impl TableWriter {
     pub(super) fn new(with_data: bool) -> Self {
         Self { with_data, zone: TimeZone::system(), second: i64::MIN, shown_second: String::new() }
     }
 
-    pub(super) fn change(&mut self, change: &Change<'_>, out: &mut String) -> fmt::Result {
-        let Change { header, path, part, what, .. } = change;
+    pub(super) fn change(&mut self, change: &LoggedChange<'_>, out: &mut String) -> fmt::Result {
+        let LoggedChange { header, path, part, what, .. } = change;
         self.time(header.time_ms, out)?;
         write!(out, "  {:<13}  {:<18}  {:<15}", Padded(header.zxid), Padded(header.session), change.operation())?;
         write!(out, "  {:<30}  {}", Padded(Safe(path.unwrap_or("-"))), Details(what))?;
-        if let Some(Part { number, of }) = part {
+        if let Some(MultiPosition { number, of }) = part {
             write!(out, ", part {number} of {of} of a multi")?;
         }
         if self.with_data
@@ -113,7 +113,7 @@ struct Padded<T>(T);
 
 impl<T: Display> Display for Padded<T> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let mut counted = Counted { to: f, characters: 0 };
+        let mut counted = CountingWriter { to: f, characters: 0 };
         write!(counted, "{}", self.0)?;
         let (written, f) = (counted.characters, counted.to);
         match f.width() {
@@ -123,12 +123,12 @@ impl<T: Display> Display for Padded<T> {
     }
 }
 
-struct Counted<'a, 'f> {
+struct CountingWriter<'a, 'f> {
     to: &'a mut Formatter<'f>,
     characters: usize,
 }
 
-impl Write for Counted<'_, '_> {
+impl Write for CountingWriter<'_, '_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.characters += text.chars().count();
         self.to.write_str(text)
@@ -151,15 +151,15 @@ mod tests {
             time_ms: 1_797_761_700_007,
             op: OpCode::CREATE,
         };
-        let mut table = Table::new(true);
+        let mut table = TableWriter::new(true);
         let mut line = |op, path, part, what| {
             let mut out = String::new();
-            table.change(&Change { header: &header, op, path, part, what }, &mut out).expect("written");
+            table.change(&LoggedChange { header: &header, op, path, part, what }, &mut out).expect("written");
             assert!(out.starts_with(&show_time(header.time_ms)), "{out}");
             out.split_off(23)
         };
         let created = What::Created { kind: CreateKind::Ephemeral, data: Some(b"a\nb") };
-        let part = Some(Part { number: 2, of: 3 });
+        let part = Some(MultiPosition { number: 2, of: 3 });
         assert_eq!(
             line(OpCode::CREATE, Some("/a"), part, created),
             "  0x100000003    0x1000012340000     create           /a                              ephemeral, 3 bytes, \

@@ -7,12 +7,12 @@ use std::process::ExitCode;
 use anyhow::{Context, bail};
 use clap::Args;
 
-pub(crate) use target::{Existing, Target, TargetArgs, read_history, refuse_existing, write_to_all};
+pub(crate) use target::{Existing, RestoreTarget, TargetArgs, read_history, refuse_existing, write_to_all};
 
 use super::moment_args::{MomentArgs, show_time};
 use super::source::SourceArgs;
 use super::watched_disk::watch_disk;
-use crate::database::auth::AuthRules;
+use crate::database::auth::AuthConfig;
 use crate::database::pipeline::Database;
 use crate::database::storage::Disk;
 use crate::database::storage::read_until::{ReadDatabase, each_txn};
@@ -112,7 +112,7 @@ pub(crate) fn load_database(disk: &dyn Disk, moment: &FoundMoment) -> anyhow::Re
     } else if wrong > 0 {
         bail!("the data are damaged: {wrong} checksums in the log differ from those of the database that it leads to");
     }
-    Ok((loader.finish(std::sync::Arc::new(AuthRules::default())).0, read))
+    Ok((loader.finish(std::sync::Arc::new(AuthConfig::default())).0, read))
 }
 
 /// Fails if the log ends before `until`. There can be later txns all the same, since zxids have gaps between epochs.

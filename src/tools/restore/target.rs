@@ -16,7 +16,7 @@ use crate::database::storage::snapshot_files::list_snapshots;
 use crate::disk::{Directories, ReadOnlyDisk, VERSION_DIR};
 use crate::replication::zab::{Ensemble, EnsembleRecord};
 use crate::server::config_files::load;
-use crate::server::node::Settings;
+use crate::server::node::ServerSettings;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::progress::{Progress, Unit};
 use crate::tools::offline::{Replacement, write_new_database};
@@ -37,7 +37,7 @@ pub(crate) struct TargetArgs {
 
 /// A server that gets a database.
 #[derive(Clone, Debug)]
-pub(crate) struct Target {
+pub(crate) struct RestoreTarget {
     pub(crate) directories: Directories,
     /// The members that its configuration file names.
     pub(crate) members: Option<Ensemble>,
@@ -48,19 +48,19 @@ impl TargetArgs {
     ///
     /// # Errors
     /// If a configuration file cannot be used.
-    pub(crate) fn targets(&self) -> anyhow::Result<Vec<Target>> {
+    pub(crate) fn targets(&self) -> anyhow::Result<Vec<RestoreTarget>> {
         let configured = self.config.iter().map(|file| {
             let config = load(Some(file), &[])?;
-            let settings = Settings::from_config(&config)?;
+            let settings = ServerSettings::from_config(&config)?;
             let directories =
                 Directories { data_dir: settings.data_dir, data_log_dir: settings.data_log_dir, autocreate: true };
             let members = settings.ensemble.map(|ensemble| ensemble.rules.membership.committed().clone());
-            Ok(Target { directories, members })
+            Ok(RestoreTarget { directories, members })
         });
         let named = self.data_dir.iter().map(|dir| {
             let dir = if dir.ends_with(VERSION_DIR) { dir.parent().unwrap_or(dir) } else { dir };
             let directories = Directories { data_dir: dir.to_owned(), data_log_dir: dir.to_owned(), autocreate: true };
-            Ok(Target { directories, members: None })
+            Ok(RestoreTarget { directories, members: None })
         });
         configured.chain(named).collect()
     }
@@ -110,7 +110,7 @@ impl Existing {
 /// Writes a database into the directories of all `targets`, and returns the directories in which their old files are kept. The
 /// first server gets its new database only after all of them were written.
 pub(crate) fn write_to_all(
-    targets: &[Target],
+    targets: &[RestoreTarget],
     database: &mut Database,
     zxid: Zxid,
     history: &EnsembleRecord,
@@ -119,7 +119,7 @@ pub(crate) fn write_to_all(
     set_members(database, targets.iter().find_map(|target| target.members.as_ref()));
     let mut written = Vec::new();
     let mut progress = Progress::start("writing", Unit::Bytes, None);
-    for Target { directories, .. } in targets {
+    for RestoreTarget { directories, .. } in targets {
         let replacement = Replacement::begin(directories)?;
         let mut step = |bytes| {
             progress.add(bytes);
@@ -133,7 +133,7 @@ pub(crate) fn write_to_all(
     interrupt.check()?;
     let suffix = Zoned::now().strftime("before-%Y%m%d-%H%M%S").to_string();
     let mut kept = Vec::new();
-    for (replacement, Target { directories, .. }) in written.into_iter().zip(targets) {
+    for (replacement, RestoreTarget { directories, .. }) in written.into_iter().zip(targets) {
         let old = replacement.finish(&suffix);
         kept.extend(
             old.with_context(|| format!("put the new database in place in {}", directories.data_dir.display()))?,
@@ -154,7 +154,7 @@ fn set_members(database: &mut Database, configured: Option<&Ensemble>) {
 }
 
 /// Refuses directories with a database, unless the user has asked to replace it.
-pub(crate) fn refuse_existing(targets: &[(Target, Existing)]) -> anyhow::Result<()> {
+pub(crate) fn refuse_existing(targets: &[(RestoreTarget, Existing)]) -> anyhow::Result<()> {
     match targets.iter().find(|(_, existing)| existing.files > 0) {
         None => Ok(()),
         Some((target, existing)) => bail!(

@@ -12,11 +12,11 @@ use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use self::usage::{Counted, Subtree, Usage, usage};
+use self::usage::{RankedZnode, Subtree, SubtreeUsage, usage};
 use super::log::path;
 use super::moment_args::{MomentArgs, show_time};
 use super::source::SourceArgs;
-use crate::database::auth::AuthRules;
+use crate::database::auth::AuthConfig;
 use crate::database::pipeline::Database;
 use crate::database::storage::Disk;
 use crate::database::storage::misnamed_files::{describe, misnamed_files};
@@ -52,7 +52,7 @@ pub(crate) struct SnapshotArgs {
 
 /// The answer as JSON.
 #[derive(Serialize)]
-struct Report<'a> {
+struct SnapshotReport<'a> {
     zxid: String,
     /// When the last txn was made, in UTC; `null` if the log no longer has it.
     time: Option<String>,
@@ -62,8 +62,8 @@ struct Report<'a> {
     #[serde(flatten)]
     all: &'a Subtree,
     subtrees: &'a [Subtree],
-    most_data: &'a [Counted],
-    most_children: &'a [Counted],
+    most_data: &'a [RankedZnode],
+    most_children: &'a [RankedZnode],
     ignored_files: Vec<String>,
 }
 
@@ -94,7 +94,7 @@ pub(crate) fn run(args: &SnapshotArgs) -> anyhow::Result<ExitCode> {
     for note in &read.notes {
         print_error_line(format!("zkd: {note}"));
     }
-    let (database, history) = loader.finish(Arc::new(AuthRules::default()));
+    let (database, history) = loader.finish(Arc::new(AuthConfig::default()));
     let time_ms = match history.last().and_then(|(_, txn)| TxnHeader::decode(txn).ok()) {
         Some((_, header)) => Some(header.time_ms),
         None => time_of(&*disk, read.last_zxid),
@@ -106,7 +106,7 @@ pub(crate) fn run(args: &SnapshotArgs) -> anyhow::Result<ExitCode> {
         return print(&text(&database, read.last_zxid, time_ms, &usage));
     }
     let time = time_ms.and_then(|time_ms| Timestamp::from_millisecond(time_ms).ok());
-    print(&json_line(&Report {
+    print(&json_line(&SnapshotReport {
         zxid: read.last_zxid.to_string(),
         time: time.map(|time| time.to_string()),
         snapshot: &read.snapshot.name,
@@ -139,7 +139,7 @@ fn time_of(disk: &dyn Disk, zxid: Zxid) -> Option<i64> {
     found
 }
 
-fn text(database: &Database, zxid: Zxid, time_ms: Option<i64>, usage: &Usage) -> String {
+fn text(database: &Database, zxid: Zxid, time_ms: Option<i64>, usage: &SubtreeUsage) -> String {
     let Subtree { bytes, znodes, ephemerals, path, .. } = &usage.all;
     let time = time_ms.map_or_else(|| "a time that the log no longer tells".to_owned(), show_time);
     let mut text = format!(
@@ -161,7 +161,7 @@ fn text(database: &Database, zxid: Zxid, time_ms: Option<i64>, usage: &Usage) ->
         [("Most data in one znode", "BYTES", &usage.most_data), ("Most children", "CHILDREN", &usage.most_children)]
     {
         let head = vec![unit.to_owned(), "PATH".to_owned()];
-        let row = |znode: &Counted| vec![znode.count.to_string(), Safe(&znode.path).to_string()];
+        let row = |znode: &RankedZnode| vec![znode.count.to_string(), Safe(&znode.path).to_string()];
         let rows: Vec<_> = std::iter::once(head).chain(list.iter().map(row)).collect();
         if rows.len() > 1 {
             let _infallible = write!(text, "\n{title}\n{}", align(&rows));

@@ -21,24 +21,24 @@ pub(super) struct Subtree {
 
 /// A znode and one of its numbers.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
-pub(super) struct Counted {
+pub(super) struct RankedZnode {
     pub(super) count: u64,
     pub(super) path: String,
 }
 
 /// What takes the space below one znode.
 #[derive(Debug)]
-pub(super) struct Usage {
+pub(super) struct SubtreeUsage {
     pub(super) all: Subtree,
     /// The largest first; the same holds for the other lists.
     pub(super) subtrees: Vec<Subtree>,
-    pub(super) most_data: Vec<Counted>,
-    pub(super) most_children: Vec<Counted>,
+    pub(super) most_data: Vec<RankedZnode>,
+    pub(super) most_children: Vec<RankedZnode>,
 }
 
 /// Adds up the znodes below `top`, and lists at most `rows` of each kind. Subtrees are listed down to `depth` below `top`.
 /// Returns `None` if there is no such znode.
-pub(super) fn usage(tree: &Tree, top: &str, depth: usize, rows: usize) -> Option<Usage> {
+pub(super) fn usage(tree: &Tree, top: &str, depth: usize, rows: usize) -> Option<SubtreeUsage> {
     tree.find(top)?;
     // The root is the empty path, as in a snapshot.
     let top = if top == "/" { "" } else { top };
@@ -72,15 +72,15 @@ pub(super) fn usage(tree: &Tree, top: &str, depth: usize, rows: usize) -> Option
         let bytes = znode.data().map_or(0, <[u8]>::len) as u64;
         let children = znode.num_children().into();
         let ephemerals = u64::from(matches!(znode.owner(), ZnodeOwner::Session(_)));
-        most_data.add(Counted { count: bytes, path: path.clone() });
-        most_children.add(Counted { count: children, path: path.clone() });
+        most_data.add(RankedZnode { count: bytes, path: path.clone() });
+        most_children.add(RankedZnode { count: children, path: path.clone() });
         open.push(Subtree { bytes, znodes: 1, ephemerals, children, path });
     }
     while !open.is_empty() {
         close(&mut open);
     }
-    let with_some = |counted: Vec<Counted>| counted.into_iter().filter(|counted| counted.count > 0).collect();
-    Some(Usage {
+    let with_some = |counted: Vec<RankedZnode>| counted.into_iter().filter(|counted| counted.count > 0).collect();
+    Some(SubtreeUsage {
         all: all?,
         subtrees: subtrees.sorted(),
         most_data: with_some(most_data.sorted()),

@@ -9,7 +9,7 @@ use super::acl_text::entry_text;
 use super::connect::explain;
 use super::export::{hides_hashes, is_open};
 use super::format::Counters;
-use super::identities::{IMPORT_USER, Identities};
+use super::identities::{IMPORT_USER, SessionIdentities};
 use super::import_file::ImportFile;
 use super::live_znode::{AskedZnode, LiveZnode, ReadAhead, exists};
 use super::path_below;
@@ -54,11 +54,11 @@ pub(super) struct Counts {
 }
 
 /// The place where an import writes.
-pub(super) struct Target<'a> {
+pub(super) struct ImportTarget<'a> {
     pub(super) client: &'a Client,
     /// The znode that the file calls `/`.
     pub(super) root: &'a str,
-    pub(super) identities: &'a Identities,
+    pub(super) identities: &'a SessionIdentities,
 }
 
 /// Compares all znodes and fills `survey.steps`. `report` gets each difference with the path on the server.
@@ -68,17 +68,17 @@ pub(super) struct Target<'a> {
 pub(super) fn compare(
     file: &mut ImportFile,
     survey: &mut Survey,
-    target: &Target<'_>,
+    target: &ImportTarget<'_>,
     on_conflict: OnConflict,
     (progress, interrupt): (&mut Progress, &Interrupt),
     report: &mut dyn FnMut(&str, &Difference) -> anyhow::Result<()>,
 ) -> anyhow::Result<Counts> {
-    let Target { client, root, identities } = target;
+    let ImportTarget { client, root, identities } = target;
     // If the whole subtree is new, there is nothing to read.
     let root_exists = exists(client, root)?;
     survey.steps.iter_mut().for_each(Steps::reset);
     let mut comparison =
-        Comparison { target, steps: &mut survey.steps, on_conflict, report, counts: Counts::default() };
+        ImportComparison { target, steps: &mut survey.steps, on_conflict, report, counts: Counts::default() };
     let mut read_ahead = ReadAhead::new();
     let mut asked: VecDeque<Compared> = VecDeque::new();
     file.each_znode(identities, |line, znode| {
@@ -117,15 +117,15 @@ struct Compared {
     asked: AskedZnode,
 }
 
-struct Comparison<'a> {
-    target: &'a Target<'a>,
+struct ImportComparison<'a> {
+    target: &'a ImportTarget<'a>,
     steps: &'a mut [Steps],
     on_conflict: OnConflict,
     report: &'a mut dyn FnMut(&str, &Difference) -> anyhow::Result<()>,
     counts: Counts,
 }
 
-impl Comparison<'_> {
+impl ImportComparison<'_> {
     /// Waits for the server's znode. Returns how many bytes its data has.
     fn finish(&mut self, compared: Compared) -> anyhow::Result<usize> {
         let Compared { line, data, acl, counters, asked } = compared;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 
-use super::identities::Identities;
+use super::identities::SessionIdentities;
 use crate::client::{Client, ClientError, ConnectString, KeeperState, SessionState};
 use crate::terminal::interrupt::Interrupt;
 use crate::tools::client_args::ClientArgs;
@@ -25,7 +25,7 @@ const INTERRUPT_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) fn connect(
     servers: &ConnectString,
     args: &ClientArgs,
-    identities: &Identities,
+    identities: &SessionIdentities,
     interrupt: &Interrupt,
 ) -> anyhow::Result<Client> {
     let (sender, events) = channel();

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
-use super::compare::Target;
+use super::compare::ImportTarget;
 use super::connect::{explain, is_connection_lost};
 use super::format::{Counters, Lifetime};
 use super::import_file::ImportFile;
@@ -35,7 +35,7 @@ pub(super) struct RaisedCounters {
 pub(super) fn raise_counters(
     file: &mut ImportFile,
     survey: &Survey,
-    target: &Target<'_>,
+    target: &ImportTarget<'_>,
     interrupt: &Interrupt,
     result: &mut RaisedCounters,
 ) -> anyhow::Result<()> {

@@ -11,7 +11,7 @@ use jiff::Timestamp;
 
 use super::connect::{connect, explain};
 use super::database_tree;
-use super::format::{self, Counters, FORMAT, Header, Lifetime, Znode};
+use super::format::{self, Counters, ExportedZnode, FORMAT, Header, Lifetime};
 use super::identities::AuthArgs;
 use super::live_znode::{AskedZnode, LiveZnode};
 use super::server_kind::ServerKind;
@@ -110,7 +110,7 @@ fn export_database(args: &ExportArgs, interrupt: Interrupt) -> anyhow::Result<()
         bail!("{} does not exist in {} at this moment", args.path, args.source);
     };
     let mut output =
-        Output::start(args, Some(format!("{:#x}", zxid.0)), Some(root.num_descendants() as u64 + 1), interrupt)?;
+        ExportFile::start(args, Some(format!("{:#x}", zxid.0)), Some(root.num_descendants() as u64 + 1), interrupt)?;
     let mut write = |path: &str, znode: ZnodeRef<'_>| {
         let lifetime = lifetime(database_tree::owner(znode));
         let acl = znode.acl();
@@ -142,7 +142,7 @@ fn export_server(args: &ExportArgs, client: &Client, interrupt: Interrupt) -> an
         bail!("{}", hidden_acl(&args.path));
     }
     let num_children = root.stat.num_children;
-    let mut output = Output::start(args, None, None, interrupt)?;
+    let mut output = ExportFile::start(args, None, None, interrupt)?;
     output.write_live(&args.path, root, kind)?;
     let mut tree = ServerTree::below(client, kind, &args.path, num_children).with_owners();
     let mut unreadable = 0u64;
@@ -182,7 +182,7 @@ fn hidden_acl(path: &str) -> String {
 }
 
 /// The file that is written.
-struct Output<'a> {
+struct ExportFile<'a> {
     args: &'a ExportArgs,
     out: BufWriter<io::StdoutLock<'static>>,
     progress: Progress,
@@ -193,7 +193,7 @@ struct Output<'a> {
     lacks_owners: bool,
 }
 
-impl<'a> Output<'a> {
+impl<'a> ExportFile<'a> {
     fn start(
         args: &'a ExportArgs,
         zxid: Option<String>,
@@ -243,7 +243,7 @@ impl<'a> Output<'a> {
         };
         self.written += 1;
         let data = data.map(Cow::Borrowed);
-        Ok(Znode { path: Cow::Borrowed(path), data, acl, lifetime, counters }.write(&mut self.out)?)
+        Ok(ExportedZnode { path: Cow::Borrowed(path), data, acl, lifetime, counters }.write(&mut self.out)?)
     }
 
     fn finish(mut self) -> anyhow::Result<()> {

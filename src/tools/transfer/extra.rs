@@ -2,7 +2,7 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use super::compare::Target;
+use super::compare::ImportTarget;
 use super::connect::explain;
 use super::server_kind::ServerKind;
 use super::server_tree::ServerTree;
@@ -19,8 +19,12 @@ const DELETIONS_IN_FLIGHT: usize = 1000;
 ///
 /// # Errors
 /// If the server cannot be read, or the user stops the command.
-pub(super) fn find_extra(target: &Target<'_>, survey: &Survey, interrupt: &Interrupt) -> anyhow::Result<Vec<String>> {
-    let Target { client, root, .. } = target;
+pub(super) fn find_extra(
+    target: &ImportTarget<'_>,
+    survey: &Survey,
+    interrupt: &Interrupt,
+) -> anyhow::Result<Vec<String>> {
+    let ImportTarget { client, root, .. } = target;
     let root_stat = client.exists(root, Watch::No).wait().map_err(|error| explain(client, error))?;
     let Some(root_stat) = root_stat else { return Ok(Vec::new()) };
     let (mut extra, mut kept) = (Vec::new(), HashSet::new());

@@ -52,7 +52,7 @@ pub(super) struct Header {
 /// The last line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct End {
+struct ExportTrailer {
     end_of_export: bool,
     #[serde(default)]
     znodes: u64,
@@ -96,7 +96,7 @@ impl Counters {
 
 /// A znode in a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Znode<'a> {
+pub(super) struct ExportedZnode<'a> {
     /// Its path below the exported znode, which is itself `/`.
     pub(super) path: Cow<'a, str>,
     /// `None` is null.
@@ -109,9 +109,9 @@ pub(super) struct Znode<'a> {
 
 /// What a line contains.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Line<'a> {
+pub(super) enum ExportLine<'a> {
     Header(Header),
-    Znode(Znode<'a>),
+    Znode(ExportedZnode<'a>),
     End,
 }
 
@@ -189,10 +189,10 @@ impl Header {
 /// # Errors
 /// Those of `out`.
 pub(super) fn write_end(znodes: u64, out: &mut impl Write) -> io::Result<()> {
-    write_line(&End { end_of_export: true, znodes }, out)
+    write_line(&ExportTrailer { end_of_export: true, znodes }, out)
 }
 
-impl Znode<'_> {
+impl ExportedZnode<'_> {
     /// Writes the line.
     ///
     /// # Errors
@@ -226,7 +226,7 @@ fn readable_text(data: &[u8]) -> Option<&str> {
     text.chars().all(is_readable).then_some(text)
 }
 
-impl<'a> Line<'a> {
+impl<'a> ExportLine<'a> {
     /// Reads a line that is not blank.
     ///
     /// # Errors
@@ -257,7 +257,7 @@ impl<'a> Line<'a> {
             _ => return Err(LineError::TwoLifetimes),
         };
         let counters = Counters { version: fields.version, next_sequence: fields.next_sequence };
-        Ok(Self::Znode(Znode { path: fields.path, data, acl, lifetime, counters }))
+        Ok(Self::Znode(ExportedZnode { path: fields.path, data, acl, lifetime, counters }))
     }
 
     /// `None` if the line is neither the first nor the last one of an export.
@@ -266,7 +266,7 @@ impl<'a> Line<'a> {
             let is_known = header.format <= FORMAT;
             return Some(if is_known { Ok(Self::Header(header)) } else { Err(LineError::NewerFormat(header.format)) });
         }
-        serde_json::from_slice::<End>(line).is_ok().then_some(Ok(Self::End))
+        serde_json::from_slice::<ExportTrailer>(line).is_ok().then_some(Ok(Self::End))
     }
 }
 
@@ -285,14 +285,14 @@ fn decode_base64(text: &str) -> Result<Vec<u8>, base64::DecodeError> {
 mod tests {
     use super::*;
 
-    fn written(znode: &Znode<'_>) -> String {
+    fn written(znode: &ExportedZnode<'_>) -> String {
         let mut line = Vec::new();
         znode.write(&mut line).expect("memory");
         String::from_utf8(line).expect("text")
     }
 
-    fn znode(path: &'static str, data: Option<&'static [u8]>) -> Znode<'static> {
-        Znode {
+    fn znode(path: &'static str, data: Option<&'static [u8]>) -> ExportedZnode<'static> {
+        ExportedZnode {
             path: path.into(),
             data: data.map(Cow::Borrowed),
             acl: None,
@@ -302,7 +302,7 @@ mod tests {
     }
 
     fn refusal(line: &str) -> String {
-        Line::parse(line.as_bytes()).expect_err(line).to_string()
+        ExportLine::parse(line.as_bytes()).expect_err(line).to_string()
     }
 
     #[test]
@@ -315,19 +315,19 @@ mod tests {
             (Some(b"\x1b[2J"), r#"{"path":"/a","data_base64":"G1sySg=="}"#),
         ] {
             assert_eq!(written(&znode("/a", data)), format!("{line}\n"));
-            assert_eq!(Line::parse(line.as_bytes()).expect(line), Line::Znode(znode("/a", data)));
+            assert_eq!(ExportLine::parse(line.as_bytes()).expect(line), ExportLine::Znode(znode("/a", data)));
         }
     }
 
     #[test]
     fn people_may_write_fields_in_any_order_and_acls_as_one_text() {
         let line = r#" { "ttl_ms": 5, "acl": "world:anyone:r, ip:10.0.0.1:cdrwa", "data": null, "path": "/a" } "#;
-        let Line::Znode(read) = Line::parse(line.as_bytes()).expect("valid") else { panic!("a znode") };
+        let ExportLine::Znode(read) = ExportLine::parse(line.as_bytes()).expect("valid") else { panic!("a znode") };
         assert_eq!((read.data, read.lifetime), (None, Lifetime::TtlMs(5)));
         let acl: Vec<_> = read.acl.expect("a list").iter().map(acl_text::entry_text).collect();
         assert_eq!(acl, ["world:anyone:r", "ip:10.0.0.1:cdrwa"]);
-        let unpadded = Line::parse(br#"{"path":"/a","data_base64":"/wA"}"#).expect("valid");
-        assert_eq!(unpadded, Line::Znode(znode("/a", Some(b"\xff\x00"))));
+        let unpadded = ExportLine::parse(br#"{"path":"/a","data_base64":"/wA"}"#).expect("valid");
+        assert_eq!(unpadded, ExportLine::Znode(znode("/a", Some(b"\xff\x00"))));
     }
 
     #[test]
@@ -372,12 +372,12 @@ mod tests {
         header.write(&mut lines).expect("memory");
         write_end(7, &mut lines).expect("memory");
         let lines: Vec<_> = lines.split(|byte| *byte == b'\n').collect();
-        assert_eq!(Line::parse(lines[0]).expect("valid"), Line::Header(header));
-        assert_eq!(Line::parse(lines[1]).expect("valid"), Line::End);
+        assert_eq!(ExportLine::parse(lines[0]).expect("valid"), ExportLine::Header(header));
+        assert_eq!(ExportLine::parse(lines[1]).expect("valid"), ExportLine::End);
         // A znode whose data looks like one of them is still a znode.
         for text in ["zkd_export_format", "end_of_export", r#"{"end_of_export":true}"#] {
-            let odd = Znode { data: Some(Cow::Borrowed(text.as_bytes())), ..znode("/a", None) };
-            assert_eq!(Line::parse(written(&odd).as_bytes()).expect(text), Line::Znode(odd));
+            let odd = ExportedZnode { data: Some(Cow::Borrowed(text.as_bytes())), ..znode("/a", None) };
+            assert_eq!(ExportLine::parse(written(&odd).as_bytes()).expect(text), ExportLine::Znode(odd));
         }
     }
 
@@ -388,7 +388,7 @@ mod tests {
             let znode = random_znode(&mut random);
             let line = written(&znode);
             assert_eq!(line.matches('\n').count(), 1, "{line}");
-            assert_eq!(Line::parse(line.as_bytes()).expect(&line), Line::Znode(znode), "{line}");
+            assert_eq!(ExportLine::parse(line.as_bytes()).expect(&line), ExportLine::Znode(znode), "{line}");
         }
     }
 
@@ -397,7 +397,7 @@ mod tests {
         (0..length).map(|_| if random.bool() { random.char('\0'..='\u{7f}') } else { random.char(..) }).collect()
     }
 
-    fn random_znode(random: &mut fastrand::Rng) -> Znode<'static> {
+    fn random_znode(random: &mut fastrand::Rng) -> ExportedZnode<'static> {
         let bytes: Vec<u8> = (0..random.usize(..9)).map(|_| random.u8(..)).collect();
         let data = [None, Some(bytes), Some(random_text(random).into_bytes())];
         let entries = (0..random.usize(..4)).map(|_| Acl {
@@ -408,7 +408,7 @@ mod tests {
         let acl: Vec<_> = entries.collect();
         let ttl_ms = random.i64(1..=TTL_MAX_MS);
         let lifetimes = [Lifetime::Persistent, Lifetime::Container, Lifetime::TtlMs(ttl_ms), Lifetime::Ephemeral];
-        Znode {
+        ExportedZnode {
             path: Cow::Owned(format!("/{}", random_text(random))),
             data: random.choice(data).expect("three").map(Cow::Owned),
             acl: (!acl.is_empty()).then_some(acl),

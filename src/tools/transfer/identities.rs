@@ -32,10 +32,10 @@ pub(super) struct AuthArgs {
 
 /// The identities of a session.
 #[derive(Debug, Default)]
-pub(super) struct Identities(Vec<Identity>);
+pub(super) struct SessionIdentities(Vec<SessionIdentity>);
 
 #[derive(Debug)]
-struct Identity {
+struct SessionIdentity {
     scheme: String,
     data: String,
 }
@@ -43,7 +43,7 @@ struct Identity {
 impl AuthArgs {
     /// # Errors
     /// If the file cannot be read, or an identity does not have the right form.
-    pub(super) fn identities(&self) -> anyhow::Result<Identities> {
+    pub(super) fn identities(&self) -> anyhow::Result<SessionIdentities> {
         let mut lines = env::var(VARIABLE).unwrap_or_default();
         if let Some(file) = &self.auth_file {
             lines.push('\n');
@@ -52,19 +52,19 @@ impl AuthArgs {
         let lines = lines.lines().map(str::trim).filter(|line| !line.is_empty());
         let identities = lines.chain(self.auth.iter().map(String::as_str)).map(|text| match text.split_once(':') {
             Some((scheme, data)) if !scheme.is_empty() => {
-                Ok(Identity { scheme: scheme.to_owned(), data: data.to_owned() })
+                Ok(SessionIdentity { scheme: scheme.to_owned(), data: data.to_owned() })
             }
             // The text may be a password, so it is not shown.
             _ => bail!("an identity does not have the form SCHEME:DATA, for example digest:bob:secret"),
         });
-        Ok(Identities(identities.collect::<Result<_, _>>()?))
+        Ok(SessionIdentities(identities.collect::<Result<_, _>>()?))
     }
 }
 
-impl Identities {
+impl SessionIdentities {
     /// Adds all identities to a session.
     pub(super) fn authenticate(&self, client: &Client) {
-        for Identity { scheme, data } in &self.0 {
+        for SessionIdentity { scheme, data } in &self.0 {
             client.authenticate(scheme, Some(data.as_bytes()));
         }
     }
@@ -123,7 +123,7 @@ mod tests {
         parse_list(text.split(',')).expect(text)
     }
 
-    fn bob() -> Identities {
+    fn bob() -> SessionIdentities {
         AuthArgs { auth: vec!["digest:bob:secret".to_owned()], auth_file: None }.identities().expect("valid")
     }
 
@@ -134,7 +134,7 @@ mod tests {
         assert!(bob().have(both, None) && bob().have(both, Some(&acl("world:anyone:cr"))));
         assert!(bob().have(both, Some(&acl(&format!("world:anyone:r,digest:{id}:c")))));
         assert!(!bob().have(both, Some(&acl(&format!("digest:{id}:c,digest:ann:x:r")))));
-        assert!(!Identities::default().have(both, Some(&acl(&format!("digest:{id}:cdrwa")))));
+        assert!(!SessionIdentities::default().have(both, Some(&acl(&format!("digest:{id}:cdrwa")))));
         assert!(!bob().have(both, Some(&acl("sasl:bob:cdrwa"))), "the server has to decide");
     }
 
@@ -143,8 +143,8 @@ mod tests {
         let replaced = bob().replace_auth_entries(acl("world:anyone:r,auth::cdrwa")).expect("there is one");
         let replaced: Vec<_> = replaced.iter().map(entry_text).collect();
         assert_eq!(replaced, ["world:anyone:r".to_owned(), format!("digest:{}:cdrwa", digest_id(b"bob:secret"))]);
-        assert_eq!(Identities::default().replace_auth_entries(acl("auth::r")), None);
-        assert!(Identities::default().replace_auth_entries(acl("ip:::1:r")).is_some());
+        assert_eq!(SessionIdentities::default().replace_auth_entries(acl("auth::r")), None);
+        assert!(SessionIdentities::default().replace_auth_entries(acl("ip:::1:r")).is_some());
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::{Context, bail};
 use clap::Args;
 
-use super::compare::{Counts, Difference, OnConflict, Target, compare};
+use super::compare::{Counts, Difference, ImportTarget, OnConflict, compare};
 use super::connect::{connect, explain, is_connection_lost, server_names};
 use super::export::{is_closed_pipe, znode_path};
 use super::extra::{delete_extra, find_extra};
@@ -99,7 +99,7 @@ fn import(args: &ImportArgs) -> anyhow::Result<ExitCode> {
     };
     znode_path(&root).map_err(anyhow::Error::msg).with_context(|| place(file.name(), 1))?;
     let client = connect(&args.server, &args.client, &identities, &interrupt)?;
-    let target = Target { client: &client, root: &root, identities: &identities };
+    let target = ImportTarget { client: &client, root: &root, identities: &identities };
     let outcome = Import { args, file, survey, target, interrupt }.run();
     client.close();
     outcome
@@ -109,7 +109,7 @@ struct Import<'a> {
     args: &'a ImportArgs,
     file: ImportFile,
     survey: Survey,
-    target: Target<'a>,
+    target: ImportTarget<'a>,
     interrupt: Interrupt,
 }
 
@@ -251,7 +251,7 @@ impl Import<'_> {
 
     /// Checks that the server has all parents that the file does not have.
     fn prepare_parents(&self) -> anyhow::Result<()> {
-        let Target { client, root, .. } = self.target;
+        let ImportTarget { client, root, .. } = self.target;
         let has_root = self.survey.contains("/");
         let lowest = if has_root { split(root).map_or("/", |(parent, _)| parent) } else { root };
         // The root of a chroot has no parent that this client can see.

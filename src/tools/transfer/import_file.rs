@@ -11,8 +11,8 @@ use std::time::SystemTime;
 
 use anyhow::{Context, bail};
 
-use super::format::{Line, Znode};
-use super::identities::Identities;
+use super::format::{ExportLine, ExportedZnode};
+use super::identities::SessionIdentities;
 use crate::client::validate;
 use crate::terminal::interrupt::Interrupt;
 
@@ -93,13 +93,13 @@ impl ImportFile {
     /// As [`Self::each_line`], and the first line that is wrong.
     pub(super) fn each_znode(
         &mut self,
-        identities: &Identities,
-        mut each: impl FnMut(usize, Znode<'_>) -> anyhow::Result<()>,
+        identities: &SessionIdentities,
+        mut each: impl FnMut(usize, ExportedZnode<'_>) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let name = self.name.clone();
-        self.each_line(|number, line| match Line::parse(line).with_context(|| place(&name, number))? {
-            Line::Znode(znode) => each(number, checked(znode, identities).with_context(|| place(&name, number))?),
-            Line::Header(_) | Line::End => Ok(()),
+        self.each_line(|number, line| match ExportLine::parse(line).with_context(|| place(&name, number))? {
+            ExportLine::Znode(znode) => each(number, checked(znode, identities).with_context(|| place(&name, number))?),
+            ExportLine::Header(_) | ExportLine::End => Ok(()),
         })
     }
 }
@@ -110,7 +110,10 @@ pub(super) fn place(file: &str, line: usize) -> String {
 }
 
 /// Checks what the format allows and servers do not, and replaces `auth` entries.
-pub(super) fn checked<'a>(mut znode: Znode<'a>, identities: &Identities) -> anyhow::Result<Znode<'a>> {
+pub(super) fn checked<'a>(
+    mut znode: ExportedZnode<'a>,
+    identities: &SessionIdentities,
+) -> anyhow::Result<ExportedZnode<'a>> {
     validate(&znode.path)?;
     if let Some(acl) = znode.acl.take() {
         znode.acl = identities.replace_auth_entries(acl);

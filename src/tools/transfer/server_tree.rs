@@ -21,15 +21,15 @@ const LIST_AHEAD_MAX: i32 = 10_000;
 pub(super) struct ServerTree<'a> {
     client: &'a Client,
     /// The last one is read now, and those before it later.
-    families: Vec<Family>,
+    families: Vec<ChildList>,
     read_ahead: ReadAhead,
     ask_znode: AskZnode,
-    /// The number of znodes in all [`Family::asked`].
+    /// The number of znodes in all [`ChildList::asked`].
     asked: usize,
 }
 
 /// The children of a znode.
-struct Family {
+struct ChildList {
     parent: String,
     count: i32,
     /// Those of the server itself, which are left out.
@@ -38,7 +38,7 @@ struct Family {
     /// Those that were asked for, in order.
     asked: VecDeque<AskedZnode>,
     /// The children of those that were read and have some.
-    below: Vec<Family>,
+    below: Vec<ChildList>,
 }
 
 enum Names {
@@ -51,7 +51,7 @@ enum Names {
 impl<'a> ServerTree<'a> {
     /// Begins with the children of `root`, except for the znodes of the server itself.
     pub(super) fn below(client: &'a Client, kind: ServerKind, root: &str, num_children: i32) -> Self {
-        let mut family = Family::new(root.to_owned(), num_children);
+        let mut family = ChildList::new(root.to_owned(), num_children);
         if root == "/" && client.server_path(SYSTEM_PATH) == SYSTEM_PATH {
             family.system_names = kind.system_names();
         }
@@ -92,7 +92,7 @@ impl<'a> ServerTree<'a> {
                 }
                 self.read_ahead.learn(znode.data.as_ref().map_or(0, Vec::len));
                 if znode.stat.num_children > 0 {
-                    family.below.push(Family::new(path.clone(), znode.stat.num_children));
+                    family.below.push(ChildList::new(path.clone(), znode.stat.num_children));
                 }
             }
             return Ok(Some((path, znode)));
@@ -125,7 +125,7 @@ impl<'a> ServerTree<'a> {
     }
 }
 
-impl Family {
+impl ChildList {
     const fn new(parent: String, count: i32) -> Self {
         Self { parent, count, system_names: &[], names: Names::Unknown, asked: VecDeque::new(), below: Vec::new() }
     }

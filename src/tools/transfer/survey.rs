@@ -6,8 +6,8 @@ use std::hash::{BuildHasher, RandomState};
 use anyhow::{Context, bail};
 use aws_lc_rs::digest::{self, SHA256};
 
-use super::format::{Counters, Header, Line};
-use super::identities::Identities;
+use super::format::{Counters, ExportLine, Header};
+use super::identities::SessionIdentities;
 use super::import_file::{ImportFile, checked, place};
 use crate::terminal::interrupt::Interrupt;
 use crate::wire::path::split;
@@ -65,7 +65,11 @@ impl Survey {
     ///
     /// # Errors
     /// The first line that is wrong, or that the end is missing.
-    pub(super) fn read(file: &mut ImportFile, identities: &Identities, interrupt: &Interrupt) -> anyhow::Result<Self> {
+    pub(super) fn read(
+        file: &mut ImportFile,
+        identities: &SessionIdentities,
+        interrupt: &Interrupt,
+    ) -> anyhow::Result<Self> {
         let mut survey = Self {
             header: None,
             znodes: 0,
@@ -105,14 +109,14 @@ impl Survey {
     }
 
     /// Returns whether this is the end of an export.
-    fn read_line(&mut self, number: usize, line: &[u8], identities: &Identities) -> anyhow::Result<bool> {
-        match Line::parse(line)? {
-            Line::Header(_) if self.header.is_some() || self.znodes > 0 => {
+    fn read_line(&mut self, number: usize, line: &[u8], identities: &SessionIdentities) -> anyhow::Result<bool> {
+        match ExportLine::parse(line)? {
+            ExportLine::Header(_) if self.header.is_some() || self.znodes > 0 => {
                 bail!("another export begins here; import one file after the other")
             }
-            Line::Header(header) => self.header = Some(header),
-            Line::End => return Ok(true),
-            Line::Znode(znode) => {
+            ExportLine::Header(header) => self.header = Some(header),
+            ExportLine::End => return Ok(true),
+            ExportLine::Znode(znode) => {
                 let znode = checked(znode, identities)?;
                 let needed = Perms::READ | Perms::CREATE | znode.counters.needed_perms();
                 self.has_strict_acls |= !identities.have(needed, znode.acl.as_deref());

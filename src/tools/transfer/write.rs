@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
-use super::compare::Target;
+use super::compare::ImportTarget;
 use super::connect::explain;
 use super::counters::{RaisedCounters, raise_counters};
-use super::format::{Lifetime, Znode};
+use super::format::{ExportedZnode, Lifetime};
 use super::identities::digest_entry;
 use super::import_file::ImportFile;
 use super::path_below;
@@ -42,17 +42,17 @@ pub(super) struct Written {
 pub(super) fn write(
     file: &mut ImportFile,
     survey: &Survey,
-    target: &Target<'_>,
+    target: &ImportTarget<'_>,
     import_id: &str,
     (mut progress, interrupt): (Progress, &Interrupt),
 ) -> (Written, anyhow::Result<()>) {
     let mut written = Written::default();
-    let mut writer = Writer { client: target.client, batch: Batch::default(), in_flight: VecDeque::new() };
+    let mut writer = Writer { client: target.client, batch: ImportBatch::default(), in_flight: VecDeque::new() };
     let mut sent = file.each_znode(target.identities, |line, znode| {
         let steps = survey.steps[line];
         if steps.has(Steps::CREATE) || steps.has(Steps::SET_DATA) {
             interrupt.check()?;
-            let change = Change::new(path_below(target.root, &znode.path), znode, steps, import_id);
+            let change = ImportChange::new(path_below(target.root, &znode.path), znode, steps, import_id);
             let done = writer.push(change)?;
             progress.add(done);
             written.znodes += done;
@@ -81,7 +81,7 @@ pub(super) fn write(
 }
 
 /// Sets the ACLs that had to wait. This takes seconds, so it is not interrupted.
-fn set_acls(file: &mut ImportFile, survey: &Survey, target: &Target<'_>, done: &mut u64) -> anyhow::Result<()> {
+fn set_acls(file: &mut ImportFile, survey: &Survey, target: &ImportTarget<'_>, done: &mut u64) -> anyhow::Result<()> {
     if !survey.steps.iter().any(|steps| steps.has(Steps::SET_ACL)) {
         return Ok(());
     }
@@ -109,7 +109,7 @@ fn set_acls(file: &mut ImportFile, survey: &Survey, target: &Target<'_>, done: &
 }
 
 /// A znode to create or to change.
-struct Change {
+struct ImportChange {
     path: String,
     data: Option<Vec<u8>>,
     /// Encoded. `None` is the open ACL.
@@ -118,8 +118,8 @@ struct Change {
     create: Option<CreateMode>,
 }
 
-impl Change {
-    fn new(path: String, znode: Znode<'_>, steps: Steps, import_id: &str) -> Self {
+impl ImportChange {
+    fn new(path: String, znode: ExportedZnode<'_>, steps: Steps, import_id: &str) -> Self {
         let create = steps.has(Steps::CREATE).then_some(match znode.lifetime {
             Lifetime::Persistent | Lifetime::Ephemeral => CreateMode::Persistent,
             Lifetime::Container => CreateMode::Container,
@@ -153,8 +153,8 @@ impl Change {
 
 /// Changes for one transaction.
 #[derive(Default)]
-struct Batch {
-    changes: Vec<Change>,
+struct ImportBatch {
+    changes: Vec<ImportChange>,
     bytes: usize,
 }
 
@@ -187,13 +187,13 @@ impl SentBatch {
 /// Sends transactions without waiting for each.
 struct Writer<'a> {
     client: &'a Client,
-    batch: Batch,
+    batch: ImportBatch,
     in_flight: VecDeque<SentBatch>,
 }
 
 impl Writer<'_> {
     /// Adds a change. Returns how many znodes were written meanwhile.
-    fn push(&mut self, change: Change) -> anyhow::Result<u64> {
+    fn push(&mut self, change: ImportChange) -> anyhow::Result<u64> {
         let bytes = change.bytes();
         if self.batch.changes.len() >= BATCH_ZNODES || self.batch.bytes + bytes > BATCH_BYTES {
             self.send();
@@ -207,9 +207,9 @@ impl Writer<'_> {
     }
 
     fn send(&mut self) {
-        let Batch { changes, bytes } = std::mem::take(&mut self.batch);
+        let ImportBatch { changes, bytes } = std::mem::take(&mut self.batch);
         if let Some(first) = changes.first() {
-            let ops: Vec<_> = changes.iter().map(Change::op).collect();
+            let ops: Vec<_> = changes.iter().map(ImportChange::op).collect();
             let answer = self.client.multi(&ops);
             let (count, first) = (changes.len() as u64, first.path.clone());
             self.in_flight.push_back(SentBatch { answer, count, bytes, first });

@@ -40,7 +40,7 @@ pub struct Acceptor {
 
 /// A login that has succeeded.
 #[derive(Debug)]
-pub struct Accepted {
+pub struct AcceptedLogin {
     /// Who has logged in.
     pub client: Principal,
     /// The token for the client, if it wants a proof that this is the service.
@@ -67,7 +67,7 @@ impl Acceptor {
         wall_ms: i64,
         seed: [u8; 32],
         replays: &ReplayCache,
-    ) -> Result<Accepted, KerberosError> {
+    ) -> Result<AcceptedLogin, KerberosError> {
         let (id, message) = token::unframe(token)?;
         if id != token::AP_REQ {
             return Err(KerberosError::Syntax("first token"));
@@ -115,7 +115,7 @@ impl Acceptor {
                 ..context
             };
         }
-        Ok(Accepted { client, reply, context })
+        Ok(AcceptedLogin { client, reply, context })
     }
 
     /// Decrypts the ticket with a key of the keytab.

@@ -74,9 +74,9 @@ impl CredentialCache {
 }
 
 /// `None`: it is damaged. `Some(None)`: zkd does not support it.
-type Parsed<T> = Option<Option<T>>;
+type CacheField<T> = Option<Option<T>>;
 
-fn ticket(input: &mut Bytes<'_>) -> Parsed<ServiceTicket> {
+fn ticket(input: &mut Bytes<'_>) -> CacheField<ServiceTicket> {
     let (client, service) = (name(input)?, name(input)?);
     let key_type = i32::from(input.u16()?);
     let key = data(input)?;
@@ -102,7 +102,7 @@ fn ticket(input: &mut Bytes<'_>) -> Parsed<ServiceTicket> {
     Some(Some(ServiceTicket { client, service, starts_ms, expires_ms, renewable_until_ms, session_key, ticket }))
 }
 
-fn name(input: &mut Bytes<'_>) -> Parsed<Principal> {
+fn name(input: &mut Bytes<'_>) -> CacheField<Principal> {
     let _name_type = input.u32()?;
     let count = input.u32()?;
     let realm = data(input)?;

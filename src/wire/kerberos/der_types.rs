@@ -37,9 +37,9 @@ pub(super) struct Octets(pub(super) Vec<u8>);
 
 /// `KerberosString`: a `GeneralString` of any bytes. Most programs write UTF-8.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Text(pub(super) Vec<u8>);
+pub(super) struct KerberosString(pub(super) Vec<u8>);
 
-impl From<&str> for Text {
+impl From<&str> for KerberosString {
     fn from(text: &str) -> Self {
         Self(text.into())
     }
@@ -84,7 +84,7 @@ macro_rules! byte_string {
 }
 
 byte_string!(Octets, Tag::OctetString);
-byte_string!(Text, Tag::GeneralString);
+byte_string!(KerberosString, Tag::GeneralString);
 byte_string!(GssToken, Tag::Application { constructed: true, number: TagNumber(0) });
 
 impl FixedTag for Flags {

@@ -80,7 +80,7 @@ impl From<KerberosError> for KdcError {
 
 /// What to do after an answer of the KDC.
 #[derive(Debug)]
-pub enum LoginStep {
+pub enum KdcStep {
     /// Send this request, which proves that the client knows its key.
     Send(Vec<u8>),
     /// The login has succeeded. The ticket is for the ticket-granting service.
@@ -89,7 +89,7 @@ pub enum LoginStep {
 
 /// A login with the keys of a keytab.
 #[derive(Debug)]
-pub struct Login {
+pub struct KeytabLogin {
     client: Principal,
     keys: Vec<EncryptionKey>,
     body: KdcRequestBody,
@@ -117,7 +117,7 @@ struct KnownType {
     parameters: Option<Any>,
 }
 
-impl Login {
+impl KeytabLogin {
     /// Makes the first request. `keys` are those of the client, `wall_ms` is the time in milliseconds since the Unix epoch, and
     /// `seed` is random.
     ///
@@ -162,12 +162,12 @@ impl Login {
     ///
     /// # Errors
     /// See [`KdcError`].
-    pub fn on_answer(&mut self, answer: &[u8]) -> Result<LoginStep, KdcError> {
+    pub fn on_answer(&mut self, answer: &[u8]) -> Result<KdcStep, KdcError> {
         let reply = match answer_or_error::<AsRep>(answer)? {
             Ok(Application(reply)) => reply,
             Err(error) if error.code == PREAUTH_REQUIRED && !self.has_proved => {
                 self.has_proved = true;
-                return self.prove(&error).map(LoginStep::Send);
+                return self.prove(&error).map(KdcStep::Send);
             }
             Err(error) => return Err(refused(&error, self.wall_ms)),
         };
@@ -182,7 +182,7 @@ impl Login {
         if ticket.client != self.client || ticket.service.granted_realm() != Some(self.client.realm()) {
             return Err(KdcError::OtherRequest);
         }
-        Ok(LoginStep::Done(Box::new(ticket)))
+        Ok(KdcStep::Done(Box::new(ticket)))
     }
 
     /// The second request has the time, encrypted with the client's key.

@@ -112,7 +112,7 @@ impl Krb5Conf {
         file: &ConfFile,
         read: &mut dyn FnMut(Include<'_>) -> Result<Vec<ConfFile>, String>,
     ) -> Result<Self, Krb5ConfError> {
-        let mut parser = Parser { settings: Settings::default(), read, included: 0 };
+        let mut parser = Krb5Parser { settings: Krb5Settings::default(), read, included: 0 };
         parser.file(file, 0)?;
         Ok(parser.settings.finish())
     }
@@ -182,13 +182,13 @@ impl KdcAddress {
 
 /// What the files say, before defaults.
 #[derive(Default)]
-struct Settings {
+struct Krb5Settings {
     conf: Krb5Conf,
     /// The section `libdefaults`.
     defaults: BTreeMap<String, String>,
 }
 
-impl Settings {
+impl Krb5Settings {
     /// `names` are the sections from the outermost one to the setting.
     fn set(&mut self, names: &[String], value: &str) {
         let [section, names @ ..] = names else { return };
@@ -272,13 +272,13 @@ fn duration(text: &str) -> Option<Duration> {
     Some(Duration::from_secs(seconds.checked_add(number.unwrap_or_default())?))
 }
 
-struct Parser<'a> {
-    settings: Settings,
+struct Krb5Parser<'a> {
+    settings: Krb5Settings,
     read: &'a mut dyn FnMut(Include<'_>) -> Result<Vec<ConfFile>, String>,
     included: usize,
 }
 
-impl Parser<'_> {
+impl Krb5Parser<'_> {
     fn file(&mut self, file: &ConfFile, depth: usize) -> Result<(), Krb5ConfError> {
         let error = |line, reason: String| Krb5ConfError { file: file.name.clone(), line, reason };
         let mut place = Place::default();
@@ -330,7 +330,7 @@ struct Place {
 
 impl Place {
     /// Takes a line that is neither empty nor a comment.
-    fn read(&mut self, line: &str, settings: &mut Settings) -> Result<(), String> {
+    fn read(&mut self, line: &str, settings: &mut Krb5Settings) -> Result<(), String> {
         let opening = self.opening.take();
         if let Some(name) = line.strip_prefix('[') {
             let (name, _) = name.split_once(']').ok_or("a section has no ]")?;

@@ -4,7 +4,7 @@ use der::asn1::{Any, GeneralizedTime};
 use der::{Decode, Encode, Sequence};
 
 use super::TOKEN_BYTES_MAX;
-use super::der_types::{Application, Flags, Octets, Text, Unsigned};
+use super::der_types::{Application, Flags, KerberosString, Octets, Unsigned};
 use super::encryption::{BLOCK, EncryptionKey, EncryptionType, KeyUsage};
 use super::error::KerberosError;
 use super::principal::{Principal, PrincipalError};
@@ -41,7 +41,7 @@ pub(super) struct PrincipalName {
     #[asn1(context_specific = "0")]
     pub(super) name_type: i32,
     #[asn1(context_specific = "1")]
-    pub(super) components: Vec<Text>,
+    pub(super) components: Vec<KerberosString>,
 }
 
 impl PrincipalName {
@@ -49,13 +49,14 @@ impl PrincipalName {
     const SERVICE: i32 = 2;
 
     pub(super) fn new(principal: &Principal) -> Self {
-        let components: Vec<_> = principal.components().iter().map(|text| Text::from(&**text)).collect();
+        let components: Vec<_> = principal.components().iter().map(|text| KerberosString::from(&**text)).collect();
         let name_type = if components.len() == 1 { Self::PRINCIPAL } else { Self::SERVICE };
         Self { name_type, components }
     }
 
-    pub(super) fn principal(&self, realm: &Text) -> Result<Principal, PrincipalError> {
-        let text = |text: &Text| str::from_utf8(&text.0).map(str::to_owned).map_err(|_| PrincipalError::Unprintable);
+    pub(super) fn principal(&self, realm: &KerberosString) -> Result<Principal, PrincipalError> {
+        let text =
+            |text: &KerberosString| str::from_utf8(&text.0).map(str::to_owned).map_err(|_| PrincipalError::Unprintable);
         Principal::new(self.components.iter().map(text).collect::<Result<_, _>>()?, text(realm)?)
     }
 }
@@ -108,7 +109,7 @@ pub(super) struct TicketFields {
     #[asn1(context_specific = "0")]
     pub(super) version: u8,
     #[asn1(context_specific = "1")]
-    pub(super) realm: Text,
+    pub(super) realm: KerberosString,
     #[asn1(context_specific = "2")]
     pub(super) service: PrincipalName,
     #[asn1(context_specific = "3")]
@@ -122,7 +123,7 @@ pub(super) struct EncTicketPartFields {
     #[asn1(context_specific = "1")]
     pub(super) key: KeyFields,
     #[asn1(context_specific = "2")]
-    pub(super) client_realm: Text,
+    pub(super) client_realm: KerberosString,
     #[asn1(context_specific = "3")]
     pub(super) client: PrincipalName,
     #[asn1(context_specific = "4")]
@@ -154,7 +155,7 @@ pub(super) struct AuthenticatorFields {
     #[asn1(context_specific = "0")]
     pub(super) version: u8,
     #[asn1(context_specific = "1")]
-    pub(super) client_realm: Text,
+    pub(super) client_realm: KerberosString,
     #[asn1(context_specific = "2")]
     pub(super) client: PrincipalName,
     #[asn1(context_specific = "3", optional = "true")]
@@ -233,15 +234,15 @@ pub(super) struct KrbErrorFields {
     #[asn1(context_specific = "6")]
     pub(super) code: i32,
     #[asn1(context_specific = "7", optional = "true")]
-    pub(super) client_realm: Option<Text>,
+    pub(super) client_realm: Option<KerberosString>,
     #[asn1(context_specific = "8", optional = "true")]
     pub(super) client: Option<PrincipalName>,
     #[asn1(context_specific = "9")]
-    pub(super) realm: Text,
+    pub(super) realm: KerberosString,
     #[asn1(context_specific = "10")]
     pub(super) service: PrincipalName,
     #[asn1(context_specific = "11", optional = "true")]
-    pub(super) text: Option<Text>,
+    pub(super) text: Option<KerberosString>,
     #[asn1(context_specific = "12", optional = "true")]
     pub(super) data: Option<Octets>,
 }
@@ -273,7 +274,7 @@ pub(super) struct KdcRequestBody {
     #[asn1(context_specific = "1", optional = "true")]
     pub(super) client: Option<PrincipalName>,
     #[asn1(context_specific = "2")]
-    pub(super) realm: Text,
+    pub(super) realm: KerberosString,
     #[asn1(context_specific = "3", optional = "true")]
     pub(super) service: Option<PrincipalName>,
     #[asn1(context_specific = "5")]
@@ -295,7 +296,7 @@ pub(super) struct KdcReply {
     #[asn1(context_specific = "2", optional = "true")]
     pub(super) pre_authentication: Option<Vec<PaData>>,
     #[asn1(context_specific = "3")]
-    pub(super) client_realm: Text,
+    pub(super) client_realm: KerberosString,
     #[asn1(context_specific = "4")]
     pub(super) client: PrincipalName,
     #[asn1(context_specific = "5")]
@@ -325,7 +326,7 @@ pub(super) struct EncKdcRepPart {
     #[asn1(context_specific = "8", optional = "true")]
     pub(super) renew_till: Option<GeneralizedTime>,
     #[asn1(context_specific = "9")]
-    pub(super) service_realm: Text,
+    pub(super) service_realm: KerberosString,
     #[asn1(context_specific = "10")]
     pub(super) service: PrincipalName,
     #[asn1(context_specific = "11", optional = "true")]

@@ -27,13 +27,13 @@ mod ticket;
 mod time;
 mod token;
 
-pub use acceptor::{Accepted, Acceptor};
+pub use acceptor::{AcceptedLogin, Acceptor};
 pub use context::{Protection, SecurityContext};
 pub use credential_cache::{CREDENTIAL_CACHE_BYTES_MAX, CredentialCache, CredentialCacheError};
 pub use encryption::{EncryptionKey, EncryptionType};
 pub use error::{EncryptionTypeName, KerberosError};
 pub use initiator::{Initiator, Proof};
-pub use kdc::{KdcError, Login, LoginStep, TicketRequest, Wanted};
+pub use kdc::{KdcError, KdcStep, KeytabLogin, TicketRequest, Wanted};
 pub use keytab::{KEYTAB_BYTES_MAX, Keytab, KeytabEntry, KeytabError};
 pub use krb5_conf::{ConfFile, Include, KdcAddress, Krb5Conf, Krb5ConfError, is_included_name};
 pub use principal::{Principal, PrincipalError};

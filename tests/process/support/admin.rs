@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use super::{PATIENCE, Server, eventually};
+use super::{Server, TIMEOUT, eventually};
 
 /// The lines of zoo.cfg for an admin server on a free port.
 pub(crate) const ADMIN_SERVER: &str = "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort=0\n";
@@ -40,7 +40,7 @@ pub(crate) fn admin_address(server: &Server) -> SocketAddr {
 /// Runs a command. Each line in `headers` ends with a line end.
 pub(crate) fn ask_admin(address: SocketAddr, method: &str, command: &str, headers: &str, body: &[u8]) -> Answer {
     let mut stream = TcpStream::connect(address).expect("connected");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout above 0");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout above 0");
     let head = format!(
         "{method} /commands/{command} HTTP/1.1\r\nHost: x\r\nAuthorization: ip\r\nConnection: close\r\n{headers}Content-Length: {}\r\n\r\n",
         body.len()

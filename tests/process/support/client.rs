@@ -10,7 +10,7 @@ use zkd::wire::proto::{
     RequestHeader, Stat,
 };
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 /// The longest that a server with the default `tickTime` grants: elections take long on a busy machine.
 const SESSION_TIMEOUT_MS: i32 = 40_000;
@@ -55,7 +55,7 @@ impl Client {
     ) -> Result<Self, ErrorCode> {
         let mut stream = TcpStream::connect(server).map_err(lost)?;
         stream.set_nodelay(true).map_err(lost)?;
-        stream.set_read_timeout(Some(PATIENCE)).map_err(lost)?;
+        stream.set_read_timeout(Some(TIMEOUT)).map_err(lost)?;
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: last_zxid,

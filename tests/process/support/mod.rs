@@ -17,22 +17,22 @@ pub(crate) use ensemble::Ensemble;
 pub(crate) use server::Server;
 
 /// The longest wait for a condition: far more than needed, because the machine may be busy.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 /// How often a condition is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Waits until `condition` gives a value.
 ///
 /// # Panics
-/// If that takes longer than [`PATIENCE`]; `what` says what was waited for.
+/// If that takes longer than [`TIMEOUT`]; `what` says what was waited for.
 #[track_caller]
 pub(crate) fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(value) = condition() {
             return value;
         }
-        assert!(Instant::now() < deadline, "waited {PATIENCE:?} in vain: {what}");
+        assert!(Instant::now() < deadline, "waited {TIMEOUT:?} in vain: {what}");
         thread::sleep(POLL_INTERVAL);
     }
 }

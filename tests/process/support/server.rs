@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use zkd::wire::ids::Sid;
 
-use super::{Client, PATIENCE, eventually};
+use super::{Client, TIMEOUT, eventually};
 
 /// A server that can be started and ended several times. Dropping it, also in a panic, kills the process and removes the
 /// directory; a panic prints the log first.
@@ -146,7 +146,7 @@ impl Server {
     /// Sends a four-letter word and returns the answer.
     pub(crate) fn four_letter_word(&self, word: &str) -> io::Result<String> {
         let mut stream = TcpStream::connect(self.client_address())?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         stream.write_all(word.as_bytes())?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer)?;

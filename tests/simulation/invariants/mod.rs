@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use zkd::database::pipeline::Database;
 use zkd::database::storage::epochs::{EpochFile, Epochs};
 use zkd::replication::peer::{Mode, RoleStatus};
-use zkd::replication::zab::{Ensemble, LoggedTxn, Packet, Reader};
+use zkd::replication::zab::{Ensemble, LoggedTxn, Packet, Recipient};
 use zkd::wire::ids::{Epoch, LinkId, SessionId, Zxid};
 use zkd::wire::proto::{ErrorCode, OpCode, OpKind, ReplyHeader};
 use zkd::wire::txn::LogEntry;
@@ -158,7 +158,7 @@ impl Invariants {
     /// A leader sends packets to a learner. The learner may log a proposal before the leader does.
     pub(crate) fn sent_to_learner(&mut self, node: usize, link: LinkId, bytes: &[u8]) {
         let mut rest = bytes::Bytes::copy_from_slice(bytes);
-        while let Ok(Some((length, packet))) = Packet::decode(&rest, Reader::Learner, 2 << 20) {
+        while let Ok(Some((length, packet))) = Packet::decode(&rest, Recipient::Learner, 2 << 20) {
             rest = rest.slice(length..);
             self.syncs.sent(node, link, &packet, &self.lineage);
             if let Packet::Proposal { zxid, txn } = packet {
@@ -188,7 +188,7 @@ impl Invariants {
     }
 
     pub(crate) fn sent_to_leader(&mut self, node: usize, bytes: &[u8]) {
-        let first = Packet::decode(&bytes::Bytes::copy_from_slice(bytes), Reader::Leader, 2 << 20);
+        let first = Packet::decode(&bytes::Bytes::copy_from_slice(bytes), Recipient::Leader, 2 << 20);
         if let Ok(Some((_, Packet::LearnerInfo(info)))) = first {
             self.observes[node] = info.observer;
         }

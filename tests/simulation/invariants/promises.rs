@@ -3,7 +3,7 @@
 //! and 5, storage.md 1.1; ZOOKEEPER-4643, -335).
 
 use zkd::database::storage::epochs::{EpochFile, Epochs};
-use zkd::replication::zab::{Packet, Reader};
+use zkd::replication::zab::{Packet, Recipient};
 use zkd::wire::ids::{Epoch, Zxid};
 
 use super::lineage::Lineage;
@@ -68,7 +68,7 @@ impl Promises {
     pub(super) fn sent_to_leader(&mut self, node: usize, bytes: &[u8], lineage: &Lineage, durable: Zxid) {
         let bytes = bytes::Bytes::copy_from_slice(bytes);
         let mut rest = bytes;
-        while let Ok(Some((length, packet))) = Packet::decode(&rest, Reader::Leader, 2 << 20) {
+        while let Ok(Some((length, packet))) = Packet::decode(&rest, Recipient::Leader, 2 << 20) {
             rest = rest.slice(length..);
             self.promise(node, &packet, lineage, durable);
         }

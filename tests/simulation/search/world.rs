@@ -6,16 +6,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use zkd::config::ServerSpec;
-use zkd::database::auth::AuthRules;
-use zkd::database::pipeline::PrepareRules;
+use zkd::database::auth::AuthConfig;
+use zkd::database::pipeline::PrepareConfig;
 use zkd::database::session::SessionTimeoutBounds;
 use zkd::database::storage::recovery::RecoveryOptions;
 use zkd::database::tree::{TreeOptions, TtlEncoding};
 use zkd::replication::peer::{
-    EnsembleRules, Input, LearnerPort, Mode, OracleAnswer, Output, PeerRules, QuorumPeer, ReaperRules, RecoveredState,
-    SnapshotRules, StateMachine,
+    EnsembleConfig, Input, LearnerPort, Mode, OracleAnswer, Output, PeerConfig, QuorumPeer, ReaperConfig,
+    RecoveredState, SnapshotConfig, StateMachine,
 };
-use zkd::replication::zab::{ElectionRules, Ensemble, Membership, Notification};
+use zkd::replication::zab::{ElectionConfig, Ensemble, Membership, Notification};
 use zkd::wire::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
 use zkd::wire::jute::JuteWrite;
 use zkd::wire::proto::{ConnectRequest, OPEN_ACL, OpCode, RequestHeader};
@@ -26,7 +26,7 @@ use crate::support::environment::{ConnId, Environment, LEADER_END, LEARNER_END, 
 use crate::support::executor::OutputExecutor;
 use crate::support::log_writer::LogFiles;
 use crate::support::quorum_port::{QuorumPort, QuorumPortExecutor};
-use crate::support::standalone::prepare_rules;
+use crate::support::standalone::prepare_config;
 use crate::support::storage::{OpenOptions, Storage, remove_logs};
 
 /// With more events than this, a run is in an endless loop.
@@ -142,7 +142,7 @@ impl World {
     }
 
     pub(super) fn start(&mut self, id: u8, voters: &[u8]) {
-        let auth = Arc::new(AuthRules::default());
+        let auth = Arc::new(AuthConfig::default());
         let options = OpenOptions {
             recovery: RecoveryOptions { is_ensemble_member: true, ..RecoveryOptions::default() },
             is_member: true,
@@ -478,25 +478,25 @@ impl Environment for World {
 }
 
 /// The settings of the sample configuration.
-fn rules(id: u8, voters: &[u8], auth: Arc<AuthRules>, seed: u64) -> PeerRules {
+fn rules(id: u8, voters: &[u8], auth: Arc<AuthConfig>, seed: u64) -> PeerConfig {
     let servers = voters.iter().filter_map(|id| ServerSpec::parse(*id, "h:1:2"));
-    PeerRules {
+    PeerConfig {
         sid: Sid(id),
         tick_ms: 2000,
         session_timeouts: SessionTimeoutBounds { min_ms: 4000, max_ms: 40_000 },
-        prepare: PrepareRules { epoch_rolls_over: false, ..prepare_rules(auth) },
+        prepare: PrepareConfig { epoch_rolls_over: false, ..prepare_config(auth) },
         metrics: Arc::default(),
-        snapshots: SnapshotRules { txns: 100_000, bytes: 0 },
-        reaper: ReaperRules { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
+        snapshots: SnapshotConfig { txns: 100_000, bytes: 0 },
+        reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
         seed,
-        ensemble: Some(EnsembleRules {
+        ensemble: Some(EnsembleConfig {
             membership: Membership::settled(Ensemble::new(0, servers)),
             standalone_enabled: false,
             several_addresses: false,
             init_limit: 10,
             sync_limit: 5,
             connect_limit: 0,
-            election: ElectionRules::default(),
+            election: ElectionConfig::default(),
             leader_serves: true,
             history_txns: 500,
             force_snapshot: false,

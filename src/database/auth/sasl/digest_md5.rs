@@ -92,7 +92,7 @@ impl NonceGenerator {
 
 /// The server's side of one login.
 #[derive(Debug, Default)]
-pub enum ServerExchange {
+pub enum DigestExchange {
     /// The client has sent nothing yet.
     #[default]
     Initial,
@@ -118,7 +118,7 @@ pub enum SaslStep {
     },
 }
 
-impl ServerExchange {
+impl DigestExchange {
     /// Takes the client's next token. The first one only starts the login: its contents are ignored. `nonce` is called for the
     /// challenge.
     ///

@@ -51,28 +51,28 @@ impl TicketAcceptor {
 
 /// The server's side of one login.
 #[derive(Debug, Default)]
-pub(super) enum ServerExchange {
+pub(super) enum GssapiExchange {
     /// The client has sent nothing yet.
     #[default]
     Initial,
     /// The client has got a proof that this is the service, and has to confirm that with an empty token.
-    Accepted(Box<Login>),
+    Accepted(Box<AcceptedClient>),
     /// The client has to choose how the connection is protected.
-    LayerOffered(Box<Login>),
+    LayerOffered(Box<AcceptedClient>),
     /// The login has succeeded or failed. It cannot be repeated.
     Over,
 }
 
 /// A client whose ticket is accepted.
 #[derive(Debug)]
-pub(super) struct Login {
+pub(super) struct AcceptedClient {
     client: Principal,
     context: SecurityContext,
 }
 
 /// What the server sends next.
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum GssapiStep {
     Challenge(Vec<u8>),
     /// The login has succeeded. The client has the name `client`, and asks to act as `acts_as`.
     Done {
@@ -81,7 +81,7 @@ pub(super) enum Step {
     },
 }
 
-impl ServerExchange {
+impl GssapiExchange {
     /// Takes the client's next token. `seed` is called for the first one, and returns random bytes.
     ///
     /// # Errors
@@ -92,17 +92,17 @@ impl ServerExchange {
         token: &[u8],
         wall_ms: i64,
         seed: impl FnOnce() -> [u8; 32],
-    ) -> Result<Step, SaslError> {
+    ) -> Result<GssapiStep, SaslError> {
         match std::mem::replace(self, Self::Over) {
             Self::Initial if token.is_empty() => Err(SaslError::NoTicket),
             Self::Initial => {
                 let acceptor = service.acceptor.read().clone();
                 let accepted = acceptor.accept(token, wall_ms, seed(), &service.replays)?;
-                let login = Box::new(Login { client: accepted.client, context: accepted.context });
+                let login = Box::new(AcceptedClient { client: accepted.client, context: accepted.context });
                 match accepted.reply {
                     Some(proof) => {
                         *self = Self::Accepted(login);
-                        Ok(Step::Challenge(proof))
+                        Ok(GssapiStep::Challenge(proof))
                     }
                     None => Ok(self.offer_layer(login)),
                 }
@@ -118,16 +118,16 @@ impl ServerExchange {
                 let client = login.client;
                 let acts_as =
                     if user.is_empty() { client.to_string() } else { String::from_utf8_lossy(user).into_owned() };
-                Ok(Step::Done { client, acts_as })
+                Ok(GssapiStep::Done { client, acts_as })
             }
             Self::Over => Err(SaslError::Over),
         }
     }
 
-    fn offer_layer(&mut self, mut login: Box<Login>) -> Step {
+    fn offer_layer(&mut self, mut login: Box<AcceptedClient>) -> GssapiStep {
         let offer = login.context.wrap(&OFFER, Protection::Signed);
         *self = Self::LayerOffered(login);
-        Step::Challenge(offer)
+        GssapiStep::Challenge(offer)
     }
 }
 
@@ -175,10 +175,10 @@ mod tests {
         (service, acceptor)
     }
 
-    fn step(server: &mut ServerExchange, acceptor: &TicketAcceptor, token: &[u8]) -> Result<Vec<u8>, SaslError> {
+    fn step(server: &mut GssapiExchange, acceptor: &TicketAcceptor, token: &[u8]) -> Result<Vec<u8>, SaslError> {
         match server.step(acceptor, token, NOW_MS, || [2; 32])? {
-            Step::Challenge(challenge) => Ok(challenge),
-            Step::Done { client, acts_as } => Ok(format!("{client} as {acts_as}").into_bytes()),
+            GssapiStep::Challenge(challenge) => Ok(challenge),
+            GssapiStep::Done { client, acts_as } => Ok(format!("{client} as {acts_as}").into_bytes()),
         }
     }
 
@@ -186,13 +186,13 @@ mod tests {
     fn a_ticket_is_accepted_once() {
         let (service, acceptor) = service();
         let (token, login) = TicketLogin::start(&service.ticket("bob"), NOW_MS, [1; 32]).expect("a ticket");
-        let mut server = ServerExchange::default();
+        let mut server = GssapiExchange::default();
         let offer = step(&mut server, &acceptor, &token).expect("an offer");
         assert_eq!(login.context.clone().unwrap(&offer), Ok(vec![1, 1, 0, 0]), "as Java offers it");
         let answer = login.respond(&offer).expect("an answer");
         assert_eq!(step(&mut server, &acceptor, &answer), Ok(b"bob@EXAMPLE.COM as bob@EXAMPLE.COM".to_vec()));
         assert_eq!(step(&mut server, &acceptor, &answer), Err(SaslError::Over));
-        let replay = step(&mut ServerExchange::default(), &acceptor, &token);
+        let replay = step(&mut GssapiExchange::default(), &acceptor, &token);
         assert!(matches!(replay, Err(SaslError::Kerberos(KerberosError::Replay(_)))), "{replay:?}");
     }
 
@@ -206,7 +206,7 @@ mod tests {
             (3, b"\x01\0\0", Err(SaslError::Syntax)),
         ] {
             let (token, login) = Initiator::start(&service.ticket("bob"), NOW_MS, [seed; 32], Proof::Mutual);
-            let mut server = ServerExchange::default();
+            let mut server = GssapiExchange::default();
             let proof = step(&mut server, &acceptor, &token).expect("a proof");
             let mut context = login.finish(Some(&proof)).expect("the server knows the ticket's key");
             let offer = step(&mut server, &acceptor, b"").expect("an offer");
@@ -214,6 +214,6 @@ mod tests {
             let answer = context.wrap(choice, Protection::Signed);
             assert_eq!(step(&mut server, &acceptor, &answer), expected, "{choice:?}");
         }
-        assert_eq!(step(&mut ServerExchange::default(), &acceptor, b""), Err(SaslError::NoTicket));
+        assert_eq!(step(&mut GssapiExchange::default(), &acceptor, b""), Err(SaslError::NoTicket));
     }
 }

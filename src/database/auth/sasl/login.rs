@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::gssapi::{self, TicketAcceptor};
-use super::{NonceGenerator, SaslError, SaslService, SaslStep, ServerExchange};
+use super::{DigestExchange, NonceGenerator, SaslError, SaslService, SaslStep};
 use crate::config::UserPasswords;
 use crate::wire::kerberos::Principal;
 
@@ -37,8 +37,8 @@ pub struct LoginMoment {
 /// How far a login has come. Only the part for the server's mechanism is used.
 #[derive(Debug, Default)]
 pub struct LoginExchange {
-    passwords: ServerExchange,
-    tickets: gssapi::ServerExchange,
+    passwords: DigestExchange,
+    tickets: gssapi::GssapiExchange,
 }
 
 /// What the server sends next.
@@ -90,8 +90,8 @@ impl SaslLogins {
             }
             SaslMechanism::Gssapi(service) => {
                 match exchange.tickets.step(service, token, wall_ms, || nonces.seed(number))? {
-                    gssapi::Step::Challenge(challenge) => LoginStep::Challenge(challenge),
-                    gssapi::Step::Done { client, acts_as } => {
+                    gssapi::GssapiStep::Challenge(challenge) => LoginStep::Challenge(challenge),
+                    gssapi::GssapiStep::Done { client, acts_as } => {
                         LoginStep::Done { user: SaslUser::Principal(client), acts_as, token: None }
                     }
                 }

@@ -9,7 +9,7 @@ mod login;
 mod principal_names;
 
 pub use digest_md5::{
-    ExpectedProof, Nonce, NonceGenerator, SaslService, SaslStep, ServerExchange, respond_to_challenge,
+    DigestExchange, ExpectedProof, Nonce, NonceGenerator, SaslService, SaslStep, respond_to_challenge,
 };
 pub use gssapi::{TicketAcceptor, TicketLogin};
 pub use login::{LoginExchange, LoginMoment, LoginStep, SaslLogins, SaslMechanism, SaslUser};
@@ -59,7 +59,7 @@ pub enum SaslError {
 
 /// Users of SASL, and what an identity of the scheme `sasl` allows.
 #[derive(Clone, Debug, Default)]
-pub struct SaslRules {
+pub struct ClientLoginConfig {
     /// How clients log in. `None`: SASL is not configured, and every token gets a null token as its answer.
     pub logins: Option<SaslLogins>,
     /// What ACLs call a user with a realm.
@@ -74,7 +74,7 @@ pub struct SaslRules {
     pub allow_failed: bool,
 }
 
-impl SaslRules {
+impl ClientLoginConfig {
     /// Returns the answer to a client's token, and the identities that the client has proven with it.
     ///
     /// # Errors
@@ -128,24 +128,24 @@ pub(super) fn is_valid(id: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::AuthRules;
+    use super::super::AuthConfig;
     use super::*;
     use crate::config::{Credentials, Secret};
     use crate::wire::proto::{Acl, AclBytes, ErrorCode, Perms};
 
-    fn rules(sasl: SaslRules) -> AuthRules {
+    fn rules(sasl: ClientLoginConfig) -> AuthConfig {
         let names = ["bob", "super", "a/b@c", "a@b@c"];
         let users = names.iter().map(|name| ((*name).to_owned(), Secret("secret".to_owned()))).collect();
         let logins = SaslLogins { mechanism: SaslMechanism::DigestMd5(users), nonces: NonceGenerator::new([5; 32]) };
-        AuthRules { sasl: SaslRules { logins: Some(logins), ..sasl }, ..AuthRules::default() }
+        AuthConfig { sasl: ClientLoginConfig { logins: Some(logins), ..sasl }, ..AuthConfig::default() }
     }
 
-    fn with_provider() -> SaslRules {
-        SaslRules { provider: true, ..SaslRules::default() }
+    fn with_provider() -> ClientLoginConfig {
+        ClientLoginConfig { provider: true, ..ClientLoginConfig::default() }
     }
 
     /// Logs in with this password. Returns the error, the identities, and whether the client accepts the server's last token.
-    fn login(rules: &AuthRules, user: &str, password: &str) -> (ErrorCode, Vec<Identity>, bool) {
+    fn login(rules: &AuthConfig, user: &str, password: &str) -> (ErrorCode, Vec<Identity>, bool) {
         let credentials = Credentials { user: user.to_owned(), password: Secret(password.to_owned()) };
         let (mut exchange, moment) = (LoginExchange::default(), LoginMoment { wall_ms: 0, number: 7 });
         let first = rules.answer_sasl(&mut exchange, b"", moment);
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn the_password_decides_who_a_client_is() {
-        let known = rules(SaslRules { super_users: vec!["super".into()], ..with_provider() });
+        let known = rules(ClientLoginConfig { super_users: vec!["super".into()], ..with_provider() });
         assert_eq!(login(&known, "bob", "secret"), (ErrorCode::OK, vec![Identity::new("sasl", "bob")], true));
         let both = vec![Identity::new("sasl", "super"), Identity::new("super", "")];
         assert_eq!(login(&known, "super", "secret"), (ErrorCode::OK, both, true));
@@ -179,13 +179,13 @@ mod tests {
         let nobody = |error| (error, Vec::new(), false);
         assert_eq!(login(&known, "a@b@c", "secret"), nobody(ErrorCode::AUTH_FAILED), "the name is not a principal");
         assert_eq!(login(&known, "bob", "secret2"), nobody(ErrorCode::AUTH_FAILED));
-        let open = rules(SaslRules { allow_failed: true, ..with_provider() });
+        let open = rules(ClientLoginConfig { allow_failed: true, ..with_provider() });
         assert_eq!(login(&open, "bob", "secret2"), nobody(ErrorCode::OK));
-        let required = AuthRules { enforced_schemes: vec!["digest".into(), "sasl".into()], ..open };
+        let required = AuthConfig { enforced_schemes: vec!["digest".into(), "sasl".into()], ..open };
         assert_eq!(login(&required, "bob", "secret2"), nobody(ErrorCode::SESSION_CLOSED_REQUIRE_AUTH));
         let (mut exchange, moment) = (LoginExchange::default(), LoginMoment { wall_ms: 0, number: 1 });
         for token in [&b""[..], b"abc", b""] {
-            let answer = AuthRules::default().answer_sasl(&mut exchange, token, moment);
+            let answer = AuthConfig::default().answer_sasl(&mut exchange, token, moment);
             assert_eq!((answer.token, answer.error), (None, ErrorCode::OK), "without users every token gets an answer");
         }
     }
@@ -193,16 +193,16 @@ mod tests {
     #[test]
     fn acls_need_the_provider_of_the_scheme() {
         let entry = |id: &'static str| Acl { perms: Perms(31), scheme: Some("sasl".into()), id: Some(id.into()) };
-        let allows = |rules: &AuthRules, id: &'static str, user: &str| {
+        let allows = |rules: &AuthConfig, id: &'static str, user: &str| {
             let acl = AclBytes::encode_list(&[entry(id)]);
             rules.allows(AclBytes::decode(&acl).unwrap().1, Perms(0), Perms::READ, &[Identity::new("sasl", user)])
         };
-        let known = rules(SaslRules { any_user_id: Some("all".into()), ..with_provider() });
+        let known = rules(ClientLoginConfig { any_user_id: Some("all".into()), ..with_provider() });
         assert!(allows(&known, "bob", "bob") && allows(&known, "all", "bob") && allows(&known, "bob", "super"));
         assert!(!allows(&known, "bob", "all") && !allows(&known, "super", "bob"));
-        let without = rules(SaslRules::default());
+        let without = rules(ClientLoginConfig::default());
         assert!(!allows(&without, "bob", "bob"));
-        let fixed = |rules: &AuthRules, entry: Acl<'_>| {
+        let fixed = |rules: &AuthConfig, entry: Acl<'_>| {
             let bytes = AclBytes::encode_list(&[entry]);
             let fixed = rules.fix_up(AclBytes::decode(&bytes).unwrap().1, &[Identity::new("sasl", "bob")]);
             fixed.map(std::borrow::Cow::into_owned)

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-use super::{Answer, Reader};
+use super::{ReadContext, ReadResponse};
 use crate::database::pipeline::client_connection::ConnectionState;
 use crate::database::tree::{TtlEncoding, ZnodeOwner, ZnodeRef};
 use crate::database::watch::WatchKind;
@@ -67,7 +67,7 @@ impl Children<'_> {
     }
 }
 
-impl<'a> Reader<'a> {
+impl<'a> ReadContext<'a> {
     /// The data of a znode that tells ClickHouse what this server can do. The client that reads it gets answers in
     /// ClickHouse's form from now on, where that differs from Apache's.
     #[inline]
@@ -92,7 +92,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Answers filteredList, listWithStatsAndData or listWithOptions.
-    pub(super) fn list(&self, state: &mut ConnectionState, list: &List<'_>) -> Result<Answer<'a>, ErrorCode> {
+    pub(super) fn list(&self, state: &mut ConnectionState, list: &List<'_>) -> Result<ReadResponse<'a>, ErrorCode> {
         let ListSelection { recursive, znodes_max, shuffle } = list.selection;
         if recursive && list.watch {
             return Err(ErrorCode::BAD_ARGUMENTS);
@@ -134,11 +134,11 @@ impl<'a> Reader<'a> {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         self.watch_if(state, list.watch, WatchKind::Child, &list.path);
-        Ok(Answer::List(children))
+        Ok(ReadResponse::List(children))
     }
 
     /// Answers listRecursive: the paths below a znode.
-    pub(super) fn list_recursive(&self, list: &ListRecursive<'_>) -> Result<Answer<'a>, ErrorCode> {
+    pub(super) fn list_recursive(&self, list: &ListRecursive<'_>) -> Result<ReadResponse<'a>, ErrorCode> {
         let mut paths = Vec::new();
         self.visit_below(&list.path, self.readable(&list.path)?, |path, _| {
             if paths.len() >= list.paths_max as usize {
@@ -147,7 +147,7 @@ impl<'a> Reader<'a> {
             paths.push(path.to_owned());
             ControlFlow::Continue(())
         })?;
-        Ok(Answer::Paths(paths))
+        Ok(ReadResponse::Paths(paths))
     }
 
     /// Visits the znodes below the one at `path`, those near it first, without the subtrees that the client may not read.
@@ -179,10 +179,10 @@ impl<'a> Reader<'a> {
     }
 
     /// Answers a check outside of a multi.
-    pub(super) fn check(&self, check: &Check<'_>) -> Result<Answer<'a>, ErrorCode> {
+    pub(super) fn check(&self, check: &Check<'_>) -> Result<ReadResponse<'a>, ErrorCode> {
         let znode = check.path.as_deref().and_then(|path| self.database.tree().find(path));
         znode.map_or(Ok(()), |znode| self.check_read(znode))?;
-        check.verify(znode.map(ZnodeRef::stat).as_ref()).map(|()| Answer::Nothing)
+        check.verify(znode.map(ZnodeRef::stat).as_ref()).map(|()| ReadResponse::Nothing)
     }
 }
 

@@ -30,12 +30,12 @@ pub(super) struct Dialling {
 
 impl Dialling {
     pub(super) fn begin(core: &mut Core, now: Now, leader: Sid) -> Self {
-        let rules = core.ensemble();
-        let wants_master = rules.observer_masters && core.observes();
+        let config = core.ensemble();
+        let wants_master = config.observer_masters && core.observes();
         // Any follower may be an observer master. If the leader is the only voter, there is none, and observers learn from the
         // leader.
         let masters: Vec<_> = core.members().voters().filter(|sid| wants_master && *sid != leader).collect();
-        let undecided_until_ms = now.steady_ms + 2 * rules.election.finalize_ms;
+        let undecided_until_ms = now.steady_ms + 2 * config.election.finalize_ms;
         let mut dialling = Self {
             port: if masters.is_empty() { LearnerPort::Quorum } else { LearnerPort::ObserverMaster },
             candidates: if masters.is_empty() { vec![leader] } else { masters },
@@ -80,10 +80,10 @@ impl Dialling {
         }
         (self.at, self.rounds) = (0, self.rounds + 1);
         core.random.shuffle(&mut self.candidates);
-        let rules = core.ensemble();
+        let config = core.ensemble();
         let (target, least_ms) = match self.port {
             LearnerPort::Quorum => ("the leader", 0),
-            LearnerPort::ObserverMaster => ("an observer master", rules.observer_reconnect_ms),
+            LearnerPort::ObserverMaster => ("an observer master", config.observer_reconnect_ms),
         };
         if self.rounds >= ROUNDS_MAX && now.steady_ms < self.undecided_until_ms {
             self.redial_at_ms = Some(self.undecided_until_ms);
@@ -92,7 +92,7 @@ impl Dialling {
         if self.rounds >= ROUNDS_MAX {
             return Err(self.give_up(core, &format!("{target} cannot be reached")));
         }
-        let wait_ms = (5 << self.rounds.min(8)).min(rules.connect_retry_ms).max(least_ms);
+        let wait_ms = (5 << self.rounds.min(8)).min(config.connect_retry_ms).max(least_ms);
         self.redial_at_ms = Some(now.steady_ms + wait_ms);
         Ok(None)
     }
@@ -126,7 +126,7 @@ impl Dialling {
 
 /// When this server gives up (`connectToLearnerMasterLimit`).
 fn until_ms(core: &Core, now: Now) -> u64 {
-    let rules = core.ensemble();
-    let limit = if rules.connect_limit > 0 { rules.connect_limit } else { rules.init_limit };
+    let config = core.ensemble();
+    let limit = if config.connect_limit > 0 { config.connect_limit } else { config.init_limit };
     now.steady_ms + core.ticks_ms(limit)
 }

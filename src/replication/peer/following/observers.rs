@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::super::core::{Core, WalkFor};
 use super::super::learner_handler::{
-    LearnerHandler, LearnerHandlers, Stage, earlier_connection, learner_statuses, sid_of, too_new,
+    LearnerHandler, LearnerHandlers, LearnerStage, earlier_connection, learner_statuses, sid_of, too_new,
 };
 use super::super::learner_sync::{LearnersEpoch, Rejected, log_read, sample_syncs, synchronise_waiting};
 use super::super::role_status::RoleStatus;
@@ -61,7 +61,7 @@ impl Observers {
 
     /// An observer has received more of its snapshot.
     pub(super) fn snapshot_progress(&mut self, now: Now, link: LinkId) {
-        if let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage < Stage::Synced) {
+        if let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage < LearnerStage::Synced) {
             learner.heard_ms = now.steady_ms;
         }
     }
@@ -70,7 +70,7 @@ impl Observers {
     pub(super) fn gone(&mut self, core: &mut Core, link: LinkId) {
         let Some(learner) = self.learners.remove(&link) else { return };
         core.outbox.learner_gone(link);
-        if let Stage::ReadingLog { .. } = learner.stage {
+        if let LearnerStage::ReadingLog { .. } = learner.stage {
             core.history.release();
         }
         self.report_status(core);
@@ -109,30 +109,30 @@ impl Observers {
             let Some(learner) = self.learners.get_mut(&link) else { break };
             learner.heard_ms = now.steady_ms;
             match (learner.stage, packet) {
-                (Stage::Connected, Packet::LearnerInfo(info)) => self.greet(core, link, info),
-                (Stage::EpochSent, Packet::AckEpoch { zxid, .. }) => {
+                (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(core, link, info),
+                (LearnerStage::EpochSent, Packet::AckEpoch { zxid, .. }) => {
                     learner.stage = if zxid.epoch() == self.epoch.zxid.epoch() {
-                        Stage::Ahead(zxid)
+                        LearnerStage::Ahead(zxid)
                     } else {
-                        Stage::Unsynced(zxid)
+                        LearnerStage::Unsynced(zxid)
                     };
                     self.synchronise(core);
                 }
-                (Stage::NewLeaderSent, Packet::Ack(zxid)) if zxid == self.epoch.zxid => {
+                (LearnerStage::NewLeaderSent, Packet::Ack(zxid)) if zxid == self.epoch.zxid => {
                     core.outbox.send_to_learner(link, &Packet::UpToDate);
-                    learner.stage = Stage::Serving;
+                    learner.stage = LearnerStage::Serving;
                     let method = learner.synced_by;
                     tracing::info!(observer = learner.sid.map(|sid| sid.0), "an observer is synchronised");
                     sample_syncs(&self.learners, core, method);
                     self.report_status(core);
                 }
-                (Stage::Serving, Packet::Revalidate { session, timeout_ms }) => {
-                    core.rules.metrics.count(Counter::revalidate_count, 1);
+                (LearnerStage::Serving, Packet::Revalidate { session, timeout_ms }) => {
+                    core.config.metrics.count(Counter::revalidate_count, 1);
                     // The client is there now. Requests that it has sent elsewhere come too late.
                     self.locations.insert(session, Some(link));
                     wanted.push((session, timeout_ms));
                 }
-                (Stage::Serving, packet) => self.request(core, link, packet),
+                (LearnerStage::Serving, packet) => self.request(core, link, packet),
                 (_, packet) => {
                     let reason = format!("it sent {packet:?} out of turn");
                     self.close(core, link, &reason);
@@ -158,7 +158,7 @@ impl Observers {
         }
         let Some(learner) = self.learners.get_mut(&link) else { return };
         tracing::info!(observer = sid.map(|sid| sid.0), "an observer has connected");
-        (learner.info, learner.sid, learner.stage) = (Some(info), sid, Stage::EpochSent);
+        (learner.info, learner.sid, learner.stage) = (Some(info), sid, LearnerStage::EpochSent);
         let epochs = info.is_zkd.then(|| core.record.epochs.clone());
         // The observer's writes go to the leader.
         let knows_clickhouse = core.database.read().leader_knows_clickhouse();
@@ -173,10 +173,10 @@ impl Observers {
         // An observer may come from another server, and have txns whose COMMIT has not reached this one yet.
         let last = core.database.read().last_zxid().max(self.epoch.zxid);
         for learner in self.learners.values_mut() {
-            if let Stage::Ahead(zxid) = learner.stage
+            if let LearnerStage::Ahead(zxid) = learner.stage
                 && zxid <= last
             {
-                learner.stage = Stage::Unsynced(zxid);
+                learner.stage = LearnerStage::Unsynced(zxid);
             }
         }
         self.pass_on(core, None);
@@ -187,7 +187,7 @@ impl Observers {
     /// Txns were applied, and these sessions have ended.
     pub(super) fn applied(&mut self, core: &mut Core, ended: &[SessionId]) {
         ended.iter().for_each(|session| self.session_is_gone(*session));
-        if self.learners.values().any(|learner| matches!(learner.stage, Stage::Ahead(_))) {
+        if self.learners.values().any(|learner| matches!(learner.stage, LearnerStage::Ahead(_))) {
             self.synchronise(core);
         }
     }
@@ -290,11 +290,11 @@ impl Observers {
         if now.steady_ms < self.ping_at_ms {
             return;
         }
-        self.ping_at_ms = now.steady_ms + core.rules.tick_ms / 2;
-        let (first_ms, patience_ms) = core.patience_ms();
+        self.ping_at_ms = now.steady_ms + core.config.tick_ms / 2;
+        let (first_ms, timeout_ms) = core.timeout_ms();
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {
-            late.extend(learner.late(now.steady_ms, patience_ms, first_ms).map(|reason| (*link, reason)));
+            late.extend(learner.late(now.steady_ms, timeout_ms, first_ms).map(|reason| (*link, reason)));
             if learner.is_forwarded_to() {
                 core.outbox.send_to_learner(*link, &Packet::Ping(self.passed_on));
             }

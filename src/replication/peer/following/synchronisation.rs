@@ -24,7 +24,7 @@ use crate::wire::ids::{Epoch, Now, Sid, Zxid};
 #[derive(Debug, Default)]
 pub(super) struct Synchronisation {
     epoch: LeaderEpoch,
-    step: Step,
+    step: SyncStep,
     /// Txns that are not logged yet.
     received: VecDeque<LoggedTxn>,
     /// The last txn that was received, or that this server had before.
@@ -42,7 +42,7 @@ pub(super) struct Synchronisation {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-enum Step {
+enum SyncStep {
     /// Until NEWLEADER.
     #[default]
     Receiving,
@@ -87,22 +87,22 @@ impl Synchronisation {
 
     /// Whether this server has acknowledged NEWLEADER.
     pub(super) fn has_joined(&self) -> bool {
-        self.step == Step::Joined
+        self.step == SyncStep::Joined
     }
 
     /// What this server waits for, for messages.
     pub(super) const fn awaited(&self) -> &'static str {
         match self.step {
-            Step::Receiving => "NEWLEADER",
-            Step::Logging => "its own log",
-            Step::Joining => "its own disk to join the epoch",
-            Step::Joined => "UPTODATE",
+            SyncStep::Receiving => "NEWLEADER",
+            SyncStep::Logging => "its own log",
+            SyncStep::Joining => "its own disk to join the epoch",
+            SyncStep::Joined => "UPTODATE",
         }
     }
 
     /// Logs the history that the epoch begins with. Once it is synced, the epoch is written to disk.
     pub(super) fn log_history(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
-        if self.step != Step::Logging || core.is_installing() {
+        if self.step != SyncStep::Logging || core.is_installing() {
             return;
         }
         let committed = self.committed_at_new_leader;
@@ -113,7 +113,7 @@ impl Synchronisation {
         if !core.is_log_synced() {
             return;
         }
-        self.step = Step::Joining;
+        self.step = SyncStep::Joining;
         core.write_record(self.epochs(core), self.configurations(core));
         core.disk_work(Output::WriteEpoch(EpochFile::Current, self.epoch.number));
     }
@@ -131,11 +131,11 @@ impl Synchronisation {
     /// An epoch is on disk as current. If this server was waiting for that, it acknowledges NEWLEADER and returns true. The ACK
     /// is a promise that a crash must not break.
     pub(super) fn epoch_joined(&mut self, core: &mut Core, epoch: Epoch) -> bool {
-        if self.step != Step::Joining || epoch != self.epoch.number {
+        if self.step != SyncStep::Joining || epoch != self.epoch.number {
             return false;
         }
         assert!(core.is_log_synced(), "acking an epoch over an unsynced log: {:?}, {}", core.durable, core.last_logged);
-        self.step = Step::Joined;
+        self.step = SyncStep::Joined;
         core.history_state = HistoryState::Known;
         core.outbox.send_to_leader(&Packet::Ack(self.epoch.zxid()));
         true
@@ -245,14 +245,14 @@ impl Learner {
                 synchronisation.committed = synchronisation.committed.max(zxid);
                 Ok(())
             }
-            Packet::NewLeader { zxid, config } if synchronisation.step == Step::Receiving => {
+            Packet::NewLeader { zxid, config } if synchronisation.step == SyncStep::Receiving => {
                 if zxid != synchronisation.epoch.zxid() {
                     let epoch = synchronisation.epoch.number;
                     return Err(Leave::because(format!("NEWLEADER says {zxid}, and the epoch is {epoch}")));
                 }
                 synchronisation.take_members(core, config.as_deref())?;
                 synchronisation.committed_at_new_leader = synchronisation.committed;
-                synchronisation.step = Step::Logging;
+                synchronisation.step = SyncStep::Logging;
                 synchronisation.log_history(core, now, wake);
                 Ok(())
             }

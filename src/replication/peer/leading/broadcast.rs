@@ -10,7 +10,9 @@ use super::silence::Silence;
 use super::{Leader, LeaderPhase};
 use crate::metrics::{AdvancedSummary, Counter};
 use crate::replication::peer::core::{Core, Leave, Outcome};
-use crate::replication::peer::learner_handler::{LearnerHandler, Stage, Successor, designated_leader, find_successor};
+use crate::replication::peer::learner_handler::{
+    LearnerHandler, LearnerStage, Successor, designated_leader, find_successor,
+};
 use crate::replication::peer::learner_sync::{LearnersEpoch, sample_syncs, waits_for};
 use crate::replication::peer::write_coordinator::WriteCoordinator;
 use crate::replication::zab::{Oracle, Packet};
@@ -61,7 +63,7 @@ impl Broadcast {
         // This may complete a reconfiguration of the last leader, and the new members may not include this server as a voter.
         // The others see that at UPTODATE, and hold an election.
         let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(core.me(), next));
-        let until_ms = now.steady_ms + core.leave_patience_ms();
+        let until_ms = now.steady_ms + core.leave_timeout_ms();
         let replaced = (!leads_on).then_some(Replaced { successor: None, until_ms });
         core.commit(zxid);
         core.publish_members(now);
@@ -71,7 +73,7 @@ impl Broadcast {
             since_ms: now.steady_ms,
             proposed: zxid,
             syncs: VecDeque::new(),
-            check_at_ms: now.steady_ms + core.rules.tick_ms,
+            check_at_ms: now.steady_ms + core.config.tick_ms,
             silence: Silence::new(now),
             has_handed_over: false,
             replaced,
@@ -90,7 +92,7 @@ impl Broadcast {
 
     /// Gives a learner that was just admitted a tick to synchronise, before the quorum is checked.
     pub(super) fn check_quorum_later(&mut self, core: &Core, now: Now) {
-        self.check_at_ms = now.steady_ms + core.rules.tick_ms;
+        self.check_at_ms = now.steady_ms + core.config.tick_ms;
     }
 
     pub(super) fn next_deadline(&self, core: &Core) -> u64 {
@@ -116,16 +118,16 @@ impl Leader {
             if zxid.epoch() == epoch.epoch() && zxid <= core.last_logged {
                 learner.acked = learner.acked.max(zxid);
                 learner.sid.into_iter().for_each(|sid| core.observe_ack(now, sid, zxid));
-                if let Some(sid) = learner.follower().filter(|_| learner.stage >= Stage::Synced) {
+                if let Some(sid) = learner.follower().filter(|_| learner.stage >= LearnerStage::Synced) {
                     self.acks.note(sid, learner.acked);
                 }
             }
             return Ok(());
         }
-        if learner.stage > Stage::NewLeaderSent {
+        if learner.stage > LearnerStage::NewLeaderSent {
             return Ok(());
         }
-        learner.stage = Stage::Synced;
+        learner.stage = LearnerStage::Synced;
         if learner.is_zkd() {
             // An Apache server may acknowledge NEWLEADER before the history is on its disk (zab.md 12).
             learner.acked = learner.acked.max(learner.synced_upto);
@@ -161,7 +163,7 @@ impl Leader {
         for follower in self.learners.values().filter(|learner| learner.is_forwarded_to() && !learner.is_observer()) {
             core.outbox.propose_to_learner(follower.link, &new);
         }
-        core.rules.metrics.count(Counter::proposal_count, new.len() as u64);
+        core.config.metrics.count(Counter::proposal_count, new.len() as u64);
         broadcast.proposed = core.last_logged;
     }
 
@@ -204,7 +206,7 @@ impl Leader {
                 successor = successor.map(|sid| sid.0),
                 "a reconfiguration gives the lead to another server"
             );
-            broadcast.replaced = Some(Replaced { successor, until_ms: now.steady_ms + core.leave_patience_ms() });
+            broadcast.replaced = Some(Replaced { successor, until_ms: now.steady_ms + core.leave_timeout_ms() });
         }
         let designated = leader.0.into();
         let commit = |zxid| Packet::CommitAndActivate { zxid, designated };
@@ -238,7 +240,7 @@ impl Leader {
                 core.outbox.send_to_learner(link, &Packet::Sync);
             }
         }
-        core.rules.metrics.count(Counter::commit_count, count);
+        core.config.metrics.count(Counter::commit_count, count);
     }
 
     /// A learner's client wants to see everything that has been proposed so far. If all of it is committed, it is answered at
@@ -316,10 +318,10 @@ impl Leader {
             return Ok(());
         }
         // A zkd of the first release speaks only when it is pinged, every half tick.
-        let unasked_ms = (core.rules.tick_ms / 2).saturating_sub(1000);
+        let unasked_ms = (core.config.tick_ms / 2).saturating_sub(1000);
         let (me, learners) = (core.me(), &self.learners);
         let has_quorum = |is_heard: &dyn Fn(&LearnerHandler) -> bool| {
-            let counts = |learner: &&LearnerHandler| learner.stage >= Stage::Synced && is_heard(learner);
+            let counts = |learner: &&LearnerHandler| learner.stage >= LearnerStage::Synced && is_heard(learner);
             let heard: BTreeSet<Sid> = learners.values().filter(counts).filter_map(LearnerHandler::follower).collect();
             core.membership().quorums(Oracle::Absent).is_quorum(|sid| sid == me || heard.contains(&sid))
         };
@@ -344,7 +346,7 @@ impl Leader {
         if now.steady_ms < broadcast.check_at_ms && !broadcast.is_replaced() {
             return Ok(());
         }
-        broadcast.check_at_ms = now.steady_ms + core.rules.tick_ms;
+        broadcast.check_at_ms = now.steady_ms + core.config.tick_ms;
         let replaced = broadcast.replaced;
         let followers = self.followers(core, now);
         let has_quorum = core.quorums().is_quorum(|sid| sid == core.me() || followers.contains(&sid));

@@ -59,12 +59,12 @@ impl Leader {
 
     /// Admits the learners that have waited long enough, and warns of two servers with one `myid`.
     pub(super) fn admit_duplicates(&mut self, core: &mut Core, now: Now) -> Outcome {
-        let patience_ms = core.rules.tick_ms.max(SILENCE_MAX_MS);
+        let timeout_ms = core.config.tick_ms.max(SILENCE_MAX_MS);
         for link in self.duplicates.keys().copied().collect::<Vec<_>>() {
             let Some(later) = self.duplicates.get(&link).copied() else { continue };
             if let Some(earlier) = self.earlier(link, later.info) {
                 let heard_ms = self.learners.get(&earlier).map_or(0, |learner| learner.heard_ms);
-                if now.steady_ms.saturating_sub(later.since_ms.max(heard_ms)) <= patience_ms {
+                if now.steady_ms.saturating_sub(later.since_ms.max(heard_ms)) <= timeout_ms {
                     if heard_ms > later.heard_ms {
                         self.note_sign_of_life(core, link, earlier, Duplicate { heard_ms, ..later });
                     }

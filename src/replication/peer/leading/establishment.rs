@@ -7,7 +7,7 @@ use super::{Leader, LeaderPhase};
 use crate::database::storage::epochs::EpochFile;
 use crate::replication::peer::Output;
 use crate::replication::peer::core::{Core, Leave, Outcome};
-use crate::replication::peer::learner_handler::{LearnerHandler, Stage, sid_of, too_new};
+use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage, sid_of, too_new};
 use crate::replication::zab::{
     EpochAgreement, EpochHistory, EpochStart, LearnerInfo, PROTOCOL_VERSION, Packet, StateSummary,
 };
@@ -22,8 +22,8 @@ pub(super) struct Discovery {
 }
 
 impl Discovery {
-    pub(super) fn begin(core: &Core, now: Now, patience_ms: u64) -> Self {
-        Self { agreement: EpochAgreement::new(core.me(), least_epoch(core)), until_ms: now.steady_ms + patience_ms }
+    pub(super) fn begin(core: &Core, now: Now, timeout_ms: u64) -> Self {
+        Self { agreement: EpochAgreement::new(core.me(), least_epoch(core)), until_ms: now.steady_ms + timeout_ms }
     }
 }
 
@@ -50,11 +50,11 @@ pub(super) struct Establishment {
     own: StateSummary,
     /// When this leader gives up.
     pub(super) until_ms: u64,
-    step: Step,
+    step: EstablishmentStep,
 }
 
 #[derive(Debug)]
-enum Step {
+enum EstablishmentStep {
     /// Until the new epoch is on this server's disk as accepted.
     Accepting,
     /// Until a quorum has accepted the epoch, and no server of that quorum has a newer history than this leader.
@@ -68,7 +68,7 @@ enum Step {
 impl Establishment {
     /// Whether learners are sent this leader's history.
     pub(super) const fn synchronises(&self) -> bool {
-        matches!(self.step, Step::Synchronising { .. })
+        matches!(self.step, EstablishmentStep::Synchronising { .. })
     }
 
     /// Gives the quorum `initLimit` from now on.
@@ -79,10 +79,10 @@ impl Establishment {
     /// What this leader waits for.
     pub(super) const fn awaited(&self) -> &'static str {
         match self.step {
-            Step::Accepting => "its own disk to accept the epoch",
-            Step::Comparing { .. } => "a quorum to accept its epoch",
-            Step::Joining => "its own disk to join the epoch",
-            Step::Synchronising { .. } => "a quorum to take over its history",
+            EstablishmentStep::Accepting => "its own disk to accept the epoch",
+            EstablishmentStep::Comparing { .. } => "a quorum to accept its epoch",
+            EstablishmentStep::Joining => "its own disk to join the epoch",
+            EstablishmentStep::Synchronising { .. } => "a quorum to take over its history",
         }
     }
 }
@@ -96,7 +96,7 @@ impl Leader {
         }
         let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
         let sid = sid_of(info);
-        (learner.info, learner.sid, learner.stage) = (Some(info), sid, Stage::Introduced);
+        (learner.info, learner.sid, learner.stage) = (Some(info), sid, LearnerStage::Introduced);
         let follower = learner.follower();
         let voter = follower.is_some_and(|sid| core.membership().is_voter(sid));
         tracing::debug!(learner = sid.map(|sid| sid.0), observer = info.observer, voter, "a learner has connected");
@@ -128,12 +128,13 @@ impl Leader {
         name_first_configuration(core, epoch.zxid());
         core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
         let (own, until_ms) = (core.own_history().reported(), discovery.until_ms);
-        self.phase = LeaderPhase::Establishment(Establishment { epoch, own, until_ms, step: Step::Accepting });
+        self.phase =
+            LeaderPhase::Establishment(Establishment { epoch, own, until_ms, step: EstablishmentStep::Accepting });
     }
 
     /// Sends a learner LEADERINFO, once this server itself has accepted the epoch.
     fn send_epoch(&mut self, core: &mut Core, link: LinkId) {
-        if let LeaderPhase::Establishment(Establishment { step: Step::Accepting, .. }) = self.phase {
+        if let LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Accepting, .. }) = self.phase {
             return;
         }
         let (Some(epoch), Some(learner)) = (self.phase.epoch(), self.learners.get_mut(&link)) else { return };
@@ -142,7 +143,7 @@ impl Leader {
         let leader_info =
             Packet::LeaderInfo { zxid, protocol: PROTOCOL_VERSION, epochs, knows_clickhouse: true, configurations };
         core.outbox.send_to_learner(link, &leader_info);
-        learner.stage = Stage::EpochSent;
+        learner.stage = LearnerStage::EpochSent;
     }
 
     /// An epoch file of this server is written.
@@ -157,8 +158,8 @@ impl Leader {
         let me = BTreeSet::from([core.me()]);
         match file {
             EpochFile::Accepted => {
-                establishment.step = Step::Comparing { compared: me };
-                let introduced = self.learners.values().filter(|learner| learner.stage == Stage::Introduced);
+                establishment.step = EstablishmentStep::Comparing { compared: me };
+                let introduced = self.learners.values().filter(|learner| learner.stage == LearnerStage::Introduced);
                 for link in introduced.map(|learner| learner.link).collect::<Vec<_>>() {
                     self.send_epoch(core, link);
                 }
@@ -166,7 +167,7 @@ impl Leader {
                 Ok(())
             }
             EpochFile::Current => {
-                establishment.step = Step::Synchronising { synced: me };
+                establishment.step = EstablishmentStep::Synchronising { synced: me };
                 self.synchronise_waiting(core);
                 self.try_begin(core, now)
             }
@@ -177,8 +178,9 @@ impl Leader {
     /// other, and its history is not newer. Any other learner waits until there is a quorum without it.
     pub(super) fn epoch_accepted(&mut self, core: &mut Core, link: LinkId, zxid: Zxid, epoch: Epoch) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
-        learner.stage = Stage::Unsynced(zxid);
-        let LeaderPhase::Establishment(Establishment { own, step: Step::Comparing { compared }, .. }) = &mut self.phase
+        learner.stage = LearnerStage::Unsynced(zxid);
+        let LeaderPhase::Establishment(Establishment { own, step: EstablishmentStep::Comparing { compared }, .. }) =
+            &mut self.phase
         else {
             return self.synchronise_waiting(core);
         };
@@ -191,19 +193,21 @@ impl Leader {
 
     /// Whether a learner cannot be part of the quorum that this leader waits for, although it has answered.
     pub(super) fn is_left_out(&self, learner: &LearnerHandler) -> bool {
-        let LeaderPhase::Establishment(Establishment { step: Step::Comparing { compared }, .. }) = &self.phase else {
+        let LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Comparing { compared }, .. }) =
+            &self.phase
+        else {
             return false;
         };
-        learner.stage > Stage::EpochSent && !learner.sid.is_some_and(|sid| compared.contains(&sid))
+        learner.stage > LearnerStage::EpochSent && !learner.sid.is_some_and(|sid| compared.contains(&sid))
     }
 
     /// Joins the epoch once a quorum has accepted it.
     pub(super) fn try_join(&mut self, core: &mut Core) {
         let LeaderPhase::Establishment(establishment) = &mut self.phase else { return };
-        if let Step::Comparing { compared } = &establishment.step
+        if let EstablishmentStep::Comparing { compared } = &establishment.step
             && core.quorums().is_quorum(|sid| compared.contains(&sid))
         {
-            establishment.step = Step::Joining;
+            establishment.step = EstablishmentStep::Joining;
             let configurations = core.membership().configurations().cloned().collect();
             core.write_record(establishment.epoch.history.clone(), configurations);
             core.disk_work(Output::WriteEpoch(EpochFile::Current, establishment.epoch.number));
@@ -212,7 +216,8 @@ impl Leader {
 
     /// A learner has acknowledged NEWLEADER: this leader's history is on its disk.
     pub(super) fn history_acknowledged(&mut self, core: &mut Core, now: Now, follower: Option<Sid>) -> Outcome {
-        if let LeaderPhase::Establishment(Establishment { step: Step::Synchronising { synced }, .. }) = &mut self.phase
+        if let LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Synchronising { synced }, .. }) =
+            &mut self.phase
         {
             synced.extend(follower);
         }
@@ -221,8 +226,9 @@ impl Leader {
 
     /// Begins to broadcast once a quorum has this leader's history.
     pub(super) fn try_begin(&mut self, core: &mut Core, now: Now) -> Outcome {
-        let LeaderPhase::Establishment(Establishment { epoch, step: Step::Synchronising { synced }, .. }) =
-            &mut self.phase
+        let LeaderPhase::Establishment(Establishment {
+            epoch, step: EstablishmentStep::Synchronising { synced }, ..
+        }) = &mut self.phase
         else {
             return Ok(());
         };
@@ -231,7 +237,7 @@ impl Leader {
         }
         let epoch = std::mem::take(epoch);
         self.phase = LeaderPhase::Broadcast(Box::new(Broadcast::begin(core, now, epoch)?));
-        for learner in self.learners.values_mut().filter(|learner| learner.stage == Stage::Synced) {
+        for learner in self.learners.values_mut().filter(|learner| learner.stage == LearnerStage::Synced) {
             learner.let_serve(&mut core.outbox, now);
         }
         self.report_status(core);

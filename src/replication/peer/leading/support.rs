@@ -65,7 +65,7 @@ impl Leader {
         if core.quorums().is_quorum(|sid| sid == core.me() || may_join(sid)) {
             return Ok(());
         }
-        core.rules.metrics.count(Counter::quit_leading_due_to_disloyal_voter, 1);
+        core.config.metrics.count(Counter::quit_leading_due_to_disloyal_voter, 1);
         Err(Leave::because("the servers that can still follow this one are no quorum"))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::ElectionRules;
+use super::ElectionConfig;
 use crate::replication::zab::{Notification, PeerState, Vote};
 use crate::wire::ids::{Now, Sid};
 
@@ -41,7 +41,7 @@ impl Decision {
     }
 
     /// Notes a notification. Returns whether it has to be answered.
-    pub(super) fn receive(&mut self, now: Now, from: Sid, heard: &Notification, rules: ElectionRules) -> bool {
+    pub(super) fn receive(&mut self, now: Now, from: Sid, heard: &Notification, rules: ElectionConfig) -> bool {
         if self.vote.is_supported_by(heard.state, heard.vote) {
             self.supporters.insert(from);
         } else {

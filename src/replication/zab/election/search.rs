@@ -1,11 +1,11 @@
 //! The search for a leader while a server is LOOKING (rules E1 to E6 of docs/replication.md).
 //!
-//! Notifications are only stored. [`Search::step`] derives the vote from the last notification of each server, so the result
+//! Notifications are only stored. [`LeaderSearch::step`] derives the vote from the last notification of each server, so the result
 //! does not depend on the way in which they arrived.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Context, ElectionRules};
+use super::{Context, ElectionConfig};
 use crate::replication::zab::{
     Candidate, Ensemble, Membership, NO_SERVER, Notification, Oracle, OwnHistory, PeerState, Quorums, StateSummary,
     Vote,
@@ -45,7 +45,7 @@ impl Heard {
 
 /// One search.
 #[derive(Debug)]
-pub(super) struct Search {
+pub(super) struct LeaderSearch {
     own: OwnHistory,
     /// The last notification of each server on the connection that it has now.
     heard: BTreeMap<Sid, Heard>,
@@ -75,8 +75,8 @@ struct Candidacy {
     waits_since_ms: Option<u64>,
 }
 
-impl Search {
-    pub(super) fn new(now: Now, own: OwnHistory, rules: ElectionRules) -> Self {
+impl LeaderSearch {
+    pub(super) fn new(now: Now, own: OwnHistory, rules: ElectionConfig) -> Self {
         Self {
             own,
             heard: BTreeMap::new(),
@@ -106,7 +106,7 @@ impl Search {
         }
     }
 
-    pub(super) fn receive(&mut self, now: Now, from: Sid, heard: &Notification, rules: ElectionRules) {
+    pub(super) fn receive(&mut self, now: Now, from: Sid, heard: &Notification, rules: ElectionConfig) {
         let Notification { state, vote, .. } = *heard;
         let members = (state == PeerState::Leading).then(|| heard.members()).flatten();
         let before = self.heard.insert(from, Heard { state, vote, members }).map(|old| (old.state, old.vote));
@@ -121,7 +121,7 @@ impl Search {
     }
 
     /// A vote has changed, so there may be a leader soon. An Apache server says that only when it is asked again.
-    fn note_change(&mut self, now: Now, rules: ElectionRules) {
+    fn note_change(&mut self, now: Now, rules: ElectionConfig) {
         self.candidacy.changed_ms = now.steady_ms;
         self.resend_after_ms = rules.resend_min_ms;
         self.resend_at_ms = self.resend_at_ms.min(now.steady_ms + rules.resend_min_ms);
@@ -296,7 +296,7 @@ impl Search {
 }
 
 impl Candidacy {
-    const fn new(now: Now, participants: BTreeSet<Sid>, rules: ElectionRules) -> Self {
+    const fn new(now: Now, participants: BTreeSet<Sid>, rules: ElectionConfig) -> Self {
         Self {
             is_withdrawn: false,
             participants,
@@ -308,7 +308,7 @@ impl Candidacy {
 
     /// E5: a candidate that gets no quorum withdraws, so that the next best can try. It stands again at once when the
     /// participants change.
-    fn update(&mut self, now: Now, participants: BTreeSet<Sid>, rules: ElectionRules) {
+    fn update(&mut self, now: Now, participants: BTreeSet<Sid>, rules: ElectionConfig) {
         if participants != self.participants {
             *self = Self::new(now, participants, rules);
         } else if self.turns_at_ms().is_some_and(|at| at <= now.steady_ms) {

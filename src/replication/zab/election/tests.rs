@@ -65,7 +65,7 @@ impl Room {
 
     fn start_with(&mut self, id: u8, own: OwnHistory, membership: Membership) {
         self.servers.values_mut().for_each(|other| other.election.reachable(Sid(id), true));
-        let election = Election::new(Sid(id), ElectionRules::default());
+        let election = Election::new(Sid(id), ElectionConfig::default());
         self.servers.insert(id, Server { election, membership, leader: None });
         self.look_again(id, own);
     }
@@ -413,7 +413,7 @@ fn a_leader_that_is_avoided_is_passed_over() {
     room.start(3, txns(9));
     for id in [1, 2] {
         room.servers.values_mut().for_each(|server| server.election.reachable(Sid(id), true));
-        let mut election = Election::new(Sid(id), ElectionRules::default());
+        let mut election = Election::new(Sid(id), ElectionConfig::default());
         election.avoid(Sid(3), 2000);
         election.look(at(0), txns(1));
         room.servers.insert(id, Server { election, membership: voters(&[1, 2, 3]), leader: None });

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::now_s;
 
 /// How long a handshake waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);
 /// How long an answer may take. It is used by later handshakes if the first one does not wait long enough.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
@@ -79,9 +79,9 @@ impl<T: Expires> AnswerCache<T> {
             }
             last.valid().ok_or_else(|| last.failure.clone().unwrap_or_else(|| "the last answer has expired".to_owned()))
         });
-        match timeout(PATIENCE, answered).await {
+        match timeout(TIMEOUT, answered).await {
             Ok(answer) => answer.unwrap_or_else(|error| Err(error.to_string())),
-            Err(_) => Err(format!("no answer within {} s", PATIENCE.as_secs())),
+            Err(_) => Err(format!("no answer within {} s", TIMEOUT.as_secs())),
         }
     }
 

@@ -14,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 
 /// What to ask an address for.
-pub(super) enum Question {
+pub(super) enum FetchRequest {
     /// A file, unless it is still the one with this modification time.
     File { unless: Option<HeaderValue> },
     /// The status of a certificate.
@@ -22,7 +22,7 @@ pub(super) enum Question {
 }
 
 /// An answer with the status 200 or 304.
-pub(super) enum Answer {
+pub(super) enum FetchResponse {
     New {
         body: Bytes,
         modified: Option<HeaderValue>,
@@ -35,7 +35,7 @@ pub(super) enum Answer {
 ///
 /// # Errors
 /// What went wrong, in words for the log.
-pub(super) async fn fetch(address: &str, question: Question, bytes_max: usize) -> Result<Answer, String> {
+pub(super) async fn fetch(address: &str, question: FetchRequest, bytes_max: usize) -> Result<FetchResponse, String> {
     let uri: Uri = address.parse().unwrap_or_default();
     let host = uri.host().filter(|_| uri.scheme_str() == Some("http"));
     let host = host.ok_or("zkd only asks valid addresses that begin with http://")?;
@@ -47,14 +47,14 @@ pub(super) async fn fetch(address: &str, question: Question, bytes_max: usize) -
         let response = sender.send_request(request).await.map_err(describe)?;
         match response.status() {
             StatusCode::OK => {}
-            StatusCode::NOT_MODIFIED => return Ok(Answer::Unchanged),
+            StatusCode::NOT_MODIFIED => return Ok(FetchResponse::Unchanged),
             status if status.is_redirection() => return Err(format!("{status}, and zkd follows no redirects")),
             status => return Err(format!("the answer is {status}")),
         }
         let modified = response.headers().get(LAST_MODIFIED).cloned();
         let body = Limited::new(response.into_body(), bytes_max).collect().await;
         let body = body.map_err(|error| format!("cannot read an answer of at most {bytes_max} bytes: {error}"))?;
-        Ok(Answer::New { body: body.to_bytes(), modified })
+        Ok(FetchResponse::New { body: body.to_bytes(), modified })
     };
     match select(pin!(exchange), pin!(connection)).await {
         Either::Left((answer, _)) => answer,
@@ -63,14 +63,16 @@ pub(super) async fn fetch(address: &str, question: Question, bytes_max: usize) -
     }
 }
 
-fn request(uri: &Uri, question: Question) -> Result<Request<Full<Bytes>>, hyper::http::Error> {
+fn request(uri: &Uri, question: FetchRequest) -> Result<Request<Full<Bytes>>, hyper::http::Error> {
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
     let host = uri.authority().map_or("", |authority| authority.as_str());
     let builder = Request::builder().uri(path).header(HOST, host.rsplit('@').next().unwrap_or(host));
     match question {
-        Question::File { unless: Some(modified) } => builder.header(IF_MODIFIED_SINCE, modified).body(Full::default()),
-        Question::File { unless: None } => builder.body(Full::default()),
-        Question::Ocsp(body) => {
+        FetchRequest::File { unless: Some(modified) } => {
+            builder.header(IF_MODIFIED_SINCE, modified).body(Full::default())
+        }
+        FetchRequest::File { unless: None } => builder.body(Full::default()),
+        FetchRequest::Ocsp(body) => {
             let builder = builder.method(Method::POST).header(CONTENT_TYPE, "application/ocsp-request");
             builder.body(Full::new(body.into()))
         }

@@ -52,7 +52,7 @@ impl StatusQuestion {
 
     /// The request for a responder.
     pub(super) fn encode(&self) -> Option<Vec<u8>> {
-        Request { unsigned: UnsignedRequest { questions: vec![Question { id: self.id.clone() }] } }.to_der().ok()
+        OcspRequest { unsigned: UnsignedRequest { questions: vec![OcspQuery { id: self.id.clone() }] } }.to_der().ok()
     }
 
     /// Reads the answer of a responder, and checks who has signed it and that it is recent.
@@ -105,9 +105,9 @@ impl StatusQuestion {
             ));
         }
         let revocation_s = match &answer.status {
-            Status::Good(_) => None,
-            Status::Revoked(revoked) => Some(seconds(revoked.time)),
-            Status::Unknown(_) => return Err("the responder does not know the certificate".to_owned()),
+            OcspCertStatus::Good(_) => None,
+            OcspCertStatus::Revoked(revoked) => Some(seconds(revoked.time)),
+            OcspCertStatus::Unknown(_) => return Err("the responder does not know the certificate".to_owned()),
         };
         Ok(CertificateStatus { revocation_s, valid_until_s })
     }
@@ -130,17 +130,17 @@ fn seconds(time: GeneralizedTime) -> i64 {
 // The records below are in the order of the RFC.
 
 #[derive(Sequence)]
-struct Request {
+struct OcspRequest {
     unsigned: UnsignedRequest,
 }
 
 #[derive(Sequence)]
 struct UnsignedRequest {
-    questions: Vec<Question>,
+    questions: Vec<OcspQuery>,
 }
 
 #[derive(Sequence)]
-struct Question {
+struct OcspQuery {
     id: CertificateId,
 }
 
@@ -206,7 +206,7 @@ struct ResponseData {
 #[derive(Sequence)]
 struct SingleResponse {
     id: CertificateId,
-    status: Status,
+    status: OcspCertStatus,
     this_update: GeneralizedTime,
     #[asn1(context_specific = "0", tag_mode = "EXPLICIT", optional = "true")]
     next_update: Option<GeneralizedTime>,
@@ -215,7 +215,7 @@ struct SingleResponse {
 }
 
 #[derive(Choice)]
-enum Status {
+enum OcspCertStatus {
     #[asn1(context_specific = "0", tag_mode = "IMPLICIT")]
     Good(Null),
     #[asn1(context_specific = "1", tag_mode = "IMPLICIT", constructed = "true")]

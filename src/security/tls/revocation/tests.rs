@@ -101,9 +101,9 @@ async fn answer_once(answer: &'static str) -> String {
 
 #[tokio::test]
 async fn only_direct_and_small_answers_over_http_are_read() {
-    let ask = async |address: &str| match fetch(address, Question::File { unless: None }, 5).await {
-        Ok(Answer::New { body, .. }) => Ok(body),
-        Ok(Answer::Unchanged) => Err("unchanged".to_owned()),
+    let ask = async |address: &str| match fetch(address, FetchRequest::File { unless: None }, 5).await {
+        Ok(FetchResponse::New { body, .. }) => Ok(body),
+        Ok(FetchResponse::Unchanged) => Err("unchanged".to_owned()),
         Err(reason) => Err(reason),
     };
     let good = answer_once("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello").await;

@@ -9,7 +9,7 @@ use hyper::StatusCode;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
-use crate::database::auth::{AuthRules, Identity};
+use crate::database::auth::{AuthConfig, Identity};
 use crate::database::pipeline::Database;
 use crate::disk::BackgroundSpeed;
 use crate::wire::ids::{Now, Zxid};
@@ -55,7 +55,7 @@ pub struct StoredTxns {
 
 /// Why a command for backups failed.
 #[derive(Debug, thiserror::Error)]
-pub enum BackupError {
+pub enum BackupCommandError {
     /// `restore` works only on standalone servers.
     #[error(
         "only a standalone server can be restored over HTTP; to restore an ensemble, stop it and copy the snapshot file"
@@ -87,7 +87,7 @@ pub enum BackupError {
     Failed(String),
 }
 
-impl BackupError {
+impl BackupCommandError {
     pub(super) const fn status(&self) -> StatusCode {
         match self {
             Self::InEnsemble => StatusCode::NOT_IMPLEMENTED,
@@ -106,26 +106,26 @@ pub trait BackupService: Send + Sync {
     /// Writes a snapshot of the current database.
     ///
     /// # Errors
-    /// See [`BackupError`].
-    fn take(&self, speed: BackgroundSpeed) -> Result<TakenSnapshot, BackupError>;
+    /// See [`BackupCommandError`].
+    fn take(&self, speed: BackgroundSpeed) -> Result<TakenSnapshot, BackupCommandError>;
 
     /// Replaces this server's database, in memory and on disk, with the content of a snapshot file. Returns its last zxid.
     ///
     /// # Errors
-    /// See [`BackupError`]. After an error, the database is unchanged.
-    fn restore(&self, source: Box<dyn Read + Send>) -> Result<Zxid, BackupError>;
+    /// See [`BackupCommandError`]. After an error, the database is unchanged.
+    fn restore(&self, source: Box<dyn Read + Send>) -> Result<Zxid, BackupCommandError>;
 
     /// Opens the snapshot of this zxid, or the newest one.
     ///
     /// # Errors
-    /// See [`BackupError`].
-    fn stored_snapshot(&self, zxid: Option<Zxid>) -> Result<StoredSnapshot, BackupError>;
+    /// See [`BackupCommandError`].
+    fn stored_snapshot(&self, zxid: Option<Zxid>) -> Result<StoredSnapshot, BackupCommandError>;
 
     /// Finds the next committed txns after `after`. `None`: there is none yet.
     ///
     /// # Errors
-    /// See [`BackupError`].
-    fn txns_after(&self, after: Zxid) -> Result<Option<StoredTxns>, BackupError>;
+    /// See [`BackupCommandError`].
+    fn txns_after(&self, after: Zxid) -> Result<Option<StoredTxns>, BackupCommandError>;
 
     /// Notified when there can be another result of [`txns_after`](Self::txns_after).
     fn history_changed(&self) -> Arc<Notify>;
@@ -175,7 +175,10 @@ pub(super) struct RatePermit {
 
 impl RatePermit {
     /// Runs the permitted work to its end, even if the caller has closed the connection.
-    pub(super) fn run<T>(mut self, act: impl FnOnce() -> Result<T, BackupError>) -> Result<T, BackupError> {
+    pub(super) fn run<T>(
+        mut self,
+        act: impl FnOnce() -> Result<T, BackupCommandError>,
+    ) -> Result<T, BackupCommandError> {
         let done = act();
         self.succeeded = done.is_ok();
         done
@@ -232,7 +235,7 @@ fn is_known(identity: &Identity, root: AclBytes<'_>) -> bool {
     }
 }
 
-fn identities(auth_rules: &AuthRules, header: &str, caller: &Caller) -> Option<Vec<Identity>> {
+fn identities(auth_rules: &AuthConfig, header: &str, caller: &Caller) -> Option<Vec<Identity>> {
     // Java's split() drops empty parts at the end.
     let parts: Vec<_> = header.trim_end_matches(' ').split(' ').collect();
     let (scheme, data) = match parts.as_slice() {
@@ -307,7 +310,7 @@ mod tests {
         let txn = Txn::SetAcl(SetAclTxn { path: "/".into(), acl, version: 1 });
         tree.apply(&header, &txn, &mut (), &mut Vec::new());
         let super_digest = Some("super:g9oN2HttPfn8MMWJZ2r45Np/LIA=".into());
-        let auth = AuthRules { super_digest, x509_enabled: true, ..AuthRules::default() };
+        let auth = AuthConfig { super_digest, x509_enabled: true, ..AuthConfig::default() };
         Database::new(tree, BTreeMap::new(), Zxid(1), Arc::new(auth))
     }
 
@@ -357,7 +360,7 @@ mod tests {
         for _ in 0..3 {
             let failed = limiter.permit(Now::default()).expect("nothing has succeeded");
             assert!(limiter.permit(Now::default()).is_err(), "one at a time");
-            assert!(failed.run(|| Err::<(), _>(BackupError::Unusable(String::new()))).is_err());
+            assert!(failed.run(|| Err::<(), _>(BackupCommandError::Unusable(String::new()))).is_err());
         }
         drop(limiter.permit(Now::default()).expect("nor does a request without a result"));
         assert!(limiter.permit(Now::default()).is_ok());

@@ -9,7 +9,7 @@ use crate::database::pipeline::ClientPortKind;
 use crate::replication::peer::Mode;
 
 /// A command of the admin server.
-pub(super) struct Command {
+pub(super) struct AdminCommand {
     /// Its names, the primary one first.
     pub(super) names: &'static [&'static str],
     /// Whether the server also answers it while it does not serve clients.
@@ -29,7 +29,7 @@ pub(super) enum Action {
     ShedConnections,
 }
 
-impl Command {
+impl AdminCommand {
     pub(super) fn find(name: &str) -> Option<&'static Self> {
         COMMANDS.iter().find(|command| command.names.contains(&name))
     }
@@ -39,16 +39,16 @@ impl Command {
     }
 }
 
-const fn report(names: &'static [&'static str], report: fn(&ServerView) -> Fields) -> Command {
-    Command { names, works_without_leader: false, action: Action::Report(report) }
+const fn report(names: &'static [&'static str], report: fn(&ServerView) -> Fields) -> AdminCommand {
+    AdminCommand { names, works_without_leader: false, action: Action::Report(report) }
 }
 
-const fn report_without_leader(names: &'static [&'static str], report: fn(&ServerView) -> Fields) -> Command {
-    Command { names, works_without_leader: true, action: Action::Report(report) }
+const fn report_without_leader(names: &'static [&'static str], report: fn(&ServerView) -> Fields) -> AdminCommand {
+    AdminCommand { names, works_without_leader: true, action: Action::Report(report) }
 }
 
 /// All commands, sorted by primary name. The index page lists them in this order.
-pub(super) const COMMANDS: [Command; 32] = [
+pub(super) const COMMANDS: [AdminCommand; 32] = [
     report(&["configuration", "conf", "config"], status::configuration),
     report(&["connection_stat_reset", "crst"], |view| {
         for port in [ClientPortKind::Plain, ClientPortKind::Secure] {
@@ -71,13 +71,13 @@ pub(super) const COMMANDS: [Command; 32] = [
     report(&["monitor", "mntr"], monitor::monitor),
     report(&["observer_connection_stat_reset", "orst"], members::reset_observers),
     report(&["observers", "obsr"], members::observers),
-    Command { names: &["restore", "rest"], works_without_leader: false, action: Action::Restore },
+    AdminCommand { names: &["restore", "rest"], works_without_leader: false, action: Action::Restore },
     report(&["ruok"], |_| Fields::new()),
     report(&["server_stats", "srvr"], status::server_stats),
-    Command { names: &["set_trace_mask", "stmk"], works_without_leader: true, action: Action::SetTraceMask },
-    Command { names: &["shed_connections", "shed"], works_without_leader: false, action: Action::ShedConnections },
-    Command { names: &["snapshot", "snap"], works_without_leader: false, action: Action::Snapshot },
-    Command { names: &["snapshot_file"], works_without_leader: false, action: Action::SnapshotFile },
+    AdminCommand { names: &["set_trace_mask", "stmk"], works_without_leader: true, action: Action::SetTraceMask },
+    AdminCommand { names: &["shed_connections", "shed"], works_without_leader: false, action: Action::ShedConnections },
+    AdminCommand { names: &["snapshot", "snap"], works_without_leader: false, action: Action::Snapshot },
+    AdminCommand { names: &["snapshot_file"], works_without_leader: false, action: Action::SnapshotFile },
     report(&["stat_reset", "srst"], |view| {
         monitor::reset(view);
         Fields::new()
@@ -85,7 +85,7 @@ pub(super) const COMMANDS: [Command; 32] = [
     report(&["stats", "stat"], status::stats),
     report_without_leader(&["system_properties", "sysp"], environment::system_properties),
     report(&["top"], top::top),
-    Command { names: &["txn_log"], works_without_leader: false, action: Action::TxnLog },
+    AdminCommand { names: &["txn_log"], works_without_leader: false, action: Action::TxnLog },
     report(&["voting_view"], members::voting_view),
     report(&["watch_summary", "wchs"], watches::summary),
     report(&["watches", "wchc"], watches::by_session),
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn names_are_sorted_and_unique() {
-        let mut names: Vec<_> = COMMANDS.iter().map(Command::primary).collect();
+        let mut names: Vec<_> = COMMANDS.iter().map(AdminCommand::primary).collect();
         assert!(names.is_sorted());
         names = COMMANDS.iter().flat_map(|command| command.names).copied().collect();
         let count = names.len();

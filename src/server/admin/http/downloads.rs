@@ -9,7 +9,7 @@ use hyper::{Request, Response, StatusCode};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
-use super::backups::{BackupError, BackupService, StoredSnapshot, StoredTxns};
+use super::backups::{BackupCommandError, BackupService, StoredSnapshot, StoredTxns};
 use super::content::{Content, FilePart};
 use super::port::reply;
 use super::server::parameter;
@@ -27,7 +27,7 @@ pub(super) async fn txn_log<B>(
     backups: &Arc<dyn BackupService>,
     request: &Request<B>,
     pace: impl FnOnce(BackgroundSpeed) -> BackgroundPace,
-) -> Result<Response<Content>, BackupError> {
+) -> Result<Response<Content>, BackupCommandError> {
     let after = zxid(request, "after")?
         .ok_or_else(|| invalid("after is missing: txn_log?after=0x… returns the transactions after this zxid"))?;
     let wait = parameter(request, "wait").map_or(Ok(0), |text| text.parse::<u64>());
@@ -70,7 +70,7 @@ pub(super) async fn snapshot_file<B>(
     backups: &Arc<dyn BackupService>,
     request: &Request<B>,
     pace: impl FnOnce(BackgroundSpeed) -> BackgroundPace,
-) -> Result<Response<Content>, BackupError> {
+) -> Result<Response<Content>, BackupCommandError> {
     let zxid = zxid(request, "zxid")?;
     let StoredSnapshot { name, file, bytes, zxid } = run(backups, move |backups| backups.stored_snapshot(zxid)).await?;
     let start = request.headers().get(RANGE).and_then(range_start);
@@ -109,14 +109,14 @@ fn range_start(header: &HeaderValue) -> Option<u64> {
 }
 
 /// Reads a parameter like `after=0x100000003`.
-fn zxid<B>(request: &Request<B>, name: &str) -> Result<Option<Zxid>, BackupError> {
+fn zxid<B>(request: &Request<B>, name: &str) -> Result<Option<Zxid>, BackupCommandError> {
     let Some(text) = parameter(request, name) else { return Ok(None) };
     let zxid = text.parse().map_err(|error| invalid(&format!("{name} is {text:?}: {error}")))?;
     Ok(Some(zxid))
 }
 
-fn invalid(why: &str) -> BackupError {
-    BackupError::InvalidRequest(why.to_owned())
+fn invalid(why: &str) -> BackupCommandError {
+    BackupCommandError::InvalidRequest(why.to_owned())
 }
 
 fn set_header(response: &mut Response<Content>, name: &'static str, value: &str) {
@@ -128,11 +128,11 @@ fn set_header(response: &mut Response<Content>, name: &'static str, value: &str)
 /// Runs work on files in a thread that may block.
 async fn run<T: Send + 'static>(
     backups: &Arc<dyn BackupService>,
-    act: impl FnOnce(&dyn BackupService) -> Result<T, BackupError> + Send + 'static,
-) -> Result<T, BackupError> {
+    act: impl FnOnce(&dyn BackupService) -> Result<T, BackupCommandError> + Send + 'static,
+) -> Result<T, BackupCommandError> {
     let backups = Arc::clone(backups);
     let done = spawn_blocking(move || act(&*backups)).await;
-    done.unwrap_or_else(|error| Err(BackupError::Failed(error.to_string())))
+    done.unwrap_or_else(|error| Err(BackupCommandError::Failed(error.to_string())))
 }
 
 #[cfg(test)]

@@ -18,9 +18,9 @@ use std::time::Duration;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 
-pub use backups::{BackupError, BackupService, StoredSnapshot, StoredTxns, TakenSnapshot};
+pub use backups::{BackupCommandError, BackupService, StoredSnapshot, StoredTxns, TakenSnapshot};
 pub use content::FilePart;
-pub use server::{AdminRules, AdminServer};
+pub use server::{AdminServer, AdminServerConfig};
 
 use self::content::Content;
 use self::port::{Caller, HttpHandler, HttpPort, not_allowed, not_found, reply};
@@ -66,17 +66,17 @@ impl MetricsServer {
     /// The system cannot start a thread.
     pub fn serve(self, view: ServerView) -> io::Result<()> {
         let address = self.port.address()?;
-        self.port.serve("metrics-http", Arc::new(Metrics { view }))?;
+        self.port.serve("metrics-http", Arc::new(MetricsService { view }))?;
         tracing::info!(%address, "metrics for Prometheus at /metrics");
         Ok(())
     }
 }
 
-struct Metrics {
+struct MetricsService {
     view: ServerView,
 }
 
-impl HttpHandler for Metrics {
+impl HttpHandler for MetricsService {
     async fn answer(&self, request: Request<Incoming>, _: Caller) -> Response<Content> {
         const KIND: &str = "text/plain; version=0.0.4; charset=utf-8";
         if request.method() == Method::TRACE {

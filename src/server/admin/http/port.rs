@@ -176,7 +176,7 @@ async fn serve_connection(
             if is_secure {
                 response.headers_mut().insert(STRICT_TRANSPORT_SECURITY, USE_ONLY_HTTPS);
             }
-            Ok::<_, std::convert::Infallible>(response.map(|content| Answer { content, _busy: busy }))
+            Ok::<_, std::convert::Infallible>(response.map(|content| TrackedBody { content, _busy: busy }))
         }
     });
     let connection = http1::Builder::new()
@@ -241,12 +241,12 @@ impl AsyncWrite for IdleTimeoutStream {
 }
 
 /// The body of an answer. Until all of it was sent, the connection counts as busy and keeps its slot.
-struct Answer {
+struct TrackedBody {
     content: Content,
     _busy: BusySlot,
 }
 
-impl Body for Answer {
+impl Body for TrackedBody {
     type Data = Bytes;
     type Error = io::Error;
 

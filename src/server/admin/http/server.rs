@@ -15,9 +15,10 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::backups::{
-    BackupError, BackupService, Permission, RateLimiter, RatePermit, RequestBodyReader, TakenSnapshot, permission,
+    BackupCommandError, BackupService, Permission, RateLimiter, RatePermit, RequestBodyReader, TakenSnapshot,
+    permission,
 };
-use super::commands::{Action, COMMANDS, Command};
+use super::commands::{Action, AdminCommand, COMMANDS};
 use super::console::Console;
 use super::content::{Content, FilePart};
 use super::downloads::{snapshot_file, txn_log};
@@ -36,7 +37,7 @@ use super::super::view::ServerView;
 
 /// The settings of the admin server.
 #[derive(Clone, Debug)]
-pub struct AdminRules {
+pub struct AdminServerConfig {
     /// The address to listen on, `host:port`.
     pub address: String,
     /// `admin.commandURL`, without a slash at its end.
@@ -68,7 +69,7 @@ pub struct AdminRules {
 /// The admin server with its open port.
 pub struct AdminServer {
     address: SocketAddr,
-    rules: AdminRules,
+    rules: AdminServerConfig,
     counts_insecure: bool,
     clients: Option<Arc<Tls>>,
     /// Set when the server has loaded its data.
@@ -81,7 +82,7 @@ impl AdminServer {
     ///
     /// # Errors
     /// The port cannot be opened.
-    pub fn open(rules: AdminRules, tls_mode: TlsMode, clients: Option<Arc<Tls>>) -> Result<Self, HttpError> {
+    pub fn open(rules: AdminServerConfig, tls_mode: TlsMode, clients: Option<Arc<Tls>>) -> Result<Self, HttpError> {
         let counts_insecure = matches!(tls_mode, TlsMode::Either(_));
         let admin = Arc::<OnceLock<Admin>>::default();
         let opened = HttpPort::open(&rules.address, tls_mode, rules.idle).and_then(|port| {
@@ -134,7 +135,7 @@ impl HttpHandler for Starting {
 }
 
 struct Admin {
-    rules: AdminRules,
+    rules: AdminServerConfig,
     /// Whether connections without TLS are counted in `insecure_admin_count`: the port accepts both HTTP and HTTPS.
     counts_insecure: bool,
     clients: Option<Arc<Tls>>,
@@ -204,7 +205,7 @@ impl Admin {
 
     /// Runs a command. As in Apache, permissions are checked before the method.
     async fn command(&self, name: &str, request: Request<Incoming>, caller: &Caller) -> Response<Content> {
-        let Some(command) = Command::find(name) else {
+        let Some(command) = AdminCommand::find(name) else {
             return error(StatusCode::OK, name, &format!("Unknown command: {name}"));
         };
         if !command.works_without_leader && self.view.mode() == Mode::Looking {
@@ -262,18 +263,18 @@ impl Admin {
     }
 
     /// Returns the answer if the configuration switches the command off.
-    fn switched_off(&self, command: &Command) -> Option<Refusal> {
+    fn switched_off(&self, command: &AdminCommand) -> Option<BackupRefusal> {
         let (is_enabled, setting) = if matches!(command.action, Action::Restore) {
             (self.rules.restore, "admin.restore.enabled")
         } else {
             (self.rules.snapshot, "admin.snapshot.enabled")
         };
         let why = || format!("{} is switched off; {setting}=true in the configuration enables it", command.primary());
-        (!is_enabled).then(|| Refusal { status: StatusCode::SERVICE_UNAVAILABLE, why: why(), wait_seconds: None })
+        (!is_enabled).then(|| BackupRefusal { status: StatusCode::SERVICE_UNAVAILABLE, why: why(), wait_seconds: None })
     }
 
     /// Permits a snapshot or restore, or returns why it is refused.
-    fn permit(&self, command: &Command) -> Result<RatePermit, Refusal> {
+    fn permit(&self, command: &AdminCommand) -> Result<RatePermit, BackupRefusal> {
         let name = command.primary();
         let (limiter, limited) = if matches!(command.action, Action::Restore) {
             (&self.restores, Counter::restore_rate_limited_count)
@@ -285,7 +286,7 @@ impl Admin {
         }
         if !self.rules.snapshot_last_zxid {
             let why = format!("{name} needs serializeLastProcessedZxid.enabled=true");
-            return Err(Refusal { status: StatusCode::INTERNAL_SERVER_ERROR, why, wait_seconds: None });
+            return Err(BackupRefusal { status: StatusCode::INTERNAL_SERVER_ERROR, why, wait_seconds: None });
         }
         limiter.permit(self.view.clock.now()).map_err(|wait_ms| {
             self.view.metrics.count(limited, 1);
@@ -295,11 +296,16 @@ impl Admin {
                  (admin.rateLimiterIntervalInMS={})",
                 self.rules.interval_ms
             );
-            Refusal { status: StatusCode::TOO_MANY_REQUESTS, why, wait_seconds: Some(seconds) }
+            BackupRefusal { status: StatusCode::TOO_MANY_REQUESTS, why, wait_seconds: Some(seconds) }
         })
     }
 
-    async fn snapshot(&self, command: &Command, request: &Request<Incoming>, caller: &Caller) -> Response<Content> {
+    async fn snapshot(
+        &self,
+        command: &AdminCommand,
+        request: &Request<Incoming>,
+        caller: &Caller,
+    ) -> Response<Content> {
         let permit = match self.permit(command) {
             Ok(permit) => permit,
             Err(refusal) => return refusal.answer(command),
@@ -335,7 +341,12 @@ impl Admin {
     }
 
     /// Sends what is already on disk.
-    async fn download(&self, command: &Command, request: &Request<Incoming>, caller: &Caller) -> Response<Content> {
+    async fn download(
+        &self,
+        command: &AdminCommand,
+        request: &Request<Incoming>,
+        caller: &Caller,
+    ) -> Response<Content> {
         if let Some(refusal) = self.switched_off(command) {
             return refusal.answer(command);
         }
@@ -351,7 +362,7 @@ impl Admin {
         })
     }
 
-    async fn restore(&self, command: &Command, request: Request<Incoming>, caller: &Caller) -> Response<Content> {
+    async fn restore(&self, command: &AdminCommand, request: Request<Incoming>, caller: &Caller) -> Response<Content> {
         let permit = match self.permit(command) {
             Ok(permit) => permit,
             Err(refusal) => return refusal.answer(command),
@@ -379,7 +390,7 @@ impl Admin {
         };
         is_whole.store(ended, Release);
         drop(pieces);
-        match restored.await.unwrap_or_else(|error| Err(BackupError::Failed(error.to_string()))) {
+        match restored.await.unwrap_or_else(|error| Err(BackupCommandError::Failed(error.to_string()))) {
             Ok(zxid) => document(StatusCode::OK, command, vec![field("last_zxid", zxid.0)]),
             Err(failure) => self.failed(command, Counter::restore_error_count, &failure),
         }
@@ -387,7 +398,7 @@ impl Admin {
 
     async fn shed_connections(
         &self,
-        command: &Command,
+        command: &AdminCommand,
         request: Request<Incoming>,
         caller: &Caller,
     ) -> Response<Content> {
@@ -402,7 +413,7 @@ impl Admin {
         document(StatusCode::OK, command, fields)
     }
 
-    fn failed(&self, command: &Command, counter: Counter, failure: &BackupError) -> Response<Content> {
+    fn failed(&self, command: &AdminCommand, counter: Counter, failure: &BackupCommandError) -> Response<Content> {
         self.view.metrics.count(counter, 1);
         tracing::warn!(command = command.primary(), %failure, "a command of the admin server failed");
         error(failure.status(), command.primary(), &failure.to_string())
@@ -410,15 +421,15 @@ impl Admin {
 }
 
 /// Why a backup is refused.
-struct Refusal {
+struct BackupRefusal {
     status: StatusCode,
     why: String,
     /// In how many seconds it is allowed, if only the rate limit is the reason.
     wait_seconds: Option<u64>,
 }
 
-impl Refusal {
-    fn answer(&self, command: &Command) -> Response<Content> {
+impl BackupRefusal {
+    fn answer(&self, command: &AdminCommand) -> Response<Content> {
         let mut response = error(self.status, command.primary(), &self.why);
         if let Some(seconds) = self.wait_seconds {
             response.headers_mut().insert(RETRY_AFTER, seconds.into());
@@ -431,18 +442,18 @@ impl Refusal {
 /// of them from running while it holds the lock of the database, all clients would wait.
 async fn run<T: Send + 'static>(
     permit: RatePermit,
-    act: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
-) -> Result<T, BackupError> {
+    act: impl FnOnce() -> Result<T, BackupCommandError> + Send + 'static,
+) -> Result<T, BackupCommandError> {
     let (sender, done) = oneshot::channel();
     let work = move || drop(sender.send(permit.run(act)));
     match thread::Builder::new().name("backup".to_owned()).spawn(work) {
-        Ok(_detached) => done.await.unwrap_or_else(|error| Err(BackupError::Failed(error.to_string()))),
-        Err(error) => Err(BackupError::Failed(format!("the system has no thread for it: {error}"))),
+        Ok(_detached) => done.await.unwrap_or_else(|error| Err(BackupCommandError::Failed(error.to_string()))),
+        Err(error) => Err(BackupCommandError::Failed(format!("the system has no thread for it: {error}"))),
     }
 }
 
 /// The answer of a command: its fields, its name, and `error`, which is null unless the command has set it.
-fn document(status: StatusCode, command: &Command, mut fields: Fields) -> Response<Content> {
+fn document(status: StatusCode, command: &AdminCommand, mut fields: Fields) -> Response<Content> {
     let says_error = fields.iter().any(|(name, _)| name == "error");
     fields.push(field("command", command.primary()));
     if !says_error {

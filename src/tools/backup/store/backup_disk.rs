@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use parking_lot::Mutex;
 
 use super::location::Backup;
-use super::manifest::Part;
+use super::manifest::BackupPart;
 use super::objects::Objects;
 use super::part::{UnpackedLog, open_part};
 use crate::database::storage::{Dir, Disk};
@@ -26,7 +26,7 @@ struct File {
     dir: Dir,
     name: String,
     folder: String,
-    part: Part,
+    part: BackupPart,
 }
 
 impl BackupDisk {
@@ -39,7 +39,7 @@ impl BackupDisk {
             if end.is_some_and(|end| backup.manifest().snapshot().first_zxid >= end) {
                 continue;
             }
-            let file = |dir, name: &str, part: &Part| File {
+            let file = |dir, name: &str, part: &BackupPart| File {
                 dir,
                 name: name.to_owned(),
                 folder: backup.name().to_owned(),
@@ -47,7 +47,7 @@ impl BackupDisk {
             };
             let (snapshot, log) = (backup.manifest().snapshot(), backup.manifest().log());
             files.push(file(Dir::Snapshots, &snapshot.name, snapshot));
-            let is_before_next = |part: &&Part| end.is_none_or(|end| part.last_zxid <= end);
+            let is_before_next = |part: &&BackupPart| end.is_none_or(|end| part.last_zxid <= end);
             let named = log.iter().filter(is_before_next).filter_map(|part| Some((part.log_name()?, part)));
             files.extend(named.map(|(name, part)| file(Dir::Logs, name, part)));
             end = Some(snapshot.first_zxid);

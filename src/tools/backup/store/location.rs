@@ -5,7 +5,7 @@ use std::io;
 use jiff::Timestamp;
 
 use super::backup_disk::BackupDisk;
-use super::manifest::{MANIFEST, MANIFEST_BYTES_MAX, Manifest, ManifestError, Part};
+use super::manifest::{BackupPart, MANIFEST, MANIFEST_BYTES_MAX, Manifest, ManifestError};
 use super::objects::Objects;
 use super::part::check_part;
 use crate::tools::offline::MomentError;
@@ -160,7 +160,7 @@ impl Backup {
     /// The earliest txn after which the database can be restored: the last one of the snapshot.
     #[must_use]
     pub fn first_zxid(&self) -> Zxid {
-        let Part { last_zxid, .. } = self.manifest.snapshot();
+        let BackupPart { last_zxid, .. } = self.manifest.snapshot();
         *last_zxid
     }
 

@@ -30,13 +30,13 @@ pub struct Manifest {
     #[serde(with = "as_text")]
     pub created: Timestamp,
     /// The snapshot, and then the log in its order.
-    files: Vec<Part>,
+    files: Vec<BackupPart>,
 }
 
 /// A file of a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Part {
+pub struct BackupPart {
     /// The name in the folder of the backup.
     pub name: String,
     /// The length in bytes.
@@ -76,7 +76,7 @@ pub enum ManifestError {
 impl Manifest {
     /// The manifest of a new backup, which has only a snapshot.
     #[must_use]
-    pub fn new(server: &str, created: Timestamp, snapshot: Part) -> Self {
+    pub fn new(server: &str, created: Timestamp, snapshot: BackupPart) -> Self {
         Self { format: FORMAT, server: server.to_owned(), created, files: vec![snapshot] }
     }
 
@@ -84,13 +84,13 @@ impl Manifest {
     ///
     /// # Panics
     /// If it does not follow after [`log_end`](Self::log_end).
-    pub fn add(&mut self, part: Part) {
+    pub fn add(&mut self, part: BackupPart) {
         assert!(part.after == Some(self.log_end()), "{} does not follow after {}", part.name, self.log_end());
         self.files.push(part);
     }
 
     /// The same with one part instead of the last `count` ones.
-    pub(super) fn with_merged(&self, count: usize, merged: Part) -> Self {
+    pub(super) fn with_merged(&self, count: usize, merged: BackupPart) -> Self {
         let mut manifest = self.clone();
         manifest.files.truncate(self.files.len() - count);
         manifest.add(merged);
@@ -153,19 +153,19 @@ impl Manifest {
 
     /// All files: the snapshot first.
     #[must_use]
-    pub fn files(&self) -> &[Part] {
+    pub fn files(&self) -> &[BackupPart] {
         &self.files
     }
 
     /// The snapshot. There is always one.
     #[must_use]
-    pub fn snapshot(&self) -> &Part {
+    pub fn snapshot(&self) -> &BackupPart {
         &self.files[0]
     }
 
     /// The log, in its order.
     #[must_use]
-    pub fn log(&self) -> &[Part] {
+    pub fn log(&self) -> &[BackupPart] {
         &self.files[1..]
     }
 
@@ -176,7 +176,7 @@ impl Manifest {
     }
 }
 
-impl Part {
+impl BackupPart {
     fn check(&self) -> Result<(), String> {
         let is_digest = self.sha256.len() == 64 && self.sha256.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
         if !is_digest {
@@ -232,8 +232,8 @@ mod tests {
     use super::*;
 
     /// A part with a made-up checksum.
-    fn part(name: &str, after: Option<i64>, first: i64, last: i64) -> Part {
-        Part {
+    fn part(name: &str, after: Option<i64>, first: i64, last: i64) -> BackupPart {
+        BackupPart {
             name: name.to_owned(),
             bytes: 10,
             unpacked_bytes: 20,
@@ -245,7 +245,7 @@ mod tests {
         }
     }
 
-    fn manifest(log: Vec<Part>) -> Manifest {
+    fn manifest(log: Vec<BackupPart>) -> Manifest {
         let mut manifest = Manifest::new("localhost:8080", Timestamp::UNIX_EPOCH, part("snapshot.5.gz", None, 5, 5));
         manifest.files.extend(log);
         manifest

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use super::manifest::{Manifest, Part};
+use super::manifest::{BackupPart, Manifest};
 use super::objects::Objects;
 use super::pack::Packer;
 use super::part::{UnpackedLog, open_part};
@@ -42,7 +42,7 @@ pub(super) fn merge_log(objects: &Objects, folder: &str, manifest: &Manifest) ->
     Ok(Some(manifest.with_merged(MERGED_PARTS, merged)))
 }
 
-fn leading_zeros(part: &Part) -> usize {
+fn leading_zeros(part: &BackupPart) -> usize {
     let digits = part.name.trim_start_matches("log.");
     digits.len() - digits.trim_start_matches('0').len()
 }

@@ -28,5 +28,5 @@ mod writer;
 pub use backup_disk::BackupDisk;
 pub use location::{Backup, BackupError, Location};
 pub(crate) use manifest::MANIFEST;
-pub use manifest::{Manifest, ManifestError, Part};
+pub use manifest::{BackupPart, Manifest, ManifestError};
 pub use writer::{BackupWriter, SnapshotOrigin, WriteError};

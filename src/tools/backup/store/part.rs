@@ -5,7 +5,7 @@ use std::io::{self, Cursor, ErrorKind, Read};
 use flate2::read::GzDecoder;
 use sha2::{Digest, Sha256};
 
-use super::manifest::Part;
+use super::manifest::BackupPart;
 use super::objects::Objects;
 
 /// A part up to this length is kept in memory while it is read, in bytes. A longer one is read twice.
@@ -18,7 +18,7 @@ const WHOLE_BYTES_MAX: u64 = 16 << 20;
 pub(super) fn open_part(
     objects: &Objects,
     folder: &str,
-    part: &Part,
+    part: &BackupPart,
     checked: bool,
 ) -> io::Result<Box<dyn Read + Send>> {
     let mut file = CheckedFile::open(objects, folder, part)?;
@@ -38,7 +38,7 @@ pub(super) fn open_part(
 pub(super) fn check_part(
     objects: &Objects,
     folder: &str,
-    part: &Part,
+    part: &BackupPart,
     progress: &mut dyn FnMut(u64) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut file = CheckedFile::open(objects, folder, part)?;
@@ -63,7 +63,7 @@ struct CheckedFile {
 }
 
 impl CheckedFile {
-    fn open(objects: &Objects, folder: &str, part: &Part) -> io::Result<Self> {
+    fn open(objects: &Objects, folder: &str, part: &BackupPart) -> io::Result<Self> {
         let name = format!("{folder}/{}", part.name);
         let (size, source) = objects.read(folder, &part.name).map_err(|error| match error.kind() {
             // Not the kind `NotFound`: for a disk this means that nobody has ever written the file.
@@ -114,7 +114,7 @@ pub(super) struct UnpackedLog {
 }
 
 impl UnpackedLog {
-    pub(super) fn new(packed: Box<dyn Read + Send>, folder: &str, part: &Part) -> Self {
+    pub(super) fn new(packed: Box<dyn Read + Send>, folder: &str, part: &BackupPart) -> Self {
         let name = format!("{folder}/{}", part.name);
         Self { decoder: GzDecoder::new(packed), name, bytes: part.unpacked_bytes, read: 0 }
     }

@@ -70,12 +70,12 @@ fn log(first: i64, changes: &[Change]) -> Vec<u8> {
     log
 }
 
-fn put(folder: &Path, name: &str, unpacked: &[u8], after: Option<i64>, zxids: (i64, i64)) -> Part {
+fn put(folder: &Path, name: &str, unpacked: &[u8], after: Option<i64>, zxids: (i64, i64)) -> BackupPart {
     let mut packed = GzEncoder::new(Vec::new(), flate2::Compression::default());
     packed.write_all(unpacked).expect("memory");
     let packed = packed.finish().expect("memory");
     fs::write(folder.join(name), &packed).expect("written");
-    Part {
+    BackupPart {
         name: name.to_owned(),
         bytes: packed.len() as u64,
         unpacked_bytes: unpacked.len() as u64,

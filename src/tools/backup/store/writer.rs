@@ -10,7 +10,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::location::{Backup, BackupError, Location};
-use super::manifest::{MANIFEST, MANIFEST_BYTES_MAX, Manifest, Part};
+use super::manifest::{BackupPart, MANIFEST, MANIFEST_BYTES_MAX, Manifest};
 use super::merge::merge_log;
 use super::objects::is_bucket;
 use super::pack::{Packed, Packer};
@@ -127,7 +127,7 @@ impl BackupWriter {
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub fn add_log(&mut self, source: impl Read, until: Option<Zxid>) -> Result<Option<Part>, WriteError> {
+    pub fn add_log(&mut self, source: impl Read, until: Option<Zxid>) -> Result<Option<BackupPart>, WriteError> {
         let Some(backup) = &self.current else { return Ok(None) };
         let after = backup.manifest().log_end();
         let begin = |name: &str| self.location.objects.upload_log(backup.name(), name);
@@ -235,7 +235,7 @@ fn pack_log(
     after: Zxid,
     until: Option<Zxid>,
     begin: impl FnOnce(&str) -> io::Result<Upload>,
-) -> Result<Option<(Part, Upload)>, WriteError> {
+) -> Result<Option<(BackupPart, Upload)>, WriteError> {
     let mut reader = LogReader::open(source, "the log that the server sent", RECORD_BYTES_MAX)?;
     let Some(first) = next_txn(&mut reader, after, until)? else { return Ok(None) };
     let name = LogFile::new(first.zxid).name + Compression::Gz.suffix();
@@ -281,9 +281,15 @@ fn next_txn(
 }
 
 /// The entry of a manifest for a file that was packed.
-pub(super) fn part(name: String, packed: Packed, after: Option<Zxid>, zxids: (Zxid, Zxid), time: Timestamp) -> Part {
+pub(super) fn part(
+    name: String,
+    packed: Packed,
+    after: Option<Zxid>,
+    zxids: (Zxid, Zxid),
+    time: Timestamp,
+) -> BackupPart {
     let Packed { bytes, unpacked_bytes, sha256 } = packed;
-    Part { name, bytes, unpacked_bytes, sha256, after, first_zxid: zxids.0, last_zxid: zxids.1, time }
+    BackupPart { name, bytes, unpacked_bytes, sha256, after, first_zxid: zxids.0, last_zxid: zxids.1, time }
 }
 
 /// Copies what is read.

@@ -78,11 +78,11 @@ fn reply<const PART: u32>(
     }
 }
 
-fn login(keys: &[EncryptionKey]) -> Login {
-    Login::start(principal("bob"), keys.to_vec(), &conf(), NOW_MS, [1; 32]).unwrap().1
+fn login(keys: &[EncryptionKey]) -> KeytabLogin {
+    KeytabLogin::start(principal("bob"), keys.to_vec(), &conf(), NOW_MS, [1; 32]).unwrap().1
 }
 
-fn answer_to(login: &Login, client: &str, key: &EncryptionKey) -> Vec<u8> {
+fn answer_to(login: &KeytabLogin, client: &str, key: &EncryptionKey) -> Vec<u8> {
     let service = principal("krbtgt/EXAMPLE.COM");
     let reply = reply::<25>(&principal(client), &service, login.body.nonce, key, KeyUsage::LOGIN_REPLY);
     encode(&Application::<11, _>(reply))
@@ -92,13 +92,13 @@ fn answer_to(login: &Login, client: &str, key: &EncryptionKey) -> Vec<u8> {
 fn a_login_proves_the_key_that_the_kdc_knows() {
     let keys = [key(EncryptionType::Aes256Sha1, 1), key(EncryptionType::Aes128Sha1, 1)];
     let mut login = login(&keys);
-    let LoginStep::Send(request) = login.on_answer(&wants_proof(&[23, 17])).unwrap() else { panic!("no proof") };
+    let KdcStep::Send(request) = login.on_answer(&wants_proof(&[23, 17])).unwrap() else { panic!("no proof") };
     let Application(request) = decode::<Application<10, KdcRequest>>("", &request).unwrap();
     let proof = decode::<EncryptedData>("", &request.pre_authentication.unwrap()[0].value.0).unwrap();
     let time = proof.decrypt(&keys[1], KeyUsage::LOGIN_TIME).expect("the key of type 17");
     assert_eq!(decode::<EncryptedTime>("", &time).unwrap().time, time_field(NOW_MS));
 
-    let LoginStep::Done(ticket) = login.on_answer(&answer_to(&login, "bob", &keys[1])).unwrap() else {
+    let KdcStep::Done(ticket) = login.on_answer(&answer_to(&login, "bob", &keys[1])).unwrap() else {
         panic!("no ticket")
     };
     assert_eq!((ticket.client.clone(), ticket.service.granted_realm()), (principal("bob"), Some("EXAMPLE.COM")));
@@ -123,7 +123,7 @@ fn a_failed_login_tells_its_reason() {
         KdcError::WrongKey(principal("bob"))
     );
     let start = |keys: &[EncryptionKey], conf: &Krb5Conf| {
-        Login::start(principal("bob"), keys.to_vec(), conf, NOW_MS, [1; 32]).unwrap_err()
+        KeytabLogin::start(principal("bob"), keys.to_vec(), conf, NOW_MS, [1; 32]).unwrap_err()
     };
     let mut only_rc4 = conf();
     only_rc4.login_types.clear();

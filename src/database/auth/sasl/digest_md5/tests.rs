@@ -16,8 +16,8 @@ fn credentials(user: &str, password: &str) -> Credentials {
 }
 
 /// A server that has sent a challenge, and the challenge.
-fn challenged(service: SaslService, known: &UserPasswords, server_nonce: &str) -> (ServerExchange, String) {
-    let mut server = ServerExchange::default();
+fn challenged(service: SaslService, known: &UserPasswords, server_nonce: &str) -> (DigestExchange, String) {
+    let mut server = DigestExchange::default();
     match server.step(service, known, b"", || nonce(server_nonce)) {
         Ok(SaslStep::Challenge(challenge)) => (server, String::from_utf8(challenge).unwrap()),
         other => panic!("no challenge: {other:?}"),

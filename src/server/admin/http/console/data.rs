@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::super::super::view::ServerView;
-use super::logins::Login;
+use super::logins::ConsoleLogin;
 use crate::client::overview::Endpoint;
 use crate::client::{Client, ClientError, ConnectString, CreateMode, Options, Watch};
 use crate::database::tree::{TtlEncoding, ZnodeOwner};
@@ -24,20 +24,20 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An error that the page shows.
 #[derive(Debug)]
-pub(super) struct Failure {
+pub(super) struct ConsoleError {
     pub(super) status: StatusCode,
     pub(super) text: String,
 }
 
-impl Failure {
+impl ConsoleError {
     pub(super) fn new(status: StatusCode, text: impl Into<String>) -> Self {
         Self { status, text: text.into() }
     }
 }
 
-pub(super) type Outcome = Result<Value, Failure>;
+pub(super) type ConsoleResult = Result<Value, ConsoleError>;
 
-impl From<ClientError> for Failure {
+impl From<ClientError> for ConsoleError {
     fn from(error: ClientError) -> Self {
         let ClientError::Code { code, path } = &error else {
             return Self::new(StatusCode::BAD_REQUEST, error.to_string());
@@ -69,22 +69,22 @@ pub(super) fn own_port(view: &ServerView) -> Option<Endpoint> {
 }
 
 /// Opens a client session with this login.
-pub(super) async fn open(view: &ServerView, name: String, password: String) -> Result<(String, Client), Failure> {
+pub(super) async fn open(view: &ServerView, name: String, password: String) -> Result<(String, Client), ConsoleError> {
     let Some(own) = own_port(view) else {
         let text = "The console reads data as a client, and this server has no clientPort without TLS.";
-        return Err(Failure::new(StatusCode::SERVICE_UNAVAILABLE, text));
+        return Err(ConsoleError::new(StatusCode::SERVICE_UNAVAILABLE, text));
     };
     if name.is_empty() || name.contains(':') {
-        return Err(Failure::new(StatusCode::BAD_REQUEST, "A name has at least one character, and no colon."));
+        return Err(ConsoleError::new(StatusCode::BAD_REQUEST, "A name has at least one character, and no colon."));
     }
     blocking(move || {
         let server: ConnectString = own
             .to_string()
             .parse()
-            .map_err(|error| Failure::new(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}")))?;
+            .map_err(|error| ConsoleError::new(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}")))?;
         let options = Options { session_timeout: TIMEOUT, request_timeout: Some(TIMEOUT), ..Options::new(server) };
         let client = Client::start(options, |_| {})
-            .map_err(|error| Failure::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+            .map_err(|error| ConsoleError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
         client.authenticate("digest", Some(format!("{name}:{password}").as_bytes()));
         // Wait for an answer: a server that refuses the login closes the connection.
         client.exists("/", Watch::No).wait()?;
@@ -94,7 +94,7 @@ pub(super) async fn open(view: &ServerView, name: String, password: String) -> R
 }
 
 /// `children` and `znode`.
-pub(super) async fn read(view: &ServerView, login: &Arc<Login>, what: &str, query: &str) -> Outcome {
+pub(super) async fn read(view: &ServerView, login: &Arc<ConsoleLogin>, what: &str, query: &str) -> ConsoleResult {
     let parameter = |wanted: &str| {
         form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == wanted).map(|(_, value)| value.into_owned())
     };
@@ -113,7 +113,7 @@ pub(super) async fn read(view: &ServerView, login: &Arc<Login>, what: &str, quer
     blocking(move || znode(&login.client, &path, encoding, watches)).await
 }
 
-fn children(client: &Client, path: &str, after: &str, limit: usize) -> Outcome {
+fn children(client: &Client, path: &str, after: &str, limit: usize) -> ConsoleResult {
     let (names, _) = client.get_children(path, Watch::No).wait()?;
     let rest = &names[names.partition_point(|name| &**name <= after)..];
     let shown = &rest[..limit.min(rest.len())];
@@ -130,7 +130,7 @@ fn children(client: &Client, path: &str, after: &str, limit: usize) -> Outcome {
     Ok(json!({ "children": children, "last": last, "left": rest.len() - shown.len() }))
 }
 
-fn znode(client: &Client, path: &str, encoding: TtlEncoding, watches: usize) -> Outcome {
+fn znode(client: &Client, path: &str, encoding: TtlEncoding, watches: usize) -> ConsoleResult {
     let (data, acl) = (client.get_data(path, Watch::No), client.get_acl(path));
     let (data, stat) = data.wait()?;
     // A user may have the permission to read a znode, but not its ACL.
@@ -175,7 +175,7 @@ fn entry(acl: &Acl<'_>) -> Value {
 
 /// A change that the page asks for.
 #[derive(Deserialize)]
-pub(super) struct Change {
+pub(super) struct ConsoleEdit {
     pub(super) path: String,
     #[serde(default)]
     data: String,
@@ -188,9 +188,9 @@ const fn any_version() -> i32 {
 }
 
 /// `create`, `set` and `delete`.
-pub(super) async fn change(login: &Arc<Login>, what: &str, change: Change) -> Outcome {
-    let Change { path, data, version } = change;
-    let data = BASE64.decode(data).map_err(|error| Failure::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+pub(super) async fn change(login: &Arc<ConsoleLogin>, what: &str, change: ConsoleEdit) -> ConsoleResult {
+    let ConsoleEdit { path, data, version } = change;
+    let data = BASE64.decode(data).map_err(|error| ConsoleError::new(StatusCode::BAD_REQUEST, error.to_string()))?;
     let (login, what) = (Arc::clone(login), what.to_owned());
     blocking(move || {
         match &*what {
@@ -204,7 +204,9 @@ pub(super) async fn change(login: &Arc<Login>, what: &str, change: Change) -> Ou
 }
 
 /// Runs client calls, which block, on a thread of their own.
-async fn blocking<T: Send + 'static>(act: impl FnOnce() -> Result<T, Failure> + Send + 'static) -> Result<T, Failure> {
+async fn blocking<T: Send + 'static>(
+    act: impl FnOnce() -> Result<T, ConsoleError> + Send + 'static,
+) -> Result<T, ConsoleError> {
     let done = tokio::task::spawn_blocking(act).await;
-    done.unwrap_or_else(|error| Err(Failure::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())))
+    done.unwrap_or_else(|error| Err(ConsoleError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())))
 }

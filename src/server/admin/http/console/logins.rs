@@ -16,7 +16,7 @@ const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
 const LOGINS_MAX: usize = 32;
 
 /// One login.
-pub(super) struct Login {
+pub(super) struct ConsoleLogin {
     id: String,
     /// Changes need this token beside the cookie.
     pub(super) token: String,
@@ -28,7 +28,7 @@ pub(super) struct Login {
 
 #[derive(Default)]
 pub(super) struct Logins {
-    by_id: Mutex<HashMap<String, (Instant, Arc<Login>)>>,
+    by_id: Mutex<HashMap<String, (Instant, Arc<ConsoleLogin>)>>,
 }
 
 impl Logins {
@@ -37,7 +37,7 @@ impl Logins {
     /// # Errors
     /// When the system has no random numbers.
     pub(super) fn add(&self, user: String, client: Client) -> io::Result<String> {
-        let login = Login { id: secret()?, token: secret()?, user, client };
+        let login = ConsoleLogin { id: secret()?, token: secret()?, user, client };
         let id = login.id.clone();
         let mut by_id = self.by_id.lock();
         by_id.retain(|_, (used, _)| used.elapsed() < IDLE_MAX);
@@ -50,7 +50,7 @@ impl Logins {
         Ok(id)
     }
 
-    pub(super) fn find(&self, id: &str) -> Option<Arc<Login>> {
+    pub(super) fn find(&self, id: &str) -> Option<Arc<ConsoleLogin>> {
         let mut by_id = self.by_id.lock();
         let (used, login) = by_id.get_mut(id)?;
         if used.elapsed() >= IDLE_MAX {
@@ -61,7 +61,7 @@ impl Logins {
         Some(Arc::clone(login))
     }
 
-    pub(super) fn remove(&self, login: &Login) {
+    pub(super) fn remove(&self, login: &ConsoleLogin) {
         self.by_id.lock().remove(&login.id);
     }
 }

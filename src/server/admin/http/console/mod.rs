@@ -19,8 +19,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use self::data::{Failure, Outcome};
-use self::logins::{Login, Logins};
+use self::data::{ConsoleError, ConsoleResult};
+use self::logins::{ConsoleLogin, Logins};
 use super::super::json::Json;
 use super::super::member_info::member_info;
 use super::super::top::top;
@@ -103,20 +103,20 @@ impl Console {
             (_, "top") if is_read => Ok(json!(Json::from(top(view)))),
             (_, "children" | "znode") if is_read => match login {
                 Some(login) => data::read(view, &login, name, request.uri().query().unwrap_or_default()).await,
-                None => Err(Failure::new(StatusCode::UNAUTHORIZED, "Log in first.")),
+                None => Err(ConsoleError::new(StatusCode::UNAUTHORIZED, "Log in first.")),
             },
             (&Method::POST, "login") => return self.log_in(view, request, caller).await,
             (&Method::POST, "logout" | "create" | "set" | "delete") => match login {
                 Some(login) if has_token(&request, &login) => self.change(name, &login, request, caller).await,
-                Some(_) => Err(Failure::new(StatusCode::FORBIDDEN, "This page is too old. Load it again.")),
-                None => Err(Failure::new(StatusCode::UNAUTHORIZED, "Log in first.")),
+                Some(_) => Err(ConsoleError::new(StatusCode::FORBIDDEN, "This page is too old. Load it again.")),
+                None => Err(ConsoleError::new(StatusCode::UNAUTHORIZED, "Log in first.")),
             },
             _ => return not_found(),
         };
         answer(outcome)
     }
 
-    fn session(&self, login: Option<&Login>) -> Value {
+    fn session(&self, login: Option<&ConsoleLogin>) -> Value {
         let may_write = login.is_some() && self.access == ConsoleAccess::Write;
         json!({
             "user": login.map(|login| &login.user),
@@ -149,7 +149,7 @@ impl Console {
         let logged_in = opened.and_then(|(user, client)| {
             let id = self.logins.add(user.clone(), client).map_err(|error| {
                 let text = format!("The server's system has no random numbers: {error}");
-                Failure::new(StatusCode::INTERNAL_SERVER_ERROR, text)
+                ConsoleError::new(StatusCode::INTERNAL_SERVER_ERROR, text)
             })?;
             Ok((user, id))
         });
@@ -166,18 +166,24 @@ impl Console {
         response
     }
 
-    async fn change(&self, name: &str, login: &Arc<Login>, request: Request<Incoming>, caller: &Caller) -> Outcome {
+    async fn change(
+        &self,
+        name: &str,
+        login: &Arc<ConsoleLogin>,
+        request: Request<Incoming>,
+        caller: &Caller,
+    ) -> ConsoleResult {
         if name == "logout" {
             self.logins.remove(login);
             return Ok(json!({}));
         }
         if self.access != ConsoleAccess::Write {
-            return Err(Failure::new(
+            return Err(ConsoleError::new(
                 StatusCode::FORBIDDEN,
                 "Changes need admin.console=write in the server's configuration.",
             ));
         }
-        let change = body::<data::Change>(request).await?;
+        let change = body::<data::ConsoleEdit>(request).await?;
         tracing::info!(from = %caller.from, user = login.user, change = name, path = ?change.path, "a change by the console");
         data::change(login, name, change).await
     }
@@ -192,7 +198,7 @@ fn history(view: &ServerView) -> Value {
     })
 }
 
-fn answer(outcome: Outcome) -> Response<Content> {
+fn answer(outcome: ConsoleResult) -> Response<Content> {
     let (status, body) = match outcome {
         Ok(body) => (StatusCode::OK, body),
         Err(failure) => (failure.status, json!({ "error": failure.text })),
@@ -201,19 +207,20 @@ fn answer(outcome: Outcome) -> Response<Content> {
 }
 
 /// Reads a JSON body. Other sites cannot send this content type without the server's consent.
-async fn body<T: serde::de::DeserializeOwned>(request: Request<Incoming>) -> Result<T, Failure> {
+async fn body<T: serde::de::DeserializeOwned>(request: Request<Incoming>) -> Result<T, ConsoleError> {
     let kind = request.headers().get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     if kind.split(';').next().map(str::trim) != Some("application/json") {
-        return Err(Failure::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Expected JSON."));
+        return Err(ConsoleError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Expected JSON."));
     }
     let read = timeout(REQUEST_TIMEOUT, Limited::new(request.into_body(), REQUEST_BYTES_MAX).collect()).await;
     let Ok(Ok(body)) = read else {
-        return Err(Failure::new(StatusCode::BAD_REQUEST, "The request is too long, or incomplete."));
+        return Err(ConsoleError::new(StatusCode::BAD_REQUEST, "The request is too long, or incomplete."));
     };
-    serde_json::from_slice(&body.to_bytes()).map_err(|error| Failure::new(StatusCode::BAD_REQUEST, error.to_string()))
+    serde_json::from_slice(&body.to_bytes())
+        .map_err(|error| ConsoleError::new(StatusCode::BAD_REQUEST, error.to_string()))
 }
 
-fn has_token(request: &Request<Incoming>, login: &Login) -> bool {
+fn has_token(request: &Request<Incoming>, login: &ConsoleLogin) -> bool {
     request.headers().get(TOKEN).is_some_and(|token| token.as_bytes() == login.token.as_bytes())
 }
 

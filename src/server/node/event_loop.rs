@@ -24,7 +24,7 @@ use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use crate::metrics::BasicSummary;
 use crate::net::{ClientEventSink, Clock, FlowPermit, PeerInputSink};
 use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, QuorumPeer, StateMachine};
-use crate::server::admin::OwnerQueries;
+use crate::server::admin::EventLoopQueries;
 use crate::wire::ids::{ConnectionId, Now, Zxid};
 
 /// Messages that the owner takes from its queue at once.
@@ -54,16 +54,16 @@ enum Message {
 
 /// Sends messages to the owner.
 #[derive(Clone, Debug)]
-pub struct OwnerHandle {
+pub struct EventLoopHandle {
     sender: UnboundedSender<Message>,
 }
 
-impl OwnerHandle {
+impl EventLoopHandle {
     /// Returns a handle and the queue that the owner reads.
     #[must_use]
-    pub fn new() -> (Self, OwnerInbox) {
+    pub fn new() -> (Self, EventLoopInbox) {
         let (sender, receiver) = unbounded_channel();
-        (Self { sender }, OwnerInbox { receiver })
+        (Self { sender }, EventLoopInbox { receiver })
     }
 
     /// Sends the peer an input. After the owner has stopped, this does nothing.
@@ -94,7 +94,7 @@ impl OwnerHandle {
     }
 }
 
-impl ClientEventSink for OwnerHandle {
+impl ClientEventSink for EventLoopHandle {
     fn connect(&self, connection: Arc<ClientConnection>, request: SessionRequest) {
         self.send(Input::Connect(connection, request));
     }
@@ -108,7 +108,7 @@ impl ClientEventSink for OwnerHandle {
     }
 }
 
-impl PeerInputSink for OwnerHandle {
+impl PeerInputSink for EventLoopHandle {
     fn send(&self, input: Input) {
         self.send(input);
     }
@@ -118,7 +118,7 @@ impl PeerInputSink for OwnerHandle {
     }
 }
 
-impl OwnerQueries for OwnerHandle {
+impl EventLoopQueries for EventLoopHandle {
     fn report(&self) -> PeerCounters {
         self.inspect(|peer| peer.report()).unwrap_or_default()
     }
@@ -134,11 +134,11 @@ impl OwnerQueries for OwnerHandle {
 
 /// The queue of the owner's messages.
 #[derive(Debug)]
-pub struct OwnerInbox {
+pub struct EventLoopInbox {
     receiver: UnboundedReceiver<Message>,
 }
 
-impl OwnerInbox {
+impl EventLoopInbox {
     /// Waits for the next messages. Returns `None` if no sender is left.
     async fn next(&mut self, clock: &dyn Clock) -> Option<Inputs> {
         let mut inputs = Inputs::default();
@@ -157,7 +157,7 @@ impl OwnerInbox {
 }
 
 /// The owner's loop: take inputs, let the peer handle them, carry out its outputs.
-pub(super) struct OwnerLoop {
+pub(super) struct EventLoop {
     peer: QuorumPeer,
     executor: OutputExecutor,
     committed_zxid: CommittedZxidFile,
@@ -169,8 +169,8 @@ pub(super) struct OwnerLoop {
     prepared: u64,
 }
 
-impl OwnerLoop {
-    /// Starts the ticker. The loop itself begins with [`OwnerLoop::run`].
+impl EventLoop {
+    /// Starts the ticker. The loop itself begins with [`EventLoop::run`].
     ///
     /// # Errors
     /// If the system refuses the ticker's thread.
@@ -185,7 +185,7 @@ impl OwnerLoop {
     }
 
     /// Runs until the server is told to stop and no request is in flight.
-    pub(super) async fn run(mut self, mut inbox: OwnerInbox) {
+    pub(super) async fn run(mut self, mut inbox: EventLoopInbox) {
         let (mut wake, mut permits) = (Vec::new(), Vec::new());
         let (mut stopping, mut sessionless_check_ms) = (false, 0);
         loop {

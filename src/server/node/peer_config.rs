@@ -2,27 +2,27 @@
 
 use std::sync::Arc;
 
-use super::settings::Settings;
-use crate::database::pipeline::{PrepareRules, SharedDatabase};
+use super::settings::ServerSettings;
+use crate::database::pipeline::{PrepareConfig, SharedDatabase};
 use crate::metrics::Metrics;
-use crate::replication::peer::PeerRules;
+use crate::replication::peer::PeerConfig;
 use crate::wire::ids::Sid;
 
 /// A standalone server issues session ids as server 1 (CL-08).
 const STANDALONE_SID: Sid = Sid(1);
 
-pub(super) fn peer_rules(
-    settings: &Settings,
+pub(super) fn peer_config(
+    settings: &ServerSettings,
     database: &SharedDatabase,
     metrics: &Arc<Metrics>,
     seed: u64,
-) -> PeerRules {
+) -> PeerConfig {
     let database = database.read();
-    PeerRules {
+    PeerConfig {
         sid: settings.ensemble.as_ref().map_or(STANDALONE_SID, |ensemble| ensemble.me),
         tick_ms: settings.tick_ms,
         session_timeouts: settings.session_timeouts,
-        prepare: PrepareRules {
+        prepare: PrepareConfig {
             auth: Arc::clone(database.auth()),
             extended_types: settings.extended_types,
             enforce_quota: settings.enforce_quota,

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use crate::database::pipeline::PrepareRules;
+use crate::database::pipeline::PrepareConfig;
 use crate::database::session::SessionTimeoutBounds;
 use crate::metrics::Metrics;
-use crate::replication::zab::{ElectionRules, Membership};
+use crate::replication::zab::{ElectionConfig, Membership};
 use crate::wire::ids::Sid;
 
 /// The settings of any server.
 #[derive(Clone, Debug)]
-pub struct PeerRules {
+pub struct PeerConfig {
     /// Its `myid`, which goes into the top byte of session ids. A standalone server uses 1.
     pub sid: Sid,
     /// `tickTime`, ms.
@@ -18,22 +18,22 @@ pub struct PeerRules {
     /// Bounds of session timeouts.
     pub session_timeouts: SessionTimeoutBounds,
     /// The settings for preparing txns.
-    pub prepare: PrepareRules,
+    pub prepare: PrepareConfig,
     /// The metrics in which it counts.
     pub metrics: Arc<Metrics>,
     /// When it writes snapshots.
-    pub snapshots: SnapshotRules,
+    pub snapshots: SnapshotConfig,
     /// When it removes containers and TTL znodes.
-    pub reaper: ReaperRules,
+    pub reaper: ReaperConfig,
     /// The seed of its random numbers.
     pub seed: u64,
     /// The settings of a member of an ensemble; `None` for a standalone server.
-    pub ensemble: Option<EnsembleRules>,
+    pub ensemble: Option<EnsembleConfig>,
 }
 
 /// The settings of a member of an ensemble.
 #[derive(Clone, Debug)]
-pub struct EnsembleRules {
+pub struct EnsembleConfig {
     /// The members when the server starts.
     pub membership: Membership,
     /// `standaloneEnabled`: a reconfiguration must leave two voters.
@@ -47,7 +47,7 @@ pub struct EnsembleRules {
     /// `connectToLearnerMasterLimit`, ticks: how long connecting to the leader may take; 0 means `initLimit`.
     pub connect_limit: u32,
     /// The waiting times of elections.
-    pub election: ElectionRules,
+    pub election: ElectionConfig,
     /// `leaderServes`: whether a leader accepts clients.
     pub leader_serves: bool,
     /// `zookeeper.commitLogCount`: how many txns are kept in memory for learners.
@@ -82,7 +82,7 @@ pub struct EnsembleRules {
 
 /// When to write snapshots (ST-11).
 #[derive(Clone, Copy, Debug)]
-pub struct SnapshotRules {
+pub struct SnapshotConfig {
     /// `snapCount`: a snapshot is written after half as many txns, and a random part of the other half.
     pub txns: u64,
     /// `snapSizeLimitInKb`, in bytes: the same for the size of the txns; 0 is no limit.
@@ -91,7 +91,7 @@ pub struct SnapshotRules {
 
 /// When to remove containers and TTL znodes (NO-11).
 #[derive(Clone, Copy, Debug)]
-pub struct ReaperRules {
+pub struct ReaperConfig {
     /// `znode.container.checkIntervalMs`.
     pub interval_ms: u64,
     /// `znode.container.maxPerMinute`.
