@@ -10,6 +10,7 @@
 //!   accept ◄─────────────────── rspauth ───────────────────────
 //! ```
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use md5::Md5;
@@ -187,9 +188,8 @@ fn check_response(
         authzid,
     };
     let key = input.key(&password.0);
-    if !is_same(directives.required("response")?, input.response(&key, "AUTHENTICATE").as_bytes()) {
-        return Err(SaslError::Password);
-    }
+    verify_slices_are_equal(directives.required("response")?, input.response(&key, "AUTHENTICATE").as_bytes())
+        .map_err(|_| SaslError::Password)?;
     let acts_as = authzid.map_or_else(|| user.clone(), |authzid| String::from_utf8_lossy(authzid).into_owned());
     let token = format!("rspauth={}", input.response(&key, "")).into_bytes();
     Ok(SaslStep::Done { user, acts_as, token })
@@ -197,11 +197,6 @@ fn check_response(
 
 fn must_be(directives: &Directives<'_>, name: &'static str, wanted: &[u8]) -> Result<(), SaslError> {
     if directives.required(name)? == wanted { Ok(()) } else { Err(SaslError::Wrong(name)) }
-}
-
-/// Compares in constant time, so that the time does not show how many bytes are equal.
-fn is_same(a: &[u8], b: &[u8]) -> bool {
-    a.len() == b.len() && a.iter().zip(b).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
 }
 
 /// The proof that a client expects from the server: that it knows the password, too.
@@ -265,7 +260,7 @@ impl ExpectedProof {
             return Err(SaslError::Long(token.len()));
         }
         let directives = Directives::parse(token)?;
-        if is_same(directives.required("rspauth")?, self.0.as_bytes()) { Ok(()) } else { Err(SaslError::Password) }
+        verify_slices_are_equal(directives.required("rspauth")?, self.0.as_bytes()).map_err(|_| SaslError::Password)
     }
 }
 
@@ -284,24 +279,20 @@ impl DigestInput<'_> {
     fn key(&self, password: &str) -> String {
         let user = hash(&[&latin_1(self.user), b":", &latin_1(self.realm), b":", &latin_1(password)]);
         let authzid = self.authzid.map_or(&[][..], |_| b":");
-        hex(&hash(&[&user, b":", self.nonce, b":", self.cnonce, authzid, self.authzid.unwrap_or_default()]))
+        hex::encode(hash(&[&user, b":", self.nonce, b":", self.cnonce, authzid, self.authzid.unwrap_or_default()]))
     }
 
     /// The `response-value` of the RFC. `method` is empty in the server's proof.
     fn response(&self, key: &str, method: &str) -> String {
-        let request = hex(&hash(&[method.as_bytes(), b":", self.uri]));
+        let request = hex::encode(hash(&[method.as_bytes(), b":", self.uri]));
         let count = format!(":{NONCE_COUNT}:");
         let rest = format!(":{QOP}:{request}");
-        hex(&hash(&[key.as_bytes(), b":", self.nonce, count.as_bytes(), self.cnonce, rest.as_bytes()]))
+        hex::encode(hash(&[key.as_bytes(), b":", self.nonce, count.as_bytes(), self.cnonce, rest.as_bytes()]))
     }
 }
 
 fn hash(parts: &[&[u8]]) -> [u8; 16] {
     parts.iter().fold(Md5::new(), |hash, part| hash.chain_update(part)).finalize().into()
-}
-
-fn hex(hash: &[u8; 16]) -> String {
-    format!("{:032x}", u128::from_be_bytes(*hash))
 }
 
 /// The encoding of names and passwords in the digest: ISO 8859-1 if it has all their letters, otherwise UTF-8.
