@@ -1,7 +1,6 @@
 //! The users who are logged in at the console. Each has a client session, which keeps the login for reconnections.
 
 use std::collections::HashMap;
-use std::fmt::Write;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -66,11 +65,7 @@ impl Logins {
     }
 }
 
-/// 128 random bits in hexadecimal.
+/// Returns 128 random bits in hexadecimal.
 fn secret() -> io::Result<String> {
-    let bytes = secret_bytes::<16>()?;
-    Ok(bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    }))
+    secret_bytes::<16>().map(hex::encode)
 }
