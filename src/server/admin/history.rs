@@ -1,23 +1,14 @@
 //! Samples of the last hour, for the charts of the console, and means of the last minute, for `info`.
 
 use std::collections::VecDeque;
-use std::io;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
-
-use super::view::ServerView;
-use crate::metrics::{AdvancedSummary, BasicSummary};
 
 /// The time between two samples.
 pub(super) const STEP: Duration = Duration::from_secs(10);
 const SAMPLES_MAX: usize = 360;
 const SAMPLES_OF_A_MINUTE: usize = 6;
-/// If this thread wakes up so much too late, the whole process has probably stood still, with its machine.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// After so many samples, quantiles for Prometheus forget the oldest two of ten minutes, as those of Apache do.
-const SAMPLES_OF_A_PERIOD: usize = 12;
 
 /// Samples of a server, the newest last.
 #[derive(Debug, Default)]
@@ -27,16 +18,16 @@ pub struct MetricHistory {
 
 /// Sums since the server's start, or since the last `srst`.
 #[derive(Clone, Copy, Debug, Default)]
-struct HistorySample {
-    requests: u64,
-    sessions: usize,
-    latencies: Times,
-    flushes: Times,
+pub(super) struct HistorySample {
+    pub(super) requests: u64,
+    pub(super) sessions: usize,
+    pub(super) latencies: Times,
+    pub(super) flushes: Times,
 }
 
 /// How many durations were measured, and their sum in ms.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
-struct Times {
+pub(super) struct Times {
     count: u64,
     sum_ms: u64,
 }
@@ -72,43 +63,8 @@ pub(super) struct Series {
     sessions: Vec<Option<usize>>,
 }
 
-/// Takes samples for as long as the process runs.
-///
-/// # Errors
-/// The system cannot start a thread.
-pub fn start_history(view: ServerView) -> io::Result<()> {
-    let take_samples = move || {
-        loop {
-            for _ in 0..SAMPLES_OF_A_PERIOD {
-                view.history.take(&view);
-                let began = Instant::now();
-                thread::sleep(STEP);
-                let late = began.elapsed().saturating_sub(STEP);
-                if late >= PAUSE_MIN {
-                    view.metrics.observe(AdvancedSummary::jvm_pause_time_ms, late.as_millis() as u64);
-                }
-            }
-            if view.info.prometheus.is_some() {
-                view.metrics.begin_period();
-            }
-        }
-    };
-    thread::Builder::new().name("history".to_owned()).spawn(take_samples).map(drop)
-}
-
 impl MetricHistory {
-    fn take(&self, view: &ServerView) {
-        let flushes = view.metrics.basic(BasicSummary::fsynctime);
-        let sample = HistorySample {
-            requests: view.statistics.packets_received(),
-            sessions: view.database.read().sessions().len(),
-            latencies: Times::from(view.statistics.latencies()),
-            flushes: Times { count: flushes.count(), sum_ms: flushes.sum() },
-        };
-        self.add(sample);
-    }
-
-    fn add(&self, sample: HistorySample) {
+    pub(super) fn add(&self, sample: HistorySample) {
         let mut samples = self.samples.lock();
         if samples.len() > SAMPLES_MAX {
             samples.pop_front();

@@ -12,21 +12,23 @@ mod member_info;
 mod members;
 mod monitor;
 mod prometheus;
+mod sampler;
 mod sessions;
 mod status;
 mod top;
+mod top_cache;
 mod view;
 mod watches;
 mod zkd_metrics;
 
 pub use environment::user_name;
 pub use four_letter_words::FourLetterCommands;
-pub use history::start_history;
 pub use http::{
     AdminServer, AdminServerConfig, BackupCommandError, BackupService, FilePart, HttpError, MetricsServer,
     StoredSnapshot, StoredTxns, TakenSnapshot,
 };
 pub use prometheus::cpu_seconds;
+pub use sampler::start_history;
 pub use view::{EnsembleInfo, EventLoopQueries, PrometheusInfo, ServerInfo, ServerView, SharedRoleStatus, TRACE_MASK};
 
 /// The ZooKeeper version that this server replaces, and zkd's own version. Parsers read up to the first dash or comma.

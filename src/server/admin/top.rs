@@ -4,13 +4,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, HashMap};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use super::connections::socket_address;
 use super::json::{Fields, Json, field};
+use super::top_cache::{ClientCounts, LargeZnodes};
 use super::view::ServerView;
 use crate::database::pipeline::{ClientConnection, ConnectionInfo, RequestStage, SlowRequest};
-use crate::wire::ids::{ConnectionId, SessionId};
+use crate::wire::ids::SessionId;
 
 /// The most rows of each list.
 const ROWS_MAX: usize = 20;
@@ -22,26 +21,6 @@ const TREE_AGE_MAX_MS: u64 = 60_000;
 const CLIENTS_AGE_MAX_MS: u64 = 60_000;
 /// If there is less time between two calls, the second one returns the rates of the first, ms.
 const CLIENTS_AGE_MIN_MS: u64 = 900;
-
-/// Data that `top` keeps from one call to the next.
-#[derive(Debug, Default)]
-pub struct TopState {
-    clients: Mutex<Option<ClientCounts>>,
-    tree: Mutex<Option<(u64, Arc<LargeZnodes>)>>,
-}
-
-#[derive(Debug)]
-struct ClientCounts {
-    at_ms: u64,
-    requests: HashMap<ConnectionId, (u64, u64)>,
-    busiest: Vec<Json>,
-}
-
-#[derive(Debug, Default)]
-struct LargeZnodes {
-    largest: Vec<(u64, String)>,
-    children: Vec<(u64, String)>,
-}
 
 pub(super) fn top(view: &ServerView) -> Fields {
     let now_ms = view.clock.now().steady_ms;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI32, AtomicI64};
 use parking_lot::RwLock;
 
 use super::history::MetricHistory;
-use super::top::TopState;
+use super::top_cache::TopCache;
 use crate::config::ClientAddress;
 use crate::database::pipeline::{ServerStatistics, SharedDatabase};
 use crate::metrics::Metrics;
@@ -106,7 +106,7 @@ pub struct ServerView {
     /// All other metrics.
     pub metrics: Arc<Metrics>,
     /// What `top` keeps from one call to the next.
-    pub top: Arc<TopState>,
+    pub top: Arc<TopCache>,
     /// The last hour.
     pub history: Arc<MetricHistory>,
     /// The certificates that the server shows.

@@ -11,8 +11,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::backups::{BackupCommandError, BackupService, StoredSnapshot, StoredTxns};
 use super::content::{Content, FilePart};
-use super::port::reply;
-use super::server::parameter;
+use super::port::{parameter, reply};
 use crate::database::storage::txn_log::put_header;
 use crate::disk::{BackgroundPace, BackgroundSpeed};
 use crate::wire::ids::Zxid;

@@ -285,3 +285,9 @@ pub(super) fn not_allowed(methods: &'static str) -> Response<Content> {
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
     response
 }
+
+/// The first value of the query parameter `name`.
+pub(super) fn parameter<B>(request: &Request<B>, name: &str) -> Option<String> {
+    let query = request.uri().query()?;
+    form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
+}

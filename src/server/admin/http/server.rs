@@ -22,7 +22,7 @@ use super::commands::{Action, AdminCommand, COMMANDS};
 use super::console::Console;
 use super::content::{Content, FilePart};
 use super::downloads::{snapshot_file, txn_log};
-use super::port::{Caller, HttpHandler, HttpPort, not_allowed, not_found, reply};
+use super::port::{Caller, HttpHandler, HttpPort, not_allowed, not_found, parameter, reply};
 use super::shed::{read_percentage, shed_connections};
 use super::{HttpError, probes};
 use crate::config::ConsoleAccess;
@@ -476,9 +476,4 @@ fn decode(path: &str) -> String {
     let parts = path.split('/').map(|part| part.split(';').next().unwrap_or_default());
     let parts: Vec<_> = parts.map(|part| percent_decode_str(part).decode_utf8_lossy()).collect();
     parts.join("/")
-}
-
-pub(super) fn parameter<B>(request: &Request<B>, name: &str) -> Option<String> {
-    let query = request.uri().query()?;
-    form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
 }

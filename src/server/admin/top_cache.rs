@@ -1,0 +1,33 @@
+//! What the command `top` remembers between calls, to compute rates and to avoid scanning the tree each time.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::json::Json;
+use crate::wire::ids::ConnectionId;
+
+/// The results of the previous call of `top`. Times are in ms of the steady clock.
+#[derive(Debug, Default)]
+pub struct TopCache {
+    pub(super) clients: Mutex<Option<ClientCounts>>,
+    /// The time and the result of the last scan of the tree.
+    pub(super) tree: Mutex<Option<(u64, Arc<LargeZnodes>)>>,
+}
+
+#[derive(Debug)]
+pub(super) struct ClientCounts {
+    pub(super) at_ms: u64,
+    /// For each connection, the number of requests and the sum of their latencies in ms.
+    pub(super) requests: HashMap<ConnectionId, (u64, u64)>,
+    /// The rows that the call returned.
+    pub(super) busiest: Vec<Json>,
+}
+
+/// The znodes with the most data and with the most children, as sizes and paths.
+#[derive(Debug, Default)]
+pub(super) struct LargeZnodes {
+    pub(super) largest: Vec<(u64, String)>,
+    pub(super) children: Vec<(u64, String)>,
+}
