@@ -1,10 +1,9 @@
 //! The four-letter word `info`: the state of this server as one line of JSON, for `zkd status` and the web console.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use super::members::client_address;
-use super::monitor::outstanding;
+use super::system::disk_space;
 use super::view::ServerView;
 use crate::client::overview::{KnownMember, MemberInfo};
 use crate::config::ServerSpec;
@@ -51,7 +50,7 @@ pub(super) fn member_info(view: &ServerView) -> MemberInfo {
         clients: view.connections.len() as u64,
         latency_ms: recent.latency_ms.unwrap_or_else(|| view.statistics.latency().mean_ms),
         flush_ms: recent.flush_ms,
-        outstanding: outstanding(view),
+        outstanding: view.outstanding(),
         disk_free_bytes: space.map(|space| space.free_bytes),
         disk_total_bytes: space.map(|space| space.total_bytes),
         disk_full: view.metrics.pulse.disk_is_full(),
@@ -81,16 +80,4 @@ fn known_members(view: &ServerView, ensemble: &Ensemble) -> Vec<KnownMember> {
         voter: !ensemble.is_observer(Sid(server.id)),
     };
     ensemble.servers().map(known).collect()
-}
-
-/// The space of the disk with a directory.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct DiskSpace {
-    pub(super) free_bytes: u64,
-    pub(super) total_bytes: u64,
-}
-
-pub(super) fn disk_space(dir: &Path) -> Option<DiskSpace> {
-    let disk = rustix::fs::statvfs(dir).ok()?;
-    Some(DiskSpace { free_bytes: disk.f_bavail * disk.f_frsize, total_bytes: disk.f_blocks * disk.f_frsize })
 }

@@ -8,6 +8,7 @@ mod health;
 mod history;
 mod http;
 mod json;
+mod measurements;
 mod member_info;
 mod members;
 mod monitor;
@@ -15,6 +16,7 @@ mod prometheus;
 mod sampler;
 mod sessions;
 mod status;
+mod system;
 mod top;
 mod top_cache;
 mod view;
@@ -27,8 +29,8 @@ pub use http::{
     AdminServer, AdminServerConfig, BackupCommandError, BackupService, FilePart, HttpError, MetricsServer,
     StoredSnapshot, StoredTxns, TakenSnapshot,
 };
-pub use prometheus::cpu_seconds;
 pub use sampler::start_history;
+pub use system::cpu_seconds;
 pub use view::{EnsembleInfo, EventLoopQueries, PrometheusInfo, ServerInfo, ServerView, SharedRoleStatus, TRACE_MASK};
 
 /// The ZooKeeper version that this server replaces, and zkd's own version. Parsers read up to the first dash or comma.

@@ -2,12 +2,12 @@
 //! a double, NaN for quantiles without samples.
 
 use std::fmt::Write;
-use std::fs;
 
 use super::json::{Fields, Json};
-use super::monitor::{
-    Gauge, SetGauge, SummarySet, descriptors, descriptors_max, learner_summaries, namespace_summaries, quotas_exceeded,
+use super::measurements::{
+    Gauge, MeasuredValues, SetGauge, SummarySet, learner_summaries, namespace_summaries, quotas_exceeded,
 };
+use super::system::{cpu_seconds, descriptors, descriptors_max, memory_pages};
 use super::view::ServerView;
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter, Summary, format_java_double};
 
@@ -38,9 +38,10 @@ impl MetricFamily {
 }
 
 /// The text that Prometheus reads: only the samples `wanted`, or all if it is empty.
-pub(super) fn text(view: &ServerView, gauges: &[Gauge], sets: &[SetGauge], wanted: &[String]) -> String {
+pub(super) fn scrape(view: &ServerView, wanted: &[String]) -> String {
+    let values = MeasuredValues::measure(view);
     let mut out = String::new();
-    for mut family in families(view, gauges, sets) {
+    for mut family in families(view, &values.gauges, &values.sets) {
         let name = family.name;
         let is_wanted =
             |sample: &PrometheusSample| wanted.iter().any(|wanted| *wanted == format!("{name}{}", sample.suffix));
@@ -185,22 +186,6 @@ fn process(view: &ServerView) -> Vec<MetricFamily> {
         ));
     }
     families
-}
-
-/// The CPU time of this process, in user and system mode together.
-#[must_use]
-pub fn cpu_seconds() -> Option<f64> {
-    let text = fs::read_to_string("/proc/self/stat").ok()?;
-    // The fields are counted after the name of the program, which may have blanks.
-    let mut fields = text.rsplit_once(')')?.1.split_whitespace().skip(11);
-    let (user, system): (u64, u64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-    Some((user + system) as f64 / rustix::param::clock_ticks_per_second() as f64)
-}
-
-fn memory_pages() -> Option<(u64, u64)> {
-    let text = fs::read_to_string("/proc/self/statm").ok()?;
-    let mut fields = text.split_whitespace();
-    Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
 }
 
 fn number(value: &Json) -> f64 {

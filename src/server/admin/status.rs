@@ -8,13 +8,14 @@ use std::time::UNIX_EPOCH;
 use super::VERSION;
 use super::connections::{self, short_line};
 use super::json::{Fields, Json, field};
-use super::monitor::{outstanding, uptime_ms};
-use super::view::{EnsembleInfo, ServerView, directory_bytes};
+use super::measurements::proposal_bytes;
+use super::system::directory_bytes;
+use super::view::{EnsembleInfo, ServerView};
 use crate::config::ServerAddress;
 use crate::database::pipeline::ClientPortKind;
 use crate::database::storage::snapshot_files::SnapshotFile;
 use crate::metrics::{format_java_rounded, round_to_4_decimals};
-use crate::replication::peer::{Mode, PeerCounters};
+use crate::replication::peer::Mode;
 use crate::replication::zab::Ensemble;
 use crate::wire::ids::Zxid;
 use crate::wire::txn::TxnDigest;
@@ -55,7 +56,7 @@ fn put_status(view: &ServerView, out: &mut String) {
     let _ = writeln!(out, "Received: {}", statistics.packets_received());
     let _ = writeln!(out, "Sent: {}", statistics.packets_sent());
     let _ = writeln!(out, "Connections: {}", view.connections.len());
-    let _ = writeln!(out, "Outstanding: {}", outstanding(view));
+    let _ = writeln!(out, "Outstanding: {}", view.outstanding());
     let _ = writeln!(out, "Zxid: {zxid}");
     let mode = view.mode();
     let _ = writeln!(out, "Mode: {}", mode.name());
@@ -107,13 +108,13 @@ fn statistics(view: &ServerView, mode: Mode, zxid: Zxid) -> Fields {
         field("log_dir_size", directory_bytes(&view.info.log_dir)),
         field("provider_null", false),
         field("last_processed_zxid", zxid.0),
-        field("outstanding_requests", outstanding(view)),
+        field("outstanding_requests", view.outstanding()),
         field("server_state", mode.name()),
         field("avg_latency", Json::Real(round_to_4_decimals(latency.mean_ms))),
         field("max_latency", latency.max_ms),
         field("min_latency", latency.min_ms),
         field("num_alive_client_connections", view.connections.len()),
-        field("uptime", uptime_ms(view)),
+        field("uptime", view.uptime_ms()),
         field("auth_failed_count", statistics.auth_failed.load(Relaxed)),
         field("non_mtlsremote_conn_count", view.connections.plain_remote.load(Relaxed)),
         field("non_mtlslocal_conn_count", view.connections.plain_local.load(Relaxed)),
@@ -139,12 +140,6 @@ pub(super) fn configuration(view: &ServerView) -> Fields {
         field("server_id", i64::from(info.ensemble.as_ref().map_or(0, |ensemble| ensemble.me.0))),
         field("client_port_listen_backlog", info.backlog),
     ]
-}
-
-/// The sizes of the last, the smallest and the largest proposal, bytes; -1 before the first proposal.
-pub(super) fn proposal_bytes(report: &PeerCounters) -> [i64; 3] {
-    let known = report.proposal_bytes.map(|(last, min, max)| [last, min, max].map(|bytes| bytes as i64));
-    known.unwrap_or([-1; 3])
 }
 
 pub(super) fn conf(view: &ServerView) -> String {

@@ -1,8 +1,8 @@
 //! The data from which reports are made.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, AtomicI64};
+use std::sync::atomic::{AtomicI32, AtomicI64, Ordering::Relaxed};
 
 use parking_lot::RwLock;
 
@@ -126,15 +126,15 @@ impl ServerView {
     pub fn mode(&self) -> Mode {
         self.role_status.read().mode
     }
-}
 
-/// The total size of all files in a directory, bytes.
-pub(super) fn directory_bytes(dir: &Path) -> u64 {
-    let Ok(entries) = std::fs::read_dir(dir) else { return 0 };
-    entries
-        .flatten()
-        .filter_map(|entry| entry.metadata().ok())
-        .filter(|data| data.is_file())
-        .map(|data| data.len())
-        .sum()
+    /// The number of requests that await a response.
+    pub(super) fn outstanding(&self) -> i64 {
+        self.statistics.outstanding.load(Relaxed).max(0)
+    }
+
+    /// How long a standalone server has been running, or how long a member has had its role, ms.
+    pub(super) fn uptime_ms(&self) -> u64 {
+        let began_ms = self.info.started_ms.max(self.role_status.read().since_ms);
+        self.clock.now().steady_ms.saturating_sub(began_ms)
+    }
 }

@@ -1,8 +1,7 @@
 //! Metrics that Apache does not have. The alert rules in `deploy/monitoring` use them.
 
 use super::json::Json;
-use super::member_info::disk_space;
-use super::monitor::Gauge;
+use super::system::disk_space;
 use super::view::ServerView;
 
 /// Their names, without `zk_`.
@@ -18,7 +17,8 @@ pub(super) const NAMES: [&str; 8] = [
     "certificate_seconds_left",
 ];
 
-pub(super) fn zkd_gauges(view: &ServerView) -> Vec<Gauge> {
+/// The names and values of these gauges; `None` where a value is not available.
+pub(super) fn zkd_gauges(view: &ServerView) -> Vec<(&'static str, Option<Json>)> {
     let (data, log) = (disk_space(&view.info.snapshot_dir), disk_space(&view.info.log_dir));
     let number = |flag: bool| Some(Json::from(i64::from(flag)));
     let wall_s = view.clock.now().wall_ms / 1000;

@@ -24,7 +24,7 @@ pub use server::{AdminServer, AdminServerConfig};
 
 use self::content::Content;
 use self::port::{Caller, HttpHandler, HttpPort, not_allowed, not_found, reply};
-use super::monitor::scrape;
+use super::prometheus::scrape;
 use super::view::ServerView;
 use crate::security::TlsMode;
 

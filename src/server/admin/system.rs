@@ -1,0 +1,54 @@
+//! Figures from the operating system: disk space, file descriptors, CPU time and memory.
+
+use std::fs;
+use std::path::Path;
+
+/// The total size of all files in a directory, bytes.
+pub(super) fn directory_bytes(dir: &Path) -> u64 {
+    let Ok(entries) = fs::read_dir(dir) else { return 0 };
+    entries
+        .flatten()
+        .filter_map(|entry| entry.metadata().ok())
+        .filter(|data| data.is_file())
+        .map(|data| data.len())
+        .sum()
+}
+
+/// The space of the disk with a directory.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DiskSpace {
+    pub(super) free_bytes: u64,
+    pub(super) total_bytes: u64,
+}
+
+pub(super) fn disk_space(dir: &Path) -> Option<DiskSpace> {
+    let disk = rustix::fs::statvfs(dir).ok()?;
+    Some(DiskSpace { free_bytes: disk.f_bavail * disk.f_frsize, total_bytes: disk.f_blocks * disk.f_frsize })
+}
+
+/// The number of open file descriptors.
+pub(super) fn descriptors() -> usize {
+    fs::read_dir("/proc/self/fd").map_or(0, Iterator::count)
+}
+
+/// The maximum number of open file descriptors.
+pub(super) fn descriptors_max() -> u64 {
+    rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+/// The CPU time of this process, in user and system mode together.
+#[must_use]
+pub fn cpu_seconds() -> Option<f64> {
+    let text = fs::read_to_string("/proc/self/stat").ok()?;
+    // The fields are counted after the name of the program, which may have blanks.
+    let mut fields = text.rsplit_once(')')?.1.split_whitespace().skip(11);
+    let (user, system): (u64, u64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+    Some((user + system) as f64 / rustix::param::clock_ticks_per_second() as f64)
+}
+
+/// The virtual and the resident size of this process, in pages.
+pub(super) fn memory_pages() -> Option<(u64, u64)> {
+    let text = fs::read_to_string("/proc/self/statm").ok()?;
+    let mut fields = text.split_whitespace();
+    Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
+}
