@@ -48,10 +48,7 @@ impl fmt::Display for ShortData<'_> {
         };
         match text {
             Some(text) => write!(f, "\"{}\"", Safe(text))?,
-            None => {
-                f.write_str("0x")?;
-                shown.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
-            }
+            None => write!(f, "0x{}", hex::encode(shown))?,
         }
         f.write_str(if shown.len() < self.0.len() { "…" } else { "" })
     }

@@ -54,7 +54,7 @@ impl Replacement {
     pub fn finish(self, suffix: &str) -> io::Result<Vec<PathBuf>> {
         let Directories { data_dir, data_log_dir, .. } = &self.directories;
         let (current, new) = (data_dir.join(VERSION_DIR), self.staging.join(VERSION_DIR));
-        give_to_event_loop(&new, data_dir)?;
+        give_to_owner(&new, data_dir)?;
         let mut kept = Vec::new();
         exchange(&current, &new)?;
         sync_dir(data_dir)?;
@@ -65,7 +65,7 @@ impl Replacement {
         if logs.exists() && !is_same(&logs, &current)? {
             keep(&logs, &data_log_dir.join(format!("{VERSION_DIR}.{suffix}")), &mut kept)?;
             fs::create_dir_all(&logs)?;
-            give_to_event_loop(&logs, data_log_dir)?;
+            give_to_owner(&logs, data_log_dir)?;
             sync_dir(data_log_dir)?;
         }
         Ok(kept)
@@ -101,7 +101,7 @@ fn keep(dir: &Path, to: &Path, kept: &mut Vec<PathBuf>) -> io::Result<()> {
 }
 
 /// If root restores the data of a server that runs as another user, that user must be able to write there.
-fn give_to_event_loop(dir: &Path, like: &Path) -> io::Result<()> {
+fn give_to_owner(dir: &Path, like: &Path) -> io::Result<()> {
     let owner = fs::metadata(like)?;
     let give = |path: &Path| {
         let now = fs::metadata(path)?;

@@ -104,7 +104,7 @@ impl Survey {
         if survey.znodes == 0 {
             bail!("{} has no znodes", file.name());
         }
-        survey.fingerprint = content.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        survey.fingerprint = hex::encode(content.finish());
         Ok(survey)
     }
 

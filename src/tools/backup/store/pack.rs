@@ -7,7 +7,6 @@ use flate2::write::GzEncoder;
 use sha2::{Digest, Sha256};
 
 use super::idle_work::IdleWork;
-use super::part::hexadecimal;
 
 /// Packing must keep up with a disk, and higher levels save little with such data.
 const LEVEL: Compression = Compression::fast();
@@ -47,7 +46,7 @@ impl<W: Write> Packer<W> {
         self.encoder.write_all(&self.piece)?;
         let Measured { unwritten, bytes, hash } = self.encoder.finish()?;
         self.out.write_all(&unwritten)?;
-        let sha256 = hexadecimal(&hash.finalize());
+        let sha256 = hex::encode(hash.finalize());
         Ok((self.out, Packed { bytes, unpacked_bytes: self.unpacked_bytes, sha256 }))
     }
 

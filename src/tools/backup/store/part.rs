@@ -95,7 +95,7 @@ impl Read for CheckedFile {
         self.read += count as u64;
         self.hash.update(&out[..count]);
         if self.read == self.bytes {
-            let found = hexadecimal(&self.hash.finalize_reset());
+            let found = hex::encode(self.hash.finalize_reset());
             if found != self.sha256 {
                 return Err(damaged(&self.name, format!("its SHA-256 is {found} instead of {}", self.sha256)));
             }
@@ -137,9 +137,4 @@ impl Read for UnpackedLog {
 
 fn damaged(name: &str, why: impl std::fmt::Display) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, format!("{name} is damaged: {why}"))
-}
-
-/// The digits of a checksum.
-pub(super) fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
