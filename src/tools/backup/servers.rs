@@ -1,6 +1,5 @@
 //! Asks the admin servers of an ensemble for snapshots and txns. All calls block, and Ctrl-C ends them.
 
-use std::error::Error as _;
 use std::fs;
 use std::future::Future;
 use std::io::{self, Read};
@@ -16,6 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
 
 use crate::terminal::interrupt::{Interrupt, Interrupted};
+use crate::tools::admin_client::root_cause;
 use crate::tools::moment_args::zxid;
 use crate::wire::ids::Zxid;
 
@@ -198,23 +198,12 @@ impl Servers {
             tokio::select! {
                 () = interrupt.wait() => Err(io::Error::other(Interrupted)),
                 done = timeout(time_limit, work) => match done {
-                    Ok(done) => done.map_err(|error| io::Error::other(describe(error))),
+                    Ok(done) => done.map_err(|error| io::Error::other(root_cause(error))),
                     Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer for {} s", time_limit.as_secs()))),
                 },
             }
         })
     }
-}
-
-/// The innermost cause, such as "Connection refused". The outer ones only repeat the address.
-fn describe(error: reqwest::Error) -> String {
-    let mut cause = error.source();
-    let mut text = error.to_string();
-    while let Some(inner) = cause {
-        text = inner.to_string();
-        cause = inner.source();
-    }
-    text
 }
 
 /// The URL of a server's commands.
