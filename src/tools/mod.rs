@@ -1,10 +1,12 @@
 //! zkd's own subcommands, each with its options, and what they share.
 
+mod acl_text;
 mod admin_client;
 pub mod backup;
 pub mod bench;
 pub(crate) mod client_args;
 mod ensemble_status;
+mod load;
 pub(crate) mod log;
 mod moment_args;
 pub mod offline;
@@ -16,4 +18,5 @@ mod source;
 pub(crate) mod status;
 pub(crate) mod top;
 pub(crate) mod transfer;
+mod values;
 mod watched_disk;

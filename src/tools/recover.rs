@@ -7,8 +7,9 @@ use std::process::ExitCode;
 use anyhow::{Context, bail};
 use clap::Args;
 
-use super::moment_args::show_time;
-use super::restore::{Existing, RestoreTarget, TargetArgs, load_database, read_history, write_to_all};
+use super::load::load_database;
+use super::restore::{Existing, RestoreTarget, TargetArgs, read_history, write_to_all};
+use super::values::show_time;
 use super::watched_disk::watch_disk;
 use crate::database::storage::epochs::{EpochFile, read_epoch};
 use crate::database::storage::last_logged::read_last_logged;

@@ -6,7 +6,7 @@ use indicatif::{HumanBytes, HumanCount};
 use jiff::Timestamp;
 
 use super::copier::{Copied, Copier, Followed};
-use super::kept::RetentionConfig;
+use super::retention::RetentionConfig;
 use crate::tools::backup::store::{Backup, WriteError};
 
 /// How long a server waits for the next txn before it answers that there is none, in seconds.

@@ -11,7 +11,7 @@ use crate::terminal::interrupt::Interrupt;
 use crate::terminal::print_text;
 use crate::terminal::progress::{Progress, Unit};
 use crate::tools::backup::store::{Backup, Location};
-use crate::tools::moment_args::show_time;
+use crate::tools::values::show_time;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {

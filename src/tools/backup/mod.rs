@@ -2,8 +2,8 @@
 
 mod copier;
 mod follow;
-mod kept;
 mod list;
+mod retention;
 mod servers;
 pub mod store;
 
@@ -12,20 +12,20 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use clap::{Args, Subcommand};
-use jiff::{Span, SpanRelativeTo};
 use rustix::process::setpriority_process;
 
 use self::copier::Copier;
-use self::kept::RetentionConfig;
 use self::list::{ListArgs, VerifyArgs};
+use self::retention::RetentionConfig;
 use self::servers::Servers;
 use crate::server::logging;
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::print_text;
 use crate::tools::backup::store::BackupWriter;
+use crate::tools::values::duration;
 
 /// The environment variable for `--auth`.
 const AUTH_VARIABLE: &str = "ZKD_BACKUP_AUTH";
@@ -120,26 +120,5 @@ impl BackupArgs {
             return fs::read_to_string(file).with_context(|| format!("read {}", file.display()));
         }
         Ok(std::env::var(AUTH_VARIABLE).unwrap_or_else(|_| AUTH_DEFAULT.to_owned()))
-    }
-}
-
-/// Parses a time such as 24h, 30d or 90s.
-fn duration(text: &str) -> anyhow::Result<Duration> {
-    let expected = || format!("{text:?} is no time such as 24h, 30d or 90s");
-    let span: Span = text.parse().with_context(expected)?;
-    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).with_context(expected)?;
-    ensure!(duration.is_positive(), expected());
-    Ok(duration.unsigned_abs())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_are_read_as_people_type_them() {
-        let seconds = |text| duration(text).ok().map(|duration| duration.as_secs());
-        assert_eq!(["90s", "24h", "30d", "2 weeks"].map(seconds), [90, 86_400, 2_592_000, 1_209_600].map(Some));
-        assert_eq!(["", "7", "-1h", "0s", "soon"].map(seconds), [None; 5]);
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::terminal::interrupt::{Interrupt, Interrupted};
 use crate::tools::admin_client::root_cause;
-use crate::tools::moment_args::zxid;
+use crate::tools::values::zxid;
 use crate::wire::ids::Zxid;
 
 /// The path of the commands, if the address has none (`admin.commandURL`).

@@ -8,13 +8,13 @@ use std::io::{self, BufWriter, ErrorKind, Write};
 use std::ops::ControlFlow;
 use std::process::ExitCode;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::Args;
 
 use self::change::Filter;
 use self::table::TableWriter;
-use super::moment_args::{TimeOrZxid, show_time, time_or_zxid};
 use super::source::SourceArgs;
+use super::values::{TimeOrZxid, path, session, show_time, time_or_zxid};
 use crate::database::storage::log_files::follows;
 use crate::database::storage::read_until::{LogGap, each_txn};
 use crate::terminal::print_error_line;
@@ -185,19 +185,3 @@ impl<'a, W: Write> LogPrinter<'a, W> {
 
 /// The output is written in pieces of this size.
 const OUTPUT_BYTES: usize = 64 << 10;
-
-/// Parses a path, with or without a slash at the end.
-pub(crate) fn path(text: &str) -> anyhow::Result<String> {
-    let path = if text.len() > 1 { text.strip_suffix('/').unwrap_or(text) } else { text };
-    crate::wire::path::validate(path)?;
-    Ok(path.to_owned())
-}
-
-/// Parses the id of a session as logs and tools print it: hexadecimal, with or without `0x`.
-fn session(text: &str) -> anyhow::Result<SessionId> {
-    let digits = text.trim().trim_start_matches("0x").trim_start_matches("0X");
-    match u64::from_str_radix(digits, 16) {
-        Ok(id) if !digits.starts_with('+') => Ok(SessionId(id as i64)),
-        _ => bail!("{text:?} is no session such as 0x100002c3a5b0000"),
-    }
-}

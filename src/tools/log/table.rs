@@ -8,8 +8,8 @@ use jiff::tz::TimeZone;
 use super::change::{LoggedChange, MultiPosition, What};
 use crate::database::storage::read_until::LogGap;
 use crate::terminal::safe_text::{Safe, ShortData};
-use crate::tools::moment_args::show_time;
-use crate::tools::transfer::entry_text;
+use crate::tools::acl_text::entry_text;
+use crate::tools::values::show_time;
 use crate::wire::proto::AclBytes;
 use crate::wire::txn::CreateKind;
 

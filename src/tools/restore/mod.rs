@@ -4,21 +4,19 @@ mod target;
 
 use std::process::ExitCode;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::Args;
 
 pub(crate) use target::{Existing, RestoreTarget, TargetArgs, read_history, refuse_existing, write_to_all};
 
-use super::moment_args::{MomentArgs, show_time};
+use super::load::load_database;
+use super::moment_args::MomentArgs;
 use super::source::SourceArgs;
+use super::values::show_time;
 use super::watched_disk::watch_disk;
-use crate::database::auth::AuthConfig;
 use crate::database::pipeline::Database;
-use crate::database::storage::Disk;
-use crate::database::storage::read_until::{ReadDatabase, each_txn};
-use crate::database::tree::TreeOptions;
-use crate::disk::{VERSION_DIR, load_database_until};
-use crate::replication::peer::DatabaseLoader;
+use crate::database::storage::read_until::ReadDatabase;
+use crate::disk::VERSION_DIR;
 use crate::replication::zab::EnsembleRecord;
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
@@ -81,51 +79,6 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         print_text(&format!("the old files are in {}\n", old.display()));
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Loads the database as it was at a moment.
-pub(crate) fn load_database(disk: &dyn Disk, moment: &FoundMoment) -> anyhow::Result<(Database, ReadDatabase)> {
-    let mut loader = DatabaseLoader::new(TreeOptions::default(), 0);
-    let Some(read) = load_database_until(disk, moment.until, &mut loader)? else {
-        bail!("there is no snapshot that is old enough: the oldest one is newer than this moment")
-    };
-    for note in &read.notes {
-        crate::terminal::report_error(&anyhow::anyhow!("{note}"));
-    }
-    if let Some(end_ms) = moment.end_ms {
-        let end = show_time(end_ms);
-        crate::terminal::report_error(&anyhow::anyhow!(
-            "the last transaction of this source is of {end}; it has no later changes"
-        ));
-    }
-    if let Some(until) = moment.until.filter(|until| *until > read.last_zxid)
-        && moment.next.is_none()
-    {
-        refuse_missing(disk, until, &read)?;
-    }
-    let (_, wrong) = loader.digests();
-    if wrong > 0 && read.replayed == 0 {
-        // An Apache server goes on writing while it writes a snapshot. Only the log after it, which is missing here, corrects that.
-        let warning =
-            "the checksum of the snapshot differs from its data: check the data if no Apache server has written it";
-        crate::terminal::report_error(&anyhow::anyhow!(warning));
-    } else if wrong > 0 {
-        bail!("the data are damaged: {wrong} checksums in the log differ from those of the database that it leads to");
-    }
-    Ok((loader.finish(std::sync::Arc::new(AuthConfig::default())).0, read))
-}
-
-/// Fails if the log ends before `until`. There can be later txns all the same, since zxids have gaps between epochs.
-fn refuse_missing(disk: &dyn Disk, until: Zxid, read: &ReadDatabase) -> anyhow::Result<()> {
-    let mut goes_on = false;
-    each_txn(disk, Zxid(read.last_zxid.0 + 1), |_| {
-        goes_on = true;
-        std::ops::ControlFlow::Break(())
-    })?;
-    if goes_on {
-        return Ok(());
-    }
-    bail!("the source ends with transaction {}, before {until}", read.last_zxid)
 }
 
 fn describe(moment: &Moment, found: &FoundMoment, database: &Database, read: &ReadDatabase) -> String {

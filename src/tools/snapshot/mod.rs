@@ -13,9 +13,9 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use self::usage::{RankedZnode, Subtree, SubtreeUsage, usage};
-use super::log::path;
-use super::moment_args::{MomentArgs, show_time};
+use super::moment_args::MomentArgs;
 use super::source::SourceArgs;
+use super::values::{path, show_time};
 use crate::database::auth::AuthConfig;
 use crate::database::pipeline::Database;
 use crate::database::storage::Disk;

@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 
 use clap::ValueEnum;
 
-use super::acl_text::entry_text;
 use super::connect::explain;
 use super::export::{hides_hashes, is_open};
 use super::format::Counters;
@@ -17,6 +16,7 @@ use super::survey::{Steps, Survey};
 use crate::client::Client;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::progress::Progress;
+use crate::tools::acl_text::entry_text;
 use crate::wire::proto::{Acl, ErrorCode, Perms};
 
 /// What an import does if the server has a znode with other data or another ACL.
@@ -243,7 +243,7 @@ fn owned(entry: Acl<'_>) -> Acl<'static> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tools::transfer::acl_text::parse_list;
+    use crate::tools::acl_text::parse_list;
     use crate::wire::proto::Stat;
 
     fn acl(text: &str) -> Vec<Acl<'static>> {

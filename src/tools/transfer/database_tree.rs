@@ -5,8 +5,8 @@ use crate::database::pipeline::Database;
 use crate::database::storage::Disk;
 use crate::database::tree::{Tree, TtlEncoding, ZnodeOwner, ZnodeRef};
 use crate::terminal::interrupt::Interrupt;
+use crate::tools::load::load_database;
 use crate::tools::offline::{Moment, find_moment};
-use crate::tools::restore::load_database;
 use crate::tools::watched_disk::watch_disk;
 use crate::wire::ids::Zxid;
 

@@ -23,9 +23,9 @@ use base64::prelude::BASE64_STANDARD;
 use base64::{Engine, alphabet};
 use serde::{Deserialize, Serialize};
 
-use super::acl_text;
 use crate::database::tree::TTL_MAX_MS;
 use crate::terminal::safe_text::json_line;
+use crate::tools::acl_text;
 use crate::wire::proto::{Acl, Perms, Stat};
 
 /// The number of the format that this program writes, and the newest that it reads.

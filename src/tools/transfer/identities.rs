@@ -117,7 +117,7 @@ pub(super) fn digest_entry(id: String, perms: Perms) -> Acl<'static> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tools::transfer::acl_text::{entry_text, parse_list};
+    use crate::tools::acl_text::{entry_text, parse_list};
 
     fn acl(text: &str) -> Vec<Acl<'static>> {
         parse_list(text.split(',')).expect(text)

@@ -7,7 +7,6 @@
 //! 2. [`compare`] reads what the server has, and decides for each znode what to do.
 //! 3. [`write`] creates and changes znodes, raises their [`counters`], then sets ACLs that would have kept the import from its work.
 
-mod acl_text;
 mod compare;
 mod connect;
 mod counters;
@@ -24,7 +23,6 @@ mod server_tree;
 mod survey;
 mod write;
 
-pub(crate) use acl_text::entry_text;
 pub(crate) use export::{ExportArgs, run as export};
 pub(crate) use import::{ImportArgs, run as import};
 

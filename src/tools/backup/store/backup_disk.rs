@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, Read, Write};
 
 use parking_lot::Mutex;
 
-use super::location::Backup;
+use super::backup::Backup;
 use super::manifest::BackupPart;
 use super::objects::Objects;
 use super::part::{UnpackedLog, open_part};

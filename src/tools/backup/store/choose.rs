@@ -2,8 +2,9 @@
 
 use jiff::Timestamp;
 
+use super::backup::Backup;
 use super::backup_disk::BackupDisk;
-use super::location::{Backup, BackupError, Location};
+use super::location::{BackupError, Location};
 use crate::tools::offline::{FoundMoment, Moment, MomentError, PAUSE_MAX_MS, find_moment};
 
 impl Location {

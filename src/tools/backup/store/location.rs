@@ -4,8 +4,9 @@ use std::io;
 
 use jiff::Timestamp;
 
+use super::backup::Backup;
 use super::backup_disk::BackupDisk;
-use super::manifest::{BackupPart, MANIFEST, MANIFEST_BYTES_MAX, Manifest, ManifestError};
+use super::manifest::{MANIFEST, MANIFEST_BYTES_MAX, Manifest, ManifestError};
 use super::objects::Objects;
 use super::part::check_part;
 use crate::tools::offline::MomentError;
@@ -16,13 +17,6 @@ use crate::wire::ids::Zxid;
 pub struct Location {
     address: String,
     pub(super) objects: Objects,
-}
-
-/// A finished backup: a snapshot and the log after it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Backup {
-    folder: String,
-    manifest: Manifest,
 }
 
 /// Why backups cannot be read.
@@ -100,7 +94,7 @@ impl Location {
                 Err(error) => damaged.push(error),
             }
         }
-        backups.sort_by(|a, b| (b.manifest.created, &b.folder).cmp(&(a.manifest.created, &a.folder)));
+        backups.sort_by(|a, b| (b.manifest().created, b.name()).cmp(&(a.manifest().created, a.name())));
         Ok((backups, damaged))
     }
 
@@ -115,7 +109,7 @@ impl Location {
         let text = text.map_err(|error| io::Error::new(error.kind(), format!("read {folder}/{MANIFEST}: {error}")))?;
         let Some(text) = text else { return Ok(None) };
         match Manifest::parse(&text) {
-            Ok(manifest) => Ok(Some(Backup { folder, manifest })),
+            Ok(manifest) => Ok(Some(Backup::new(folder, manifest))),
             Err(error @ ManifestError::Newer(_)) => Err(BackupError::Newer { folder, error }),
             Err(error) => Err(BackupError::Manifest { folder, error }),
         }
@@ -133,59 +127,10 @@ impl Location {
     /// # Errors
     /// The first file that is missing or damaged.
     pub fn verify(&self, backup: &Backup, progress: &mut dyn FnMut(u64) -> io::Result<()>) -> Result<(), BackupError> {
-        for part in backup.manifest.files() {
-            check_part(&self.objects, &backup.folder, part, progress)?;
+        for part in backup.manifest().files() {
+            check_part(&self.objects, backup.name(), part, progress)?;
         }
         Ok(())
-    }
-}
-
-impl Backup {
-    pub(super) const fn new(folder: String, manifest: Manifest) -> Self {
-        Self { folder, manifest }
-    }
-
-    /// The name of its folder: the zxid of its snapshot with 16 digits.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.folder
-    }
-
-    /// Its files, and where they come from.
-    #[must_use]
-    pub const fn manifest(&self) -> &Manifest {
-        &self.manifest
-    }
-
-    /// The earliest txn after which the database can be restored: the last one of the snapshot.
-    #[must_use]
-    pub fn first_zxid(&self) -> Zxid {
-        let BackupPart { last_zxid, .. } = self.manifest.snapshot();
-        *last_zxid
-    }
-
-    /// The last txn that the backup has.
-    #[must_use]
-    pub fn last_zxid(&self) -> Zxid {
-        self.manifest.log_end().max(self.first_zxid())
-    }
-
-    /// The time of the snapshot.
-    #[must_use]
-    pub fn first_time(&self) -> Timestamp {
-        self.manifest.snapshot().time
-    }
-
-    /// The time of the last txn.
-    #[must_use]
-    pub fn last_time(&self) -> Timestamp {
-        self.manifest.files().last().map_or_else(|| self.first_time(), |part| part.time)
-    }
-
-    /// The length of all files in bytes.
-    #[must_use]
-    pub fn bytes(&self) -> u64 {
-        self.manifest.files().iter().fold(0, |sum, part| sum.saturating_add(part.bytes))
     }
 }
 

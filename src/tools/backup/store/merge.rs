@@ -9,7 +9,6 @@ use super::manifest::{BackupPart, Manifest};
 use super::objects::Objects;
 use super::pack::Packer;
 use super::part::{UnpackedLog, open_part};
-use super::writer::part;
 use crate::database::storage::txn_log::HEADER_LENGTH;
 
 /// So many parts become one.
@@ -38,7 +37,7 @@ pub(super) fn merge_log(objects: &Objects, folder: &str, manifest: &Manifest) ->
     }
     let (upload, packed) = packer.finish()?;
     upload.finish()?;
-    let merged = part(name, packed, first.after, (first.first_zxid, last.last_zxid), last.time);
+    let merged = packed.into_part(name, first.after, (first.first_zxid, last.last_zxid), last.time);
     Ok(Some(manifest.with_merged(MERGED_PARTS, merged)))
 }
 

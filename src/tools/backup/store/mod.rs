@@ -11,6 +11,7 @@
 //! to use them. [`Location`] finds backups, [`BackupDisk`] reads them like a data directory, and [`BackupWriter`] writes
 //! them.
 
+mod backup;
 mod backup_disk;
 mod choose;
 mod idle_work;
@@ -25,8 +26,9 @@ mod tests;
 mod upload;
 mod writer;
 
+pub use backup::Backup;
 pub use backup_disk::BackupDisk;
-pub use location::{Backup, BackupError, Location};
+pub use location::{BackupError, Location};
 pub(crate) use manifest::MANIFEST;
 pub use manifest::{BackupPart, Manifest, ManifestError};
 pub use writer::{BackupWriter, SnapshotOrigin, WriteError};

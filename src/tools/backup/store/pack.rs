@@ -4,9 +4,12 @@ use std::io::{self, Write};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
 use super::idle_work::IdleWork;
+use super::manifest::BackupPart;
+use crate::wire::ids::Zxid;
 
 /// Packing must keep up with a disk, and higher levels save little with such data.
 const LEVEL: Compression = Compression::fast();
@@ -29,6 +32,20 @@ pub(super) struct Packed {
     pub(super) bytes: u64,
     pub(super) unpacked_bytes: u64,
     pub(super) sha256: String,
+}
+
+impl Packed {
+    /// The manifest entry for this file. `zxids` are its first and last txn.
+    pub(super) fn into_part(
+        self,
+        name: String,
+        after: Option<Zxid>,
+        zxids: (Zxid, Zxid),
+        time: Timestamp,
+    ) -> BackupPart {
+        let Self { bytes, unpacked_bytes, sha256 } = self;
+        BackupPart { name, bytes, unpacked_bytes, sha256, after, first_zxid: zxids.0, last_zxid: zxids.1, time }
+    }
 }
 
 impl<W: Write> Packer<W> {

@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::location::{Backup, BackupError, Location};
+use super::backup::Backup;
+use super::location::{BackupError, Location};
 use super::manifest::{BackupPart, MANIFEST, MANIFEST_BYTES_MAX, Manifest};
 use super::merge::merge_log;
 use super::objects::is_bucket;
-use super::pack::{Packed, Packer};
+use super::pack::Packer;
 use super::upload::Upload;
 use crate::database::storage::compression::Compression;
 use crate::database::storage::log_files::{LogFile, follows};
@@ -114,7 +115,7 @@ impl BackupWriter {
         let (upload, packed) = packer.finish()?;
         upload.finish()?;
         let zxids = (origin.zxid, origin.zxid.max(trailer.end_zxid().unwrap_or_default()));
-        let manifest = Manifest::new(&origin.server, created, part(name, packed, None, zxids, origin.time));
+        let manifest = Manifest::new(&origin.server, created, packed.into_part(name, None, zxids, origin.time));
         self.location.objects.put(&folder, MANIFEST, manifest.to_text())?;
         self.current = Some(Backup::new(folder, manifest));
         Ok(count.0)
@@ -258,7 +259,7 @@ fn pack_log(
     }
     let (upload, packed) = packer.finish()?;
     let time = Timestamp::from_millisecond(last.time_ms).unwrap_or_default();
-    Ok(Some((part(name, packed, Some(after), (first.zxid, last.zxid), time), upload)))
+    Ok(Some((packed.into_part(name, Some(after), (first.zxid, last.zxid), time), upload)))
 }
 
 /// Goes to the txn that follows `previous`. Returns `None` at the end of the log, or after `until`.
@@ -278,18 +279,6 @@ fn next_txn(
         return Err(reader.fault(LogFault::Gap { previous, found: header.zxid }));
     }
     Ok(Some(header))
-}
-
-/// The entry of a manifest for a file that was packed.
-pub(super) fn part(
-    name: String,
-    packed: Packed,
-    after: Option<Zxid>,
-    zxids: (Zxid, Zxid),
-    time: Timestamp,
-) -> BackupPart {
-    let Packed { bytes, unpacked_bytes, sha256 } = packed;
-    BackupPart { name, bytes, unpacked_bytes, sha256, after, first_zxid: zxids.0, last_zxid: zxids.1, time }
 }
 
 /// Copies what is read.

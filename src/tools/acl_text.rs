@@ -16,7 +16,7 @@ pub(super) enum AclTextError {
 }
 
 /// An entry as text.
-pub(crate) fn entry_text(entry: &Acl<'_>) -> String {
+pub(super) fn entry_text(entry: &Acl<'_>) -> String {
     let [scheme, id] = [&entry.scheme, &entry.id].map(|text| text.as_deref().unwrap_or_default());
     let mut text = format!("{scheme}:{id}:");
     if entry.perms.0 & !Perms::ALL.0 == 0 {

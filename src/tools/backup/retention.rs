@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use jiff::Timestamp;
 
-use super::duration;
 use crate::tools::backup::store::Backup;
+use crate::tools::values::duration;
 
 /// Without an option, all backups stay. With both, a backup goes if neither keeps it.
 #[derive(Clone, Debug, Default, Args)]

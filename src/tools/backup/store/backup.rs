@@ -1,0 +1,62 @@
+//! One complete backup: its folder, its manifest, and the range of txns that it covers.
+
+use jiff::Timestamp;
+
+use super::manifest::{BackupPart, Manifest};
+use crate::wire::ids::Zxid;
+
+/// A finished backup: a snapshot and the log after it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Backup {
+    folder: String,
+    manifest: Manifest,
+}
+
+impl Backup {
+    pub(super) const fn new(folder: String, manifest: Manifest) -> Self {
+        Self { folder, manifest }
+    }
+
+    /// The name of its folder: the zxid of its snapshot with 16 digits.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.folder
+    }
+
+    /// Its files, and where they come from.
+    #[must_use]
+    pub const fn manifest(&self) -> &Manifest {
+        &self.manifest
+    }
+
+    /// The earliest txn after which the database can be restored: the last one of the snapshot.
+    #[must_use]
+    pub fn first_zxid(&self) -> Zxid {
+        let BackupPart { last_zxid, .. } = self.manifest.snapshot();
+        *last_zxid
+    }
+
+    /// The last txn that the backup has.
+    #[must_use]
+    pub fn last_zxid(&self) -> Zxid {
+        self.manifest.log_end().max(self.first_zxid())
+    }
+
+    /// The time of the snapshot.
+    #[must_use]
+    pub fn first_time(&self) -> Timestamp {
+        self.manifest.snapshot().time
+    }
+
+    /// The time of the last txn.
+    #[must_use]
+    pub fn last_time(&self) -> Timestamp {
+        self.manifest.files().last().map_or_else(|| self.first_time(), |part| part.time)
+    }
+
+    /// The length of all files in bytes.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.manifest.files().iter().fold(0, |sum, part| sum.saturating_add(part.bytes))
+    }
+}
