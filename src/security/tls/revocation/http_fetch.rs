@@ -1,27 +1,24 @@
-//! Asks an address in a certificate over HTTP. Only plain `http` is used, since the answers are signed, and redirects are not
-//! followed: a server must not be sent to addresses that its authority has not named.
+//! Fetches CRLs and OCSP responses from the URLs in a certificate. Only plain `http` is used, since the responses are signed.
+//! Redirects and proxies are not: a server must not be sent to addresses that the CA has not named.
 
 use std::error::Error;
-use std::pin::pin;
 
-use futures_util::future::{Either, select};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Bytes;
-use hyper::client::conn::http1;
-use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, IF_MODIFIED_SINCE, LAST_MODIFIED};
-use hyper::{Method, Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use bytes::Bytes;
+use http_body_util::{BodyExt, Limited};
+use hyper::Uri;
+use reqwest::header::{CONTENT_TYPE, HeaderValue, IF_MODIFIED_SINCE, LAST_MODIFIED};
+use reqwest::redirect::Policy;
+use reqwest::{Body, Client, StatusCode, Url};
 
-/// What to ask an address for.
+/// What to request from a URL.
 pub(super) enum FetchRequest {
-    /// A file, unless it is still the one with this modification time.
+    /// A file, unless it still has this modification time.
     File { unless: Option<HeaderValue> },
-    /// The status of a certificate.
+    /// The status of a certificate: an encoded OCSP request.
     Ocsp(Vec<u8>),
 }
 
-/// An answer with the status 200 or 304.
+/// A response with status 200 or 304.
 pub(super) enum FetchResponse {
     New {
         body: Bytes,
@@ -31,58 +28,58 @@ pub(super) enum FetchResponse {
     Unchanged,
 }
 
-/// Sends the question and waits for the answer, which must not be larger than `bytes_max`.
+/// Sends the request and reads the response, whose body must not be larger than `bytes_max`. The caller limits the time.
 ///
 /// # Errors
-/// What went wrong, in words for the log.
-pub(super) async fn fetch(address: &str, question: FetchRequest, bytes_max: usize) -> Result<FetchResponse, String> {
-    let uri: Uri = address.parse().unwrap_or_default();
-    let host = uri.host().filter(|_| uri.scheme_str() == Some("http"));
-    let host = host.ok_or("zkd only asks valid addresses that begin with http://")?;
-    let socket = TcpStream::connect((host.trim_matches(['[', ']']), uri.port_u16().unwrap_or(80)));
-    let socket = socket.await.map_err(|error| format!("cannot connect: {error}"))?;
-    let request = request(&uri, question).map_err(|error| error.to_string())?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await.map_err(describe)?;
-    let exchange = async {
-        let response = sender.send_request(request).await.map_err(describe)?;
-        match response.status() {
-            StatusCode::OK => {}
-            StatusCode::NOT_MODIFIED => return Ok(FetchResponse::Unchanged),
-            status if status.is_redirection() => return Err(format!("{status}, and zkd follows no redirects")),
-            status => return Err(format!("the answer is {status}")),
-        }
-        let modified = response.headers().get(LAST_MODIFIED).cloned();
-        let body = Limited::new(response.into_body(), bytes_max).collect().await;
-        let body = body.map_err(|error| format!("cannot read an answer of at most {bytes_max} bytes: {error}"))?;
-        Ok(FetchResponse::New { body: body.to_bytes(), modified })
+/// What went wrong, worded for the log.
+pub(super) async fn fetch(address: &str, request: FetchRequest, bytes_max: usize) -> Result<FetchResponse, String> {
+    let url = http_url(address).ok_or("only valid URLs that begin with http:// are supported")?;
+    let client = client().map_err(|error| root_cause(&error))?;
+    let request = match request {
+        FetchRequest::File { unless: Some(modified) } => client.get(url).header(IF_MODIFIED_SINCE, modified),
+        FetchRequest::File { unless: None } => client.get(url),
+        FetchRequest::Ocsp(body) => client.post(url).header(CONTENT_TYPE, "application/ocsp-request").body(body),
     };
-    match select(pin!(exchange), pin!(connection)).await {
-        Either::Left((answer, _)) => answer,
-        // The connection has ended, and the exchange has all that was received.
-        Either::Right((_, exchange)) => exchange.await,
+    let response = request.send().await.map_err(|error| {
+        let what = if error.is_connect() { "cannot connect" } else { "the HTTP request failed" };
+        format!("{what}: {}", root_cause(&error))
+    })?;
+    match response.status() {
+        StatusCode::OK => {}
+        StatusCode::NOT_MODIFIED => return Ok(FetchResponse::Unchanged),
+        status if status.is_redirection() => return Err(format!("HTTP status {status}; zkd follows no redirects")),
+        status => return Err(format!("HTTP status {status}")),
+    }
+    let modified = response.headers().get(LAST_MODIFIED).cloned();
+    match Limited::new(Body::from(response), bytes_max).collect().await {
+        Ok(body) => Ok(FetchResponse::New { body: body.to_bytes(), modified }),
+        Err(error) => Err(format!("cannot read a response of at most {bytes_max} bytes: {}", root_cause(&*error))),
     }
 }
 
-fn request(uri: &Uri, question: FetchRequest) -> Result<Request<Full<Bytes>>, hyper::http::Error> {
-    let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    let host = uri.authority().map_or("", |authority| authority.as_str());
-    let builder = Request::builder().uri(path).header(HOST, host.rsplit('@').next().unwrap_or(host));
-    match question {
-        FetchRequest::File { unless: Some(modified) } => {
-            builder.header(IF_MODIFIED_SINCE, modified).body(Full::default())
-        }
-        FetchRequest::File { unless: None } => builder.body(Full::default()),
-        FetchRequest::Ocsp(body) => {
-            let builder = builder.method(Method::POST).header(CONTENT_TYPE, "application/ocsp-request");
-            builder.body(Full::new(body.into()))
-        }
-    }
+/// Parses an `http` URL, and removes any user name and password, which reqwest would send.
+fn http_url(address: &str) -> Option<Url> {
+    // `Url` alone repairs malformed input: it would take `http:/list` for the host `list`.
+    let uri: Uri = address.parse().ok()?;
+    uri.host().filter(|_| uri.scheme_str() == Some("http"))?;
+    let mut url = Url::parse(address).ok()?;
+    url.set_username("").ok()?;
+    url.set_password(None).ok()?;
+    Some(url)
 }
 
-/// The error with its cause, which has the details.
-fn describe(error: hyper::Error) -> String {
-    match error.source() {
-        Some(cause) => format!("{error}: {cause}"),
-        None => error.to_string(),
+/// A client for a single request. Requests are rare and come from several runtimes, so no connection is kept. The empty trust
+/// store keeps reqwest from loading the system's CA certificates, which is slow and fails on a host that has none.
+fn client() -> reqwest::Result<Client> {
+    let builder = Client::builder().no_proxy().redirect(Policy::none()).tls_certs_only([]).pool_max_idle_per_host(0);
+    // reqwest's default would end a stalled connection before the caller's time limit.
+    builder.tcp_user_timeout(None).build()
+}
+
+/// The innermost error, which has the details. The outer ones only name reqwest's layers.
+fn root_cause(mut error: &(dyn Error + 'static)) -> String {
+    while let Some(cause) = error.source() {
+        error = cause;
     }
+    error.to_string()
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use hyper::header::HeaderValue;
+use reqwest::header::HeaderValue;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;

@@ -113,13 +113,15 @@ async fn only_direct_and_small_answers_over_http_are_read() {
     for (answer, reason) in [
         ("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nhello!", "at most 5 bytes"),
         ("HTTP/1.1 302 Found\r\nLocation: /\r\nContent-Length: 0\r\n\r\n", "no redirects"),
+        ("HTTP/1.0 200 OK\r\n\r\nhello!", "at most 5 bytes"),
+        ("HTTP/1.1 304 Not Modified\r\n\r\n", "unchanged"),
         ("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n", "404"),
         ("hello\r\n\r\n", "HTTP"),
     ] {
         let refused = ask(&answer_once(answer).await).await.expect_err(answer);
         assert!(refused.contains(reason), "{refused}");
     }
-    for address in ["https://127.0.0.1/", "ldap://127.0.0.1/", "file:///list", "list"] {
+    for address in ["https://127.0.0.1/", "ldap://127.0.0.1/", "file:///list", "http:/127.0.0.1/", "list"] {
         assert!(ask(address).await.expect_err(address).contains("http://"), "{address}");
     }
 }
