@@ -1,6 +1,5 @@
 //! The names in a certificate: its subject in Java's notation, and the hosts that it is for.
 
-use std::fmt::Write;
 use std::net::IpAddr;
 
 use x509_parser::asn1_rs::{Any, Tag, ToDer};
@@ -48,11 +47,8 @@ fn attribute(oid: &str, value: &Any<'_>) -> Option<String> {
     match KEYWORDS.iter().find(|(number, _)| *number == oid) {
         Some((_, keyword)) if TEXTS.contains(&value.tag()) => Some(format!("{keyword}={}", escape(value.as_bytes()))),
         keyword => {
-            let mut text = format!("{}=#", keyword.map_or(oid, |(_, keyword)| keyword));
-            value.to_der_vec().ok()?.iter().for_each(|byte| {
-                let _ = write!(text, "{byte:02x}");
-            });
-            Some(text)
+            let name = keyword.map_or(oid, |(_, keyword)| keyword);
+            Some(format!("{name}=#{}", hex::encode(value.to_der_vec().ok()?)))
         }
     }
 }

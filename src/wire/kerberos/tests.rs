@@ -333,8 +333,7 @@ impl Recorded {
     }
 
     fn bytes(&self, name: &str) -> Vec<u8> {
-        let hex = self.text(name);
-        (0..hex.len() / 2).map(|byte| u8::from_str_radix(&hex[2 * byte..2 * byte + 2], 16).unwrap()).collect()
+        hex::decode(self.text(name)).unwrap()
     }
 }
 
