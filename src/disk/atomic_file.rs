@@ -23,7 +23,7 @@ pub(super) fn replace(
 /// Replaces a file `path` that does not belong to the database. It gets the permissions of the file `like`.
 ///
 /// # Errors
-/// Errors of the file system.
+/// File system errors.
 pub fn replace_file(path: &Path, like: &Path, bytes: &[u8]) -> io::Result<()> {
     let (Some(dir), Some(name)) = (path.parent(), path.file_name().and_then(OsStr::to_str)) else {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a name for a file"));
@@ -46,7 +46,8 @@ fn replace_with(
     file.finish()
 }
 
-/// A file that is being written. It gets its name when it is whole. If this is dropped before, nothing stays.
+/// A file that is being written. It gets its final name when it is complete. If this value is dropped first, the file is
+/// removed.
 #[derive(Debug)]
 pub struct NewFile {
     dir: PathBuf,
@@ -57,10 +58,10 @@ pub struct NewFile {
 }
 
 impl NewFile {
-    /// Begins to write the file `name`. It can exist already: the new one takes its place.
+    /// Begins to write the file `name`, which will replace any existing file of that name.
     ///
     /// # Errors
-    /// Errors of the file system.
+    /// File system errors.
     pub fn create(dir: &Path, name: &str) -> io::Result<Self> {
         let temporary = dir.join(temporary_name(name));
         let out = Some(DirectWriter::new(File::create(&temporary)?));
@@ -70,7 +71,7 @@ impl NewFile {
     /// Flushes the file and makes it visible. Returns its length in bytes.
     ///
     /// # Errors
-    /// Errors of the file system. The file that was there before then stays.
+    /// File system errors. The file that was there before then stays.
     pub fn finish(mut self) -> io::Result<u64> {
         let written = self.out.take().map_or(Ok(0), DirectWriter::finish).and_then(|written| {
             let size = fs::metadata(&self.temporary)?.len();
@@ -120,7 +121,7 @@ pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
 
 /// The same for a directory that is open already.
 ///
-/// Some shared file systems cannot flush directories. The server goes on there, as databases do, and logs one warning.
+/// Some shared file systems cannot flush directories. As databases do, the server continues on them, and logs one warning.
 pub(super) fn sync_open_dir(dir: &Path, handle: &File) -> io::Result<()> {
     match handle.sync_all() {
         Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::INVAL | Errno::OPNOTSUPP | Errno::BADF)) => {

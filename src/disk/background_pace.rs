@@ -1,5 +1,5 @@
-//! Slows down the writing of snapshots and the reads of backups while clients send requests. At full speed, it would keep disk and
-//! processors from them.
+//! Throttles snapshot writes and backup reads while clients send requests. At full speed, this work would compete with them for
+//! disk and CPU.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use crate::metrics::{BasicSummary, Metrics};
 
-/// How fast background work begins while clients are served.
+/// The initial rate of background work while clients are being served.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BackgroundSpeed {
     /// For the server's own snapshots, which keep the log short, and for the command `snapshot`, whose caller waits.
     Normal,
-    /// For the snapshot of a backup. Few flushes of the log meet one of its writes.
+    /// For the snapshot of a backup. Few log flushes coincide with one of its writes.
     SlowWrites,
     /// For the downloads of a backup. Reads take less of a disk's time, but the receiver may compress on the same machine.
     SlowReads,
@@ -30,7 +30,8 @@ impl BackgroundSpeed {
         }
     }
 
-    /// After this time the speed has doubled, after twice the time it has tripled, and so on: a large database must not take for ever.
+    /// After this time the rate has doubled, after twice the time it has tripled, and so on: a large database must not take
+    /// forever.
     const fn doubled_after(self) -> Duration {
         Duration::from_secs(match self {
             Self::Normal => 30,
@@ -39,14 +40,15 @@ impl BackgroundSpeed {
     }
 }
 
-/// For each byte that the log grows, so many are read without a rest. A backup has each byte read twice, to find it and to send it.
+/// Bytes that may be read unthrottled for each byte appended to the log. A backup reads each byte twice, to find it and to send
+/// it.
 const CATCH_UP_FACTOR: u64 = 4;
-/// One rest is for at most so many bytes.
+/// The most bytes that one pause accounts for.
 const STEP_BYTES: usize = 32 << 10;
-/// Clients count as absent if nothing has arrived for this long.
+/// Clients are considered idle if nothing has arrived for this long.
 const QUIET: Duration = Duration::from_millis(100);
 
-/// Tells background work when to rest.
+/// Tells background work when to pause.
 #[derive(Clone, Debug)]
 pub struct BackgroundPace {
     metrics: Arc<Metrics>,
@@ -55,9 +57,9 @@ pub struct BackgroundPace {
     /// The requests of clients, and the flushes of the log, when they last grew.
     activity: u64,
     active_at: Instant,
-    /// When the bytes so far are due.
+    /// When the bytes so far would be complete at the throttled rate.
     due: Instant,
-    /// How much of the log's growth has been spent on reading without a rest, as a value of [`Metrics::logged_bytes`].
+    /// How much of the log's growth has been spent on unthrottled reads, as a value of [`Metrics::logged_bytes`].
     caught_up: u64,
 }
 
@@ -70,20 +72,20 @@ impl BackgroundPace {
         Self { metrics: Arc::clone(metrics), speed, began: now, activity, active_at: now, due: now, caught_up }
     }
 
-    /// Rests after `bytes` more were read, in short steps: what the log grows meanwhile shortens the rest.
+    /// Pauses after `bytes` more were read, in short steps: growth of the log in the meantime shortens the pause.
     pub fn sleep_after(&mut self, bytes: usize) {
         for done in (0..bytes).step_by(STEP_BYTES) {
             thread::sleep(self.rest_after(STEP_BYTES.min(bytes - done), Instant::now()));
         }
     }
 
-    /// How long to rest after `bytes` more were written or sent.
+    /// How long to pause after `bytes` more were written or sent.
     pub fn rest_after(&mut self, bytes: usize, now: Instant) -> Duration {
         let activity = activity(&self.metrics);
         if activity != self.activity {
             (self.activity, self.active_at) = (activity, now);
         }
-        // Time that the work itself has taken counts; time without clients does not.
+        // Time spent on the work itself is deducted from the pause; time without clients is not.
         self.due = self.due.max(now - QUIET.min(now - self.began));
         if now - self.active_at >= QUIET {
             self.due = now;
@@ -113,7 +115,7 @@ mod tests {
 
     const PIECE: usize = 1 << 20;
 
-    /// How many seconds it takes to write so many MiB, if clients send a request with each piece.
+    /// How many seconds it takes to write this many MiB, if clients send a request with each piece.
     fn seconds(mib: usize, with_clients: bool) -> f64 {
         let (metrics, began) = (Arc::new(Metrics::default()), Instant::now());
         let (mut pace, mut now) = (BackgroundPace::new(&metrics, BackgroundSpeed::SlowReads, began), began + QUIET);
@@ -135,7 +137,7 @@ mod tests {
 
     #[test]
     fn a_backup_reads_the_log_slowly_but_faster_than_it_grows() {
-        // At 500 MiB/s, two rests take half of the time in which the log grows by one answer.
+        // At 500 MiB/s, two pauses take half of the time in which the log grows by one response.
         for (growth_mib, factor) in [(1.0, 3.0), (20.0, 3.0), (200.0, 3.0), (500.0, 2.0)] {
             let (metrics, began) = (Arc::new(Metrics::default()), Instant::now());
             let (mut pace, mut now) = (BackgroundPace::new(&metrics, BackgroundSpeed::CatchingUp, began), began);

@@ -30,7 +30,7 @@ pub(super) fn is_unsupported(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::INVAL | Errno::OPNOTSUPP))
 }
 
-/// Memory that begins at a multiple of the block size.
+/// A buffer that is aligned to the block size.
 #[derive(Debug, Default)]
 pub(super) struct AlignedBuffer(Vec<u8>);
 
@@ -87,7 +87,7 @@ impl DirectWriter {
     }
 }
 
-/// Ignores the error of a file system without direct writes: writes through the page cache are right, too.
+/// Ignores the error of a file system without direct writes: writing through the page cache is also correct.
 fn tolerate(error: io::Error) -> io::Result<()> {
     if !is_unsupported(&error) {
         return Err(error);

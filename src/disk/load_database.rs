@@ -1,4 +1,4 @@
-//! Loading the database from disk, when a server starts and after its log was truncated.
+//! Loads the database from disk, when a server starts and after its log was truncated.
 //!
 //! [`recover`] chooses the newest usable snapshot, reads it, and then applies the txns that the log has after it. The znodes of
 //! the snapshot go through [`ParsedZnodes`] into a [`TreeBuilder`]. [`DatabaseLoader`] receives everything else: sessions,
@@ -11,10 +11,10 @@
 //! | the one that calls [`load_database`] | reads the file, decompresses it, computes its checksums, parses its records, copies name and data of each znode ([`ParsedZnodes`]); afterwards it applies the log |
 //! | `tree-builder` | finds the parent of each znode, computes its digest, and adds the znode to the tree and its indexes ([`TreeBuilder`]) |
 //!
-//! Both need about the same time. The second thread starts once
-//! [`BATCH_ZNODES`] znodes are parsed and ends with the snapshot. If the system refuses a thread, the first one does all.
+//! Both need about the same time. The second thread starts once [`BATCH_ZNODES`] znodes are parsed and ends with the snapshot.
+//! If it cannot be created, the first thread does all the work.
 //!
-//! # What limits memory
+//! # Memory limits
 //!
 //! * The file goes through a buffer of 256 KiB. The buffer grows only if a record is larger; a record above 1 GiB is refused.
 //! * The first thread waits while [`BATCHES_MAX`] batches are queued. Queued names and data are not copied again: they are the
@@ -22,11 +22,11 @@
 //! * The index of the tree gets its final size early, estimated from the size of the file and at most for 67 million znodes.
 //! * The tree of a damaged snapshot is freed before the next snapshot is read.
 //!
-//! # How damage is found, and what happens then
+//! # Detecting and handling corruption
 //!
 //! | damage | found by |
 //! | --- | --- |
-//! | the file is cut short | its last bytes, before it is read; in compressed files the decoder |
+//! | the file is truncated | its last bytes, before it is read; in compressed files the decoder |
 //! | bytes have changed | the checksums after the body and after each part of the trailer, or a record that cannot be parsed |
 //! | a znode has no parent, or is there twice | [`TreeBuilder`]; the first thread learns it with one of the next batches, or at the end |
 //!

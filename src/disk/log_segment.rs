@@ -45,8 +45,8 @@ impl LogBatch {
         put_record(&mut self.bytes, body);
     }
 
-    /// Begins the batch whose records will be written at `offset`. In memory they get the same place within a block as in the file,
-    /// unless the buffer has to grow. A direct write then needs no copy of them.
+    /// Begins the batch whose records will be written at `offset`. In memory they get the same offset within a block as in the
+    /// file, unless the buffer has to grow. A direct write then does not have to copy them.
     pub(super) fn clear(&mut self, offset: u64) {
         self.starts.clear();
         self.bytes.clear();
@@ -83,7 +83,7 @@ pub(super) enum BatchError {
     Failed(String),
 }
 
-/// The directory of the log. Tests replace it by one with failures.
+/// The directory of the log. Tests replace it with one that injects failures.
 pub(super) trait LogDir: Send {
     /// Creates a file, or replaces one with this name.
     fn create(&mut self, name: &str) -> io::Result<Box<dyn OpenLogFile>>;
@@ -173,7 +173,7 @@ impl LogSegments {
         self.open.as_ref().map_or(0, |segment| segment.end)
     }
 
-    /// Where the first txn is of the batch that was just appended.
+    /// The position of the first txn of the batch that was just appended.
     pub(super) fn position_of(&self, batch: &LogBatch) -> Option<RecordPosition> {
         let segment = self.open.as_ref()?;
         Some(RecordPosition {
@@ -192,8 +192,7 @@ impl LogSegments {
 impl Segment {
     fn create(dir: &mut dyn LogDir, first: Zxid) -> Result<Self, BatchError> {
         let name = LogFile::new(first).name;
-        // With its final name it would be a log without a header for a moment. Apache 3.8 does not start with such a
-        // file.
+        // Under its final name it would briefly be a log without a header. Apache 3.8 does not start with such a file.
         let out = dir.create(&temporary_name(&name)).map_err(full_or_failed("create", &name))?;
         Ok(Self { out, name, published: false, end: 0, size: 0 })
     }

@@ -1,9 +1,8 @@
-//! The log thread. It takes all txns that wait, writes them together, flushes once, and reports that they are durable.
-//! Under load the batches grow by themselves, because txns gather during the flush of the batch before.
+//! The log thread (group commit). It takes all waiting txns, writes them together, flushes once, and reports that they are
+//! durable. Under load the batches grow by themselves, because txns accumulate while the previous batch is flushed.
 //!
-//! If the disk is full, the thread waits for space: no txn that waits was acknowledged. If a write or a flush
-//! fails, the thread ends. The content of the file is unknown then, and another flush would only hide that (storage.md
-//! 10).
+//! If the disk is full, the thread waits for space: no waiting txn has been acknowledged. If a write or a flush fails, the
+//! thread ends. The content of the file is then unknown, and another flush would only hide that (storage.md 10).
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -49,7 +48,7 @@ pub struct FlushConfig {
 }
 
 impl Default for LogOptions {
-    /// The defaults of Apache.
+    /// Apache's defaults.
     fn default() -> Self {
         Self {
             prealloc_bytes: 65_536 << 10,
@@ -66,7 +65,7 @@ impl Default for LogOptions {
 pub enum LogReport {
     /// A batch is on stable storage.
     Durable {
-        /// The proof for everything up to the last txn of the batch.
+        /// The proof foreverything up to the last txn of the batch.
         durable: Durable,
         /// The number of txns in the batch.
         txns: usize,
@@ -80,7 +79,7 @@ pub enum LogReport {
         begins_file: bool,
         /// How long the txns waited before that.
         waited: Vec<WaitedTxns>,
-        /// Where its first txn is. Only one batch in each MiB of a file tells it.
+        /// The position of its first txn. Only one batch in each MiB of a file reports it.
         position: Option<RecordPosition>,
     },
     /// The file is larger than `size_limit_bytes`; its size in bytes. Reported once for each file.
@@ -126,12 +125,12 @@ pub struct LogWriter {
     stop_max: Duration,
 }
 
-/// How long the log writer waits.
+/// The retry interval and the timeout of the log writer.
 #[derive(Clone, Copy)]
 struct WaitTimes {
     /// The time between two attempts to write to a full disk.
     full_retry: Duration,
-    /// At the end, the time for a disk that does not respond.
+    /// How long stopping waits for a disk that does not respond.
     stop_max: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! Real files. Only this module opens files of the database.
+//! File I/O for the database. No other module opens its files.
 //!
 //! [`RealDisk`] is the [`Disk`](crate::database::storage::Disk) of a running server, and [`load_database`] reads the database
 //! from it at start. [`LogWriter`] is the thread that appends to the txn log and reports when txns are durable. File

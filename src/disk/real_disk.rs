@@ -23,7 +23,7 @@ pub struct Directories {
 /// Why the data directories cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// A directory is missing, and the configuration forbids to create it.
+    /// A directory is missing, and the configuration forbids creating it.
     #[error("there is no directory {0}, and zookeeper.datadir.autocreate is false; create it or correct dataDir")]
     Missing(PathBuf),
     /// The file system reports an error.
@@ -31,7 +31,7 @@ pub enum OpenError {
     Io {
         /// The directory or file.
         path: PathBuf,
-        /// The error of the file system.
+        /// The underlying error.
         source: io::Error,
     },
     /// Another process uses the directory.

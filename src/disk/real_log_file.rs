@@ -18,9 +18,9 @@ use super::atomic_file::sync_open_dir;
 use super::direct_io::{AlignedBuffer, BLOCK_BYTES, is_unsupported, set_direct};
 use super::log_segment::{LogDir, OpenLogFile};
 
-/// The most bytes of one write. A larger batch needs several.
+/// The maximum size of one write. A larger batch needs several.
 const STAGED_BYTES_MAX: usize = 1 << 20;
-/// Fewer bytes are always copied. At least two blocks, so that a write in three parts has a middle part.
+/// Shorter writes are always copied. At least two blocks, so that a write in three parts has a middle part.
 const UNCOPIED_BYTES_MIN: usize = 4 * BLOCK_BYTES;
 
 /// A real directory.
@@ -92,7 +92,7 @@ impl OpenLogFile for RealLogFile {
             match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), from, to - from) {
                 Ok(()) => break,
                 Err(Errno::INTR) => {}
-                // Makes the file longer without space for it, as Apache always does.
+                // Extends the file without allocating space, as Apache always does.
                 Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
                     self.file.set_len(to)?;
                     break;
@@ -177,8 +177,8 @@ impl Blocks {
     }
 }
 
-/// Splits `bytes`, of which the first `to_block` fill a block of the file. The middle part has the whole blocks that the disk can take
-/// from where they are. If there are none, the first part has all bytes.
+/// Splits `bytes`, of which the first `to_block` fill a block of the file. The middle part has the whole blocks that can be
+/// written without a copy. If there are none, the first part has all bytes.
 fn split_aligned(bytes: &[u8], to_block: usize) -> [&[u8]; 3] {
     if bytes.len() < UNCOPIED_BYTES_MIN || !(bytes.as_ptr().addr() + to_block).is_multiple_of(BLOCK_BYTES) {
         return [bytes, &[], &[]];

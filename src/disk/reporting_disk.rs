@@ -1,4 +1,4 @@
-//! A disk that reports each read, so that the caller can show progress, rest or stop.
+//! A disk that reports each read, so that the caller can show progress, throttle or stop.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;

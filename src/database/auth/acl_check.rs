@@ -4,7 +4,7 @@ use super::{AuthConfig, DIGEST, IP, Identity, KEY, SASL, SUPER, X509};
 use crate::wire::proto::{Acl, AclBytes, IndexedAcl, Network, Perms, StoredAcl};
 
 impl AuthConfig {
-    /// Whether this ACL gives one of `identities` at least one of the permissions in `perms`. `world` is what it gives to
+    /// Whether this ACL grants one of `identities` at least one of the permissions in `perms`. `world` is what it grants to
     /// everybody.
     #[must_use]
     pub fn allows(&self, acl: AclBytes<'_>, world: Perms, perms: Perms, identities: &[Identity]) -> bool {
@@ -35,7 +35,7 @@ impl AuthConfig {
         }
     }
 
-    /// What an ACL with an index gives to one identity, by the rules of [`AuthConfig::matches`].
+    /// The permissions that an indexed ACL grants to one identity, by the rules of [`AuthConfig::matches`].
     fn permissions_of(&self, acl: IndexedAcl<'_>, Identity { scheme, id }: &Identity) -> Perms {
         match &**scheme {
             SUPER => Perms::ALL,

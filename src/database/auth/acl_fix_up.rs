@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use super::{AUTH, AuthConfig, DIGEST, IP, Identity, KEY, SASL, WORLD, X509, digest, sasl, x509};
 use crate::wire::proto::{Acl, AclBytes, ErrorCode, Network, OPEN_ACL};
 
-/// How many bytes of ids the `auth` entries of one ACL may be replaced by.
+/// The maximum total size of the ids that the `auth` entries of one ACL expand to.
 const AUTHENTICATED_BYTES_MAX: usize = 256 << 10;
 
 impl AuthConfig {
@@ -55,7 +55,7 @@ impl AuthConfig {
         Ok(Cow::Owned(AclBytes::encode_list(&fixed)))
     }
 
-    /// Whether `auth` entries stand for this identity. The client's address and the super user do not count.
+    /// Whether `auth` entries expand to this identity. The client's address and the super user are excluded.
     fn authenticates(&self, identity: &Identity) -> bool {
         match &*identity.scheme {
             DIGEST => self.digest_enabled,

@@ -35,8 +35,7 @@ fn sha3(algorithm: &'static Algorithm, text: &str) -> String {
     BASE64_STANDARD.encode(digest(algorithm, text.as_bytes()))
 }
 
-/// Whether an ACL may contain this id: two parts, separated by a colon. As in Java's `split`, empty parts at the end do not
-/// count.
+/// Whether an ACL may contain this id: two parts, separated by a colon. As in Java's `split`, trailing empty parts are ignored.
 pub(super) fn is_valid(id: &str) -> bool {
     id.trim_end_matches(':').split(':').count() == 2
 }

@@ -1,5 +1,5 @@
-//! The auth scheme `ensemble` (AC-14). It does not say who a client is, but to which ensemble it wants to talk. If a server has
-//! moved to another ensemble, clients of the old one are disconnected, and try another server.
+//! The auth scheme `ensemble` (AC-14). It identifies the ensemble that a client wants, not the client. If a server has moved to
+//! another ensemble, clients of the old one are disconnected, and try another server.
 
 use crate::wire::proto::Auth;
 
@@ -9,7 +9,7 @@ const SCHEME: &str = "ensemble";
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct EnsembleNames(pub Option<Vec<Box<str>>>);
 
-/// To which ensemble a client wants to talk.
+/// Which ensemble a client wants to talk to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IntendedEnsemble {
     /// The client names none, or every name is accepted.

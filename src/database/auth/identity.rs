@@ -15,7 +15,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Makes an identity.
+    /// Creates an identity.
     #[must_use]
     pub fn new(scheme: &str, id: &str) -> Self {
         Self { scheme: scheme.into(), id: id.into() }
@@ -27,7 +27,7 @@ impl Identity {
         Self::new(IP, &java_address(address))
     }
 
-    /// The subject of the certificate that a client has shown.
+    /// The subject of the certificate that a client has presented.
     #[must_use]
     pub fn x509(subject: &str) -> Self {
         Self::new(X509, subject)

@@ -29,7 +29,7 @@ const X509: &str = "x509";
 /// The scheme of the super user, whom no ACL restricts.
 const SUPER: &str = "super";
 
-/// The id in ACLs for `credentials` of the scheme `digest`, which are `user:password`, with the default algorithm of servers.
+/// The ACL id for `digest` credentials (`user:password`), computed with the servers' default algorithm.
 #[must_use]
 pub fn digest_id(credentials: &[u8]) -> String {
     digest::identity(DigestAlgorithm::Sha1, credentials)
@@ -133,7 +133,7 @@ impl AuthConfig {
         is_accepted.then(|| vec![Identity::new(KEY, "")])
     }
 
-    /// The identities of a client that has shown a certificate with this subject (AC-10).
+    /// The identities of a client that has presented a certificate with this subject (AC-10).
     #[must_use]
     pub fn certificate_identities(&self, subject: &str) -> Vec<Identity> {
         let is_super = self.x509_super.as_deref() == Some(subject);
@@ -141,7 +141,7 @@ impl AuthConfig {
         super_user.into_iter().chain([Identity::x509(subject)]).collect()
     }
 
-    /// To which ensemble the client wants to talk, if the auth packet has the scheme `ensemble`.
+    /// Which ensemble the client wants to talk to, if the auth packet has the scheme `ensemble`.
     #[must_use]
     pub fn intended_ensemble(&self, auth: &Auth<'_>) -> Option<IntendedEnsemble> {
         self.ensemble.as_ref()?.intended_ensemble(auth)
@@ -173,14 +173,14 @@ impl AuthConfig {
     }
 }
 
-/// The answer to a SASL token.
+/// The response to a SASL token.
 #[derive(Debug)]
 pub struct SaslAnswer {
     /// The server's next token; `None` is sent as null.
     pub token: Option<Vec<u8>>,
     /// The identities that the client has proven with this token.
     pub identities: Vec<Identity>,
-    /// If this is an error, the connection is closed after the answer.
+    /// If this is an error, the connection is closed after the response.
     pub error: ErrorCode,
     /// Why the login has failed.
     pub failure: Option<SaslError>,

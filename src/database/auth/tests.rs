@@ -32,48 +32,48 @@ fn entries_of_unavailable_schemes_are_invalid() {
 
 #[test]
 fn the_scheme_key_needs_its_provider() {
-    let rules = AuthConfig { key_provider: true, ..AuthConfig::default() };
+    let config = AuthConfig { key_provider: true, ..AuthConfig::default() };
     let packet = Auth { scheme: Some(KEY.into()), auth: Some(b"15") };
     let tree = Tree::new(crate::database::tree::TreeOptions::default());
-    let identities = rules.authenticate_by_key(&packet, &tree).unwrap();
+    let identities = config.authenticate_by_key(&packet, &tree).unwrap();
     assert_eq!(identities, [Identity::new("key", "")]);
-    assert_eq!(rules.authenticate_by_key(&Auth { auth: None, ..packet.clone() }, &tree), None);
+    assert_eq!(config.authenticate_by_key(&Auth { auth: None, ..packet.clone() }, &tree), None);
     assert_eq!(AuthConfig::default().authenticate_by_key(&packet, &tree), None);
     let acl = AclBytes::encode_list(&[entry(31, "auth", "")]);
     let (_, sent) = AclBytes::decode(&acl).unwrap();
-    let fixed = rules.fix_up(sent, &identities).map(Cow::into_owned);
+    let fixed = config.fix_up(sent, &identities).map(Cow::into_owned);
     assert_eq!(fixed, Ok(AclBytes::encode_list(&[entry(31, "key", "")])));
     let fixed = fixed.unwrap();
     let (_, acl) = AclBytes::decode(&fixed).unwrap();
-    assert!(rules.allows(acl, Perms(0), Perms::READ, &identities));
-    assert!(!rules.allows(acl, Perms(0), Perms::READ, &[Identity::new("digest", "")]));
+    assert!(config.allows(acl, Perms(0), Perms::READ, &identities));
+    assert!(!config.allows(acl, Perms(0), Perms::READ, &[Identity::new("digest", "")]));
     assert_eq!(fix(&[entry(31, "key", "")], &[]), Err(ErrorCode::INVALID_ACL));
 }
 
 #[test]
 fn a_certificates_subject_is_an_identity_if_tls_is_configured() {
-    let rules = AuthConfig { x509_enabled: true, x509_super: Some("CN=root".into()), ..AuthConfig::default() };
-    let allows = |rules: &AuthConfig, subject: &str| {
+    let config = AuthConfig { x509_enabled: true, x509_super: Some("CN=root".into()), ..AuthConfig::default() };
+    let allows = |config: &AuthConfig, subject: &str| {
         let acl = AclBytes::encode_list(&[entry(31, "x509", "CN=a,O=b")]);
-        rules.allows(AclBytes::decode(&acl).unwrap().1, Perms(0), Perms::READ, &rules.certificate_identities(subject))
+        config.allows(AclBytes::decode(&acl).unwrap().1, Perms(0), Perms::READ, &config.certificate_identities(subject))
     };
-    assert!(allows(&rules, "CN=a,O=b") && !allows(&rules, "CN=a, O=b") && !allows(&rules, "CN=other"));
-    assert!(allows(&rules, "CN=root"));
+    assert!(allows(&config, "CN=a,O=b") && !allows(&config, "CN=a, O=b") && !allows(&config, "CN=other"));
+    assert!(allows(&config, "CN=root"));
     assert!(!allows(&AuthConfig::default(), "CN=a,O=b"), "without TLS the scheme x509 is not available");
-    let fixed = |rules: &AuthConfig, entries: &[Acl<'_>]| {
+    let fixed = |config: &AuthConfig, entries: &[Acl<'_>]| {
         let bytes = AclBytes::encode_list(entries);
         let identities = [Identity::ip([127, 0, 0, 1].into()), Identity::x509("CN=a")];
-        rules.fix_up(AclBytes::decode(&bytes).unwrap().1, &identities).map(Cow::into_owned)
+        config.fix_up(AclBytes::decode(&bytes).unwrap().1, &identities).map(Cow::into_owned)
     };
     let mine = AclBytes::encode_list(&[entry(31, "x509", "CN=a")]);
-    assert_eq!(fixed(&rules, &[entry(31, "auth", "")]), Ok(mine));
-    assert!(fixed(&rules, &[entry(1, "x509", "CN=a,O=b")]).is_ok());
-    assert_eq!(fixed(&rules, &[entry(1, "x509", "nobody")]), Err(ErrorCode::INVALID_ACL));
+    assert_eq!(fixed(&config, &[entry(31, "auth", "")]), Ok(mine));
+    assert!(fixed(&config, &[entry(1, "x509", "CN=a,O=b")]).is_ok());
+    assert_eq!(fixed(&config, &[entry(1, "x509", "nobody")]), Err(ErrorCode::INVALID_ACL));
     assert_eq!(fixed(&AuthConfig::default(), &[entry(1, "x509", "CN=a")]), Err(ErrorCode::INVALID_ACL));
     let auth = Auth { scheme: Some("x509".into()), auth: None };
     let known = [Identity::x509("CN=a")];
-    assert_eq!(rules.authenticate(&auth, [127, 0, 0, 1].into(), &known), Some(known.to_vec()));
-    assert_eq!(rules.authenticate(&auth, [127, 0, 0, 1].into(), &[]), None);
+    assert_eq!(config.authenticate(&auth, [127, 0, 0, 1].into(), &known), Some(known.to_vec()));
+    assert_eq!(config.authenticate(&auth, [127, 0, 0, 1].into(), &[]), None);
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn an_index_gives_the_same_permissions_as_the_entries() {
     const SCHEMES: [&str; 8] = [DIGEST, X509, SASL, KEY, IP, WORLD, SUPER, "other"];
     const IDS: [&str; 9] = ["a:h", "b:h", "any", "super", "anyone", "10.0.0.1", "10.1.2.3/8", "::/0", "::1"];
     let sasl = ClientLoginConfig { provider: true, any_user_id: Some("any".into()), ..ClientLoginConfig::default() };
-    let rules = AuthConfig { x509_enabled: true, sasl, key_provider: true, ..AuthConfig::default() };
+    let config = AuthConfig { x509_enabled: true, sasl, key_provider: true, ..AuthConfig::default() };
     let (mut random, mut allowed) = (fastrand::Rng::with_seed(1), 0);
     for round in 0..5000 {
         let mut draw = || (SCHEMES[random.usize(..SCHEMES.len())], IDS[random.usize(..IDS.len())], random.i32(0..32));
@@ -93,8 +93,8 @@ fn an_index_gives_the_same_permissions_as_the_entries() {
         let list = AclBytes::decode(&bytes).unwrap().1;
         let summary = AclSummary::of(list, 1);
         for perms in [Perms::READ, Perms::WRITE, Perms::READ | Perms::ADMIN] {
-            let by_entries = rules.allows(list, summary.world, perms, &identities);
-            let by_index = rules.allows_stored(StoredAcl { list, summary: &summary }, perms, &identities);
+            let by_entries = config.allows(list, summary.world, perms, &identities);
+            let by_index = config.allows_stored(StoredAcl { list, summary: &summary }, perms, &identities);
             assert_eq!(by_entries, by_index, "{entries:?} {identities:?}");
             allowed += u32::from(by_index);
         }
@@ -104,12 +104,13 @@ fn an_index_gives_the_same_permissions_as_the_entries() {
 
 #[test]
 fn the_super_digest_gives_the_super_identity() {
-    let rules = AuthConfig { super_digest: Some("super:g9oN2HttPfn8MMWJZ2r45Np/LIA=".into()), ..AuthConfig::default() };
+    let config =
+        AuthConfig { super_digest: Some("super:g9oN2HttPfn8MMWJZ2r45Np/LIA=".into()), ..AuthConfig::default() };
     let auth = Auth { scheme: Some("digest".into()), auth: Some(b"super:superpw") };
-    let identities = rules.authenticate(&auth, [127, 0, 0, 1].into(), &[]).unwrap();
+    let identities = config.authenticate(&auth, [127, 0, 0, 1].into(), &[]).unwrap();
     assert_eq!(identities[1], Identity::new("super", ""));
     let acl = AclBytes::encode_list(&[entry(0, "world", "anyone")]);
     let acl = AclBytes::decode(&acl).unwrap().1;
-    assert!(rules.allows(acl, Perms(0), Perms::READ, &identities));
-    assert!(!rules.allows(acl, Perms(0), Perms::READ, &identities[..1]));
+    assert!(config.allows(acl, Perms(0), Perms::READ, &identities));
+    assert!(!config.allows(acl, Perms(0), Perms::READ, &identities[..1]));
 }

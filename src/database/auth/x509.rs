@@ -1,5 +1,5 @@
-//! The ACL scheme `x509`: an id is a distinguished name in Java's notation (AC-09). It stands for clients with a certificate of
-//! that subject. Ids are compared letter by letter.
+//! The ACL scheme `x509`: an id is a distinguished name in Java's notation (AC-09). It matches clients whose certificate has
+//! that subject. Ids are compared character by character.
 
 /// The attributes that have a keyword in Java. All others are written as object identifiers.
 const KEYWORDS: [&str; 21] = [

@@ -1,5 +1,5 @@
-//! The busiest paths and the slowest requests, which `zkd top` shows. Only one request of [`SAMPLED`] is counted by
-//! path, so that the others cost nothing.
+//! The busiest paths and the slowest requests, which `zkd top` shows. Only one request in [`SAMPLED`] is counted by path, so
+//! that the others cost nothing.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::wire::ids::SessionId;
 use crate::wire::jute::text;
 use crate::wire::proto::{OpCode, OpKind, RequestHeader};
 
-/// One of so many requests is counted by path.
+/// One in this many requests is counted by path.
 const SAMPLED: u64 = 64;
 /// A request that takes at least this long is slow, ms.
 pub(super) const SLOW_MS: u64 = 200;
@@ -23,7 +23,7 @@ const SLOW_MAX: usize = 50;
 /// Requests are counted for at least this time, and at most twice as long, ms.
 const WINDOW_MS: u64 = 10_000;
 /// How late the reported end of a flush can be, ms. The log thread has no clock of its own: it uses the last time of
-/// the owner task.
+/// the event loop.
 const FLUSH_TIME_ERROR_MS: u64 = 1000;
 /// Longer paths are truncated. Clients choose them, and nobody could read them.
 const PATH_BYTES_MAX: usize = 200;
@@ -31,7 +31,7 @@ const PATH_BYTES_MAX: usize = 200;
 /// A slow request.
 #[derive(Clone, Debug)]
 pub struct SlowRequest {
-    /// When it was answered, steady clock, ms.
+    /// When it was answered, monotonic clock, ms.
     pub at_ms: u64,
     /// The requested operation.
     pub op: OpCode,
@@ -41,7 +41,7 @@ pub struct SlowRequest {
     pub client: SocketAddr,
     /// The session.
     pub session: SessionId,
-    /// The time from the request to its answer, ms.
+    /// The time from the request to its response, ms.
     pub took_ms: u64,
     /// Where it spent most of its time.
     pub stage: RequestStage,
@@ -131,7 +131,7 @@ impl Activity {
         windows.current.prefixes.add(prefix, bytes);
     }
 
-    /// Keeps a slow read. The tree is in memory, so the read must have waited for other requests.
+    /// Records a slow read. The tree is in memory, so the read must have waited for other requests.
     #[cold]
     pub(super) fn note_slow_read(
         &self,
@@ -140,7 +140,7 @@ impl Activity {
         body: &[u8],
         (at_ms, took_ms): (u64, u64),
     ) {
-        // Pings do not count: after a pause of the whole server all of them are late.
+        // Pings are ignored: after a pause of the whole server all of them are late.
         if op != OpCode::PING {
             self.note_slow(SlowRequest {
                 at_ms,
@@ -154,7 +154,7 @@ impl Activity {
         }
     }
 
-    /// Keeps a slow write.
+    /// Records a slow write.
     #[cold]
     pub(super) fn note_slow_write(
         &self,
@@ -186,7 +186,7 @@ impl Activity {
         self.in_ensemble.store(true, Relaxed);
     }
 
-    /// Tells where a slow write has spent most of its time.
+    /// Returns where a slow write has spent most of its time.
     fn stage_of_write(&self, received_ms: u64, took_ms: u64) -> RequestStage {
         let (ended_ms, flush_ms) = *self.slow_flush.lock();
         match () {
@@ -231,14 +231,14 @@ impl Windows {
     }
 }
 
-/// The path at the beginning of a request frame, if the frame has arrived so far.
+/// The path at the beginning of a request frame, if enough of the frame has arrived.
 #[must_use]
 pub fn path_of_request(frame: &[u8]) -> Option<String> {
     let (body, header) = RequestHeader::decode(frame).ok()?;
     path_of(header.op, body)
 }
 
-/// The path at the beginning of a request, truncated if it is long. A multi has several paths, and counts for none of
+/// The path at the beginning of a request, truncated if it is long. A multi has several paths, and is attributed to none of
 /// them.
 fn path_of(op: OpCode, body: &[u8]) -> Option<String> {
     let others =

@@ -1,4 +1,4 @@
-//! Encodes what follows the header of a reply.
+//! Encodes the bodies of responses.
 
 use crate::database::tree::ZnodeRef;
 use crate::wire::jute::JuteWrite;
@@ -26,7 +26,7 @@ pub(super) fn put_result(op: OpCode, txn: &Txn<'_>, stats: &[Option<Stat>], resu
     match txn {
         Txn::Multi(parts) if parts.iter().any(|(_, part)| matches!(part, Txn::Error(_))) => put_failed(parts, out),
         Txn::Multi(parts) if op == OpCode::MULTI => put_results(parts, stats, result_ops, out),
-        // What ClickHouse adds is logged as a multi. Only createIfNotExists has a result: the path in its one part.
+        // ClickHouse's extensions are logged as a multi. Only createIfNotExists has a result: the path in its one part.
         Txn::Multi(parts) => parts.iter().take(1).for_each(|(_, part)| put_one(op, part, None, out)),
         txn => put_one(op, txn, stats.first().copied().flatten(), out),
     }

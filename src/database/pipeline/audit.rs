@@ -14,7 +14,7 @@ use crate::wire::txn::Txn;
 /// A request that will be written to the audit log when its result is known.
 #[derive(Debug)]
 pub(super) struct AuditRecord {
-    /// The number that the client gave the request.
+    /// The client's id for the request.
     pub(super) xid: i32,
     session: SessionId,
     users: String,
@@ -135,7 +135,7 @@ impl AuditRecord {
     }
 }
 
-/// Logs the deletion of an ephemeral with its session. Every server does so, in the name of the user who runs it.
+/// Logs the deletion of an ephemeral at the end of its session. Every server does so, in the name of the user who runs it.
 pub(super) fn ephemeral_deleted(user: &str, session: SessionId, path: &str) {
     let session = session.to_string();
     let operation = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
@@ -150,7 +150,7 @@ pub fn audit_server(user: &str, operation: &str, result: &str) {
     log_line(&[("user", Some(user)), ("operation", Some(operation))], result);
 }
 
-/// Logs a successful login. This line and the one of [`login_failed`] go to the normal log, also without an audit log.
+/// Logs a successful login. Like [`login_failed`], it writes to the server log, whether or not the audit log is enabled.
 pub(crate) fn logged_in(client: SocketAddr, auth: &AuthConfig, proven: &[Identity]) {
     let super_user = auth.super_digest.as_deref().and_then(|digest| digest.split_once(':'));
     for identity in proven {

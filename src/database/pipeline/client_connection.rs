@@ -1,5 +1,5 @@
-//! A client's connection to this server, without its socket: who the client is, its session, its unanswered requests
-//! and the answers that are not sent yet. ZooKeeper calls this a ServerCnxn.
+//! The state of a client connection, without its socket: identities, session, pending requests and unsent responses. ZooKeeper
+//! calls this a ServerCnxn.
 //!
 //! A client sees its requests take effect in order (CL-56). If nothing before a read is unanswered, the thread that
 //! received the read answers it at once. Otherwise the read waits in the queue until the write before it is applied,
@@ -36,26 +36,26 @@ use crate::wire::proto::{
     ConnectResponse, ErrorCode, OpCode, OpKind, ReplyHeader, RequestHeader, end_frame, start_frame, start_reply,
 };
 
-/// If a client leaves more bytes of answers and events unread, its connection is closed.
+/// If a client leaves more bytes of responses and events unread, its connection is closed.
 const UNREAD_BYTES_MAX: usize = 64 << 20;
 
-/// How far a connection has come.
+/// The phase of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ConnectionPhase {
     /// The client has sent nothing yet.
     New,
-    /// The client has sent a connect request or a four-letter word, and waits for the answer.
+    /// The client has sent a connect request or a four-letter word, and waits for the response.
     Connecting,
     /// The client has a session and sends requests.
     Open,
-    /// The client still gets what is in the buffer for output; then the socket is closed. Nothing more is read.
+    /// The output buffer is still sent; then the socket is closed. Nothing more is read.
     Closing,
 }
 
-/// The port at which a client has connected.
+/// The port to which a client has connected.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ClientPortKind {
-    /// `clientPort`. With port unification it also takes TLS.
+    /// `clientPort`. With port unification it also accepts TLS.
     Plain,
     /// `secureClientPort`.
     Secure,
@@ -66,7 +66,7 @@ pub enum ClientPortKind {
 pub struct ClientConnection {
     /// The number of the connection.
     pub id: ConnectionId,
-    /// IP address and port apart take less memory than a `SocketAddr`.
+    /// Stored separately, IP address and port take less memory than a `SocketAddr`.
     ip: IpAddr,
     port: u16,
     /// The server's port.
@@ -117,7 +117,7 @@ struct RequestQueue {
     waiting: VecDeque<QueuedRequest>,
     /// Bytes of the waiting requests.
     waiting_bytes: usize,
-    /// Audit records of the writes that the owner is handling. They are logged even if the client disconnects. Empty
+    /// Audit records of the writes that the event loop is handling. They are logged even if the client disconnects. Empty
     /// without an audit log.
     audit_records: VecDeque<AuditRecord>,
 }
@@ -142,10 +142,10 @@ impl RequestQueue {
 
 #[derive(Debug)]
 enum QueuedRequest {
-    /// The owner handles this write.
+    /// The event loop handles this write.
     Write { bytes: usize, size: LargeRequest },
-    /// A request that this server answers itself, after the ones before it. Boxed, because the queue keeps its room
-    /// after the first write.
+    /// A request that this server answers itself, after the ones before it. Boxed, because the queue keeps its capacity after
+    /// the first write.
     Read(Box<WaitingRead>),
 }
 
@@ -182,14 +182,14 @@ pub(super) struct ReadRequest<'a> {
     pub(super) refusal: Option<RefusalReason>,
 }
 
-/// A write that is given to the owner.
+/// A write that is passed to the event loop.
 #[derive(Debug)]
 pub struct WriteRequest {
-    /// The client that waits for the answer.
+    /// The client that waits for the response.
     pub connection: Arc<ClientConnection>,
     /// The client's session.
     pub session: SessionId,
-    /// The number that the client gave the request.
+    /// The client's id for the request.
     pub xid: i32,
     /// The requested operation.
     pub op: OpCode,
@@ -197,7 +197,7 @@ pub struct WriteRequest {
     pub body: Bytes,
     /// The identities of the client when the request came in.
     pub identities: Identities,
-    /// When the request came in, steady clock, ms.
+    /// When the request came in, monotonic clock, ms.
     pub received_ms: u64,
 }
 
@@ -210,7 +210,7 @@ pub struct LargeRequestConfig {
     pub bytes_max: usize,
 }
 
-/// The rules for incoming requests.
+/// The limits for incoming requests.
 #[derive(Clone, Copy, Debug)]
 pub struct ReceiveConfig {
     /// How many bytes of large requests may be in flight.
@@ -222,9 +222,9 @@ pub struct ReceiveConfig {
 /// When a frame came in.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameArrival {
-    /// When the frame is handled, steady clock, ms.
+    /// When the frame is handled, monotonic clock, ms.
     pub now_ms: u64,
-    /// The same moment, ms since the Unix epoch. Tickets of Kerberos depend on it.
+    /// The same time, ms since the Unix epoch. Kerberos tickets are validated against it.
     pub wall_ms: i64,
     /// How long the frame waited because too many requests were in flight, ms.
     pub waited_ms: u64,
@@ -243,7 +243,7 @@ impl FrameArrival {
 pub enum Received {
     /// Nothing: the request is answered, or waits in the queue.
     Done,
-    /// Give the owner this write.
+    /// Pass this write to the event loop.
     Write(WriteRequest),
 }
 
@@ -308,7 +308,7 @@ impl ClientConnection {
         &self.statistics
     }
 
-    /// Marks a TLS connection and adds the identities of the client's certificate, if it has shown one.
+    /// Marks a TLS connection and adds the identities of the client's certificate, if it has presented one.
     pub fn secure(&self, identities: Vec<Identity>) {
         let mut state = self.lock();
         state.secure = true;
@@ -353,7 +353,7 @@ impl ClientConnection {
 }
 
 impl ConnectionState {
-    /// How far the connection has come.
+    /// The phase of the connection.
     #[must_use]
     pub const fn phase(&self) -> ConnectionPhase {
         self.phase
@@ -395,7 +395,7 @@ impl ConnectionState {
         self.queue.as_ref().map_or(0, |queue| queue.waiting.len())
     }
 
-    /// Notes that the connect request goes to the owner.
+    /// Notes that the connect request goes to the event loop.
     pub fn connecting(&mut self) {
         self.statistics.received += 1;
         self.phase = ConnectionPhase::Connecting;
@@ -412,19 +412,19 @@ impl ConnectionState {
         !self.out.is_empty()
     }
 
-    /// Bytes of answers and events that [`ConnectionState::take_out`] has not taken yet.
+    /// Bytes of responses and events that [`ConnectionState::take_out`] has not taken yet.
     #[must_use]
     pub fn unsent(&self) -> usize {
         self.out.len()
     }
 
-    /// Sends text without a frame, then closes the connection: the answer to a four-letter word.
+    /// Sends text without a frame, then closes the connection: the response to a four-letter word.
     pub fn send_text_and_close(&mut self, text: &[u8]) -> Option<Waker> {
         self.out.extend_from_slice(text);
         self.close()
     }
 
-    /// Reads nothing more until the answer to a four-letter word is ready.
+    /// Reads nothing more until the response to a four-letter word is ready.
     pub fn wait_for_word_answer(&mut self) {
         if self.phase == ConnectionPhase::New {
             self.phase = ConnectionPhase::Connecting;
@@ -452,7 +452,7 @@ impl ConnectionState {
         self.waker.take()
     }
 
-    /// Closes the connection after sending what is in the buffer. Waiting requests are dropped.
+    /// Closes the connection after sending the output buffer. Waiting requests are dropped.
     pub fn close(&mut self) -> Option<Waker> {
         self.phase = ConnectionPhase::Closing;
         if let Some(queue) = &mut self.queue {
@@ -468,8 +468,8 @@ impl ConnectionState {
         self.close()
     }
 
-    /// Closes the connection if the client would leave too much unread with `more` bytes. The waker stays for the
-    /// caller's next `take_waker`.
+    /// Closes the connection if `more` bytes would exceed the limit for unread output. The waker stays for the caller's next
+    /// `take_waker`.
     pub(super) fn exceeds_unread_limit(&mut self, more: usize) -> bool {
         let exceeds_unread_limit = self.out.len() + more > UNREAD_BYTES_MAX;
         if exceeds_unread_limit {
@@ -538,21 +538,21 @@ impl ConnectionState {
     }
 }
 
-/// Handles one request frame: answers it, puts it into the queue, or returns a write for the owner.
+/// Handles one request frame: answers it, puts it into the queue, or returns a write for the event loop.
 pub fn receive(
     database: &Database,
     connection: &Arc<ClientConnection>,
     state: &mut ConnectionState,
     frame: &[u8],
     arrival: FrameArrival,
-    rules: ReceiveConfig,
+    config: ReceiveConfig,
 ) -> Received {
     let now_ms = arrival.now_ms;
     if state.phase != ConnectionPhase::Open {
         return Received::Done;
     }
     state.statistics.received += 1;
-    let Some(size) = admit_size(connection, frame.len(), rules.large) else {
+    let Some(size) = admit_size(connection, frame.len(), config.large) else {
         state.cut();
         return Received::Done;
     };
@@ -580,7 +580,7 @@ pub fn receive(
     }
     let identities = Arc::clone(&state.identities);
     let received_ms = now_ms.saturating_sub(arrival.waited_ms);
-    let refusal = refuse_early(database, &identities, (header.op, body), arrival.waited_ms, rules.early);
+    let refusal = refuse_early(database, &identities, (header.op, body), arrival.waited_ms, config.early);
     if refusal == Some(RefusalReason::Throttled) {
         connection.statistics.throttled_ops.fetch_add(1, Relaxed);
     }
@@ -625,15 +625,15 @@ pub fn receive(
 }
 
 /// Counts a request if it is large. Returns `None` if too many bytes of large requests are in flight.
-fn admit_size(connection: &ClientConnection, bytes: usize, rules: LargeRequestConfig) -> Option<LargeRequest> {
-    if rules.threshold.is_none_or(|threshold| bytes <= threshold) {
+fn admit_size(connection: &ClientConnection, bytes: usize, config: LargeRequestConfig) -> Option<LargeRequest> {
+    if config.threshold.is_none_or(|threshold| bytes <= threshold) {
         return Some(LargeRequest::default());
     }
     let statistics = &connection.statistics;
     let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
     let in_flight = statistics.large_request_bytes.fetch_add(bytes, Relaxed).saturating_add(bytes);
     let counted = LargeRequest(Some((Arc::clone(statistics), bytes)));
-    if usize::try_from(in_flight).is_ok_and(|in_flight| in_flight <= rules.bytes_max) {
+    if usize::try_from(in_flight).is_ok_and(|in_flight| in_flight <= config.bytes_max) {
         return Some(counted);
     }
     statistics.large_requests_rejected.fetch_add(1, Relaxed);
@@ -667,7 +667,7 @@ pub(super) fn answer_waiting(
         let request = ReadRequest { header, body: &body, identities: &identities, received_ms, refusal };
         read::answer(database, connection, state, &request, now_ms);
         answered += 1;
-        // Many small requests can have answers of a mebibyte each.
+        // Many small requests can have responses of a mebibyte each.
         if state.exceeds_unread_limit(0) {
             break;
         }
@@ -679,7 +679,7 @@ pub(super) fn answer_waiting(
 mod tests {
     use super::ClientConnection;
 
-    /// With the two counters of its `Arc` it fits into 256 bytes. For anything larger the allocator uses 320.
+    /// With the two counters of its `Arc`, a connection fits into 256 bytes. The allocator's next size class is 320.
     #[test]
     fn a_connection_is_small() {
         assert!(size_of::<ClientConnection>() + 2 * size_of::<usize>() <= 256, "{}", size_of::<ClientConnection>());

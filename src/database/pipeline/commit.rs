@@ -27,11 +27,11 @@ pub enum Origin {
     Request {
         /// The client's connection.
         connection: Arc<ClientConnection>,
-        /// The number that the client gave the request.
+        /// The client's id for the request.
         xid: i32,
         /// The requested operation.
         op: OpCode,
-        /// When the request came in, steady clock, ms.
+        /// When the request came in, monotonic clock, ms.
         received_ms: u64,
         /// The op codes under which the results of a multi are sent.
         result_ops: Box<[OpCode]>,
@@ -46,9 +46,9 @@ pub enum Origin {
         timeout_ms: i32,
         /// Shared with the table of sessions.
         heartbeat: Arc<Heartbeat>,
-        /// What the answer says of read-only mode; `None` for old clients.
+        /// The read-only flag of the response; `None` for old clients.
         read_only: Option<bool>,
-        /// When the request was handled first, steady clock, ms.
+        /// When the request was first handled, monotonic clock, ms.
         asked_ms: u64,
     },
     /// A client that has reconnected while its session had writes in flight. Its reads wait for them.
@@ -86,10 +86,10 @@ pub enum InFlightItem {
         /// The client that waits for it.
         origin: Origin,
     },
-    /// An answer without a txn. It waits until everything before it is answered, because a client gets its answers in
+    /// A response without a txn. It waits until everything before it is answered, because a client gets its responses in
     /// order.
     Answer {
-        /// The error code of the answer.
+        /// The error code of the response.
         error: ErrorCode,
         /// The client that waits for it.
         origin: Origin,
@@ -103,12 +103,12 @@ pub enum InFlightItem {
 pub struct SyncRequest {
     /// The client that waits for it.
     pub origin: Origin,
-    /// The path in the request. The answer repeats it.
+    /// The path in the request. The response repeats it.
     pub path: Option<String>,
 }
 
 impl SyncRequest {
-    /// Answers the client: this server is now as far as the leader was when the client asked.
+    /// Answers the client: this server has caught up with where the leader was when the client asked.
     pub fn answer(&self, database: &Database, now: Now, wake: &mut Vec<Waker>) {
         let path = self.path.as_deref();
         answer_client(&self.origin, database, now, wake, database.last_zxid(), ErrorCode::OK, |out| {
@@ -127,10 +127,10 @@ impl InFlightItem {
 
 /// The requests of this server's clients that were forwarded to the leader and have not come back, oldest first.
 ///
-/// The leader makes exactly one txn of each forwarded write, in the order in which they were sent. So a txn answers the
-/// oldest write if session and number agree (zab.md 7). A txn that was proposed before the write was sent belongs to an
-/// older request: some clients restart their numbers when they reconnect. Syncs come back in the same order, and
-/// answers that need no leader wait for their turn.
+/// The leader turns each forwarded write into exactly one txn, in the order in which they were sent. So a txn answers the
+/// oldest write if session and cxid match (zab.md 7). A txn that was proposed before the write was sent belongs to an older
+/// request: some clients restart their cxids when they reconnect. Syncs come back in the same order, and responses that need no
+/// leader wait for their turn.
 #[derive(Debug, Default)]
 pub struct ForwardedRequests {
     queue: VecDeque<ForwardedRequest>,
@@ -149,7 +149,7 @@ enum ForwardedRequest {
     Sync(SyncRequest),
     /// A sync of an observer that is connected to this server.
     Relayed(LinkId),
-    /// An answer that needs no leader.
+    /// A response that needs no leader.
     Answer(ErrorCode, Origin),
 }
 
@@ -194,7 +194,7 @@ impl ForwardedRequests {
         self.answer_first(database, now, wake);
     }
 
-    /// Adds an answer that needs no leader and waits for its turn.
+    /// Adds a response that needs no leader and waits for its turn.
     pub fn push_answer(&mut self, error: ErrorCode, origin: Origin) {
         self.queue.push_back(ForwardedRequest::Answer(error, origin));
     }
@@ -217,7 +217,7 @@ impl ForwardedRequests {
         synced
     }
 
-    /// Gives the answers that need no leader and have nothing older before them.
+    /// Sends the responses at the front of the queue that need no leader.
     fn answer_first(&mut self, database: &Database, now: Now, wake: &mut Vec<Waker>) {
         while let Some(ForwardedRequest::Answer(error, origin)) =
             self.queue.pop_front_if(|request| matches!(request, ForwardedRequest::Answer(..)))
@@ -279,14 +279,14 @@ impl ForwardedRequests {
     }
 }
 
-/// What the owner has to do after txns were applied.
+/// What the event loop has to do after txns were applied.
 #[derive(Debug, Default)]
 pub struct Applied {
     /// These sessions were closed.
     pub ended: Vec<SessionId>,
     /// How many txns were applied.
     pub txns: usize,
-    /// For how many of them a client of this server had asked.
+    /// How many of them were requested by clients of this server.
     pub own_txns: usize,
 }
 
@@ -298,7 +298,7 @@ struct AppliedTxn {
     is_own: bool,
 }
 
-/// The txns that are logged or proposed and not applied yet, in order, with answers and syncs that wait for them.
+/// The txns that are logged or proposed and not applied yet, in order, with responses and syncs that wait for them.
 #[derive(Debug, Default)]
 pub struct InFlight {
     queue: VecDeque<InFlightItem>,
@@ -317,7 +317,7 @@ impl InFlight {
         self.queue.iter().any(|item| matches!(item, InFlightItem::Txn { body, .. } if body.starts_with(&of)))
     }
 
-    /// Answers a request without a txn. If the same client has something in flight, the answer comes after that.
+    /// Answers a request without a txn. If the same client has something in flight, the response comes after that.
     pub fn refuse(&mut self, error: ErrorCode, origin: Origin, database: &Database, now: Now, wake: &mut Vec<Waker>) {
         if self.has_request_from(&origin) {
             self.queue.push_back(InFlightItem::Answer { error, origin });

@@ -18,11 +18,10 @@ use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::{EventType, Perms, Stat, StoredAcl, put_event};
 use crate::wire::txn::{LogEntry, Txn, TxnDigest};
 
-/// The database, as it is shared: connections read it, and the owner applies txns.
+/// The database, as it is shared: connections read it, and the event loop applies txns.
 ///
-/// Locks are taken in this order: the database, its watches, connections. Only a thread that holds the lock of the
-/// database may lock watches and connections together. So the owner, who locks the database exclusively, never waits
-/// for such a thread.
+/// Lock order: the database, its watches, connections. Only a thread that holds the database lock may lock watches and
+/// connections together. So the event loop, which locks the database exclusively, never waits for such a thread.
 pub type SharedDatabase = Arc<RwLock<Database>>;
 
 /// The database of a server.
@@ -45,7 +44,7 @@ pub struct Database {
     pub(super) is_fuzzy: bool,
     /// The number of the last snapshot: see [`Database::begin_snapshot`].
     walk: u64,
-    /// The most bytes that the results of a multiRead may have.
+    /// The maximum size of the results of a multiRead, bytes.
     multi_read_bytes_max: usize,
     /// The longest request that clients may send, bytes; 0 for any length.
     request_bytes_max: usize,
@@ -55,7 +54,7 @@ pub struct Database {
     stats: Vec<Option<Stat>>,
 }
 
-/// A digest of the past, which the four-letter word `hash` prints.
+/// An earlier tree digest, which the four-letter word `hash` prints.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DigestSample {
     /// The last txn before it was computed.
@@ -64,16 +63,16 @@ pub struct DigestSample {
     pub digest: u64,
 }
 
-/// Digests of the past, one for each 128 txns, and how often a digest differed from the leader's (ST-16).
+/// Earlier tree digests, one every 128 txns, and how often a digest differed from the leader's (ST-16).
 #[derive(Debug, Default)]
 pub struct DigestLog {
     samples: VecDeque<DigestSample>,
-    /// The number of txns after which the tree had another digest than the one in the txn.
+    /// The number of txns after which the tree's digest differed from the one in the txn.
     pub mismatches: u64,
 }
 
-/// A multiRead can always get so many bytes. There is a limit because the database is locked while the answer is
-/// encoded, and memory pages that are used for the first time take long.
+/// The results of a multiRead may always have this many bytes. There is a limit because the database is locked while the
+/// response is encoded, and touching fresh memory pages is slow.
 const MULTI_READ_BYTES: usize = 8 << 20;
 
 const DIGEST_SAMPLE_ZXIDS: u32 = 128;
@@ -96,7 +95,7 @@ impl DigestLog {
     }
 }
 
-/// The watches, and the connections behind the numbers of their watchers.
+/// The watches, and the connection of each watcher id.
 #[derive(Debug)]
 pub(super) struct Watchers {
     table: WatchTable,
@@ -129,8 +128,8 @@ impl Database {
         }
     }
 
-    /// Replaces the tree and the sessions, by those that a leader has sent or that are left after a truncation. The
-    /// caller has closed all connections, so there are no watches. A snapshot that is being written is aborted.
+    /// Replaces the tree and the sessions with those that a leader has sent or that are left after a truncation. The caller has
+    /// closed all connections, so there are no watches. A snapshot that is being written is aborted.
     pub fn install(&mut self, load: DatabaseBuilder) {
         self.is_fuzzy = load.is_fuzzy;
         self.last_zxid = load.last_zxid();
@@ -143,7 +142,7 @@ impl Database {
         self.is_fuzzy
     }
 
-    /// The digest that a snapshot of the current tree contains; `None` if digests are switched off.
+    /// The digest that a snapshot of the current tree contains; `None` if digests are disabled.
     #[must_use]
     pub fn snapshot_digest(&self) -> Option<SnapshotDigest> {
         if !self.tree.options().digest {
@@ -202,12 +201,13 @@ impl Database {
         self.metrics.namespaces()
     }
 
-    /// The most bytes that the results of a multiRead may have.
+    /// The maximum size of the results of a multiRead, bytes.
     pub(super) const fn multi_read_bytes_max(&self) -> usize {
         self.multi_read_bytes_max
     }
 
-    /// Tells which frames clients accept, bytes. If that is more than the default limit, a multiRead may get as much.
+    /// Sets the largest frame that clients accept, bytes. If that exceeds the default limit for a multiRead, it raises the
+    /// limit.
     pub fn expect_frames(&mut self, bytes: usize) {
         self.multi_read_bytes_max = MULTI_READ_BYTES.max(bytes);
         self.request_bytes_max = bytes;
@@ -218,13 +218,13 @@ impl Database {
         self.request_bytes_max
     }
 
-    /// Whether the current leader can prepare the writes that ClickHouse adds. Apache servers and older zkds cannot.
+    /// Whether the current leader can prepare ClickHouse's additional writes. Apache servers and older zkd versions cannot.
     #[must_use]
     pub const fn leader_knows_clickhouse(&self) -> bool {
         self.leader_knows_clickhouse
     }
 
-    /// Notes what the new leader can do. That may be this server.
+    /// Records the capabilities of the new leader, which may be this server.
     pub const fn follow(&mut self, leader_knows_clickhouse: bool) {
         self.leader_knows_clickhouse = leader_knows_clickhouse;
     }
@@ -247,7 +247,7 @@ impl Database {
         self.tree.unsorted_ephemerals_of(session).iter().for_each(|path| ephemeral_deleted(user, session, path));
     }
 
-    /// Digests of the past.
+    /// Earlier tree digests.
     #[must_use]
     pub const fn digests(&self) -> &DigestLog {
         &self.digests
@@ -269,7 +269,7 @@ impl Database {
         self.watchers.lock().connections.get(id.0 as usize).cloned().flatten()
     }
 
-    /// Calls `act` with the watches and the connection's number as a watcher. The first call gives it a number.
+    /// Calls `act` with the watches and the connection's watcher id, which the first call assigns.
     pub(super) fn watch<T>(
         &self,
         connection: &Arc<ClientConnection>,

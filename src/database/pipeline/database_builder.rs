@@ -63,7 +63,7 @@ impl DatabaseBuilder {
         self.last_zxid = zxid;
     }
 
-    /// The digest of the tree; `None` if digests are switched off.
+    /// The digest of the tree; `None` if digests are disabled.
     #[must_use]
     pub fn digest(&self) -> Option<u64> {
         self.tree.as_ref().filter(|_| self.options.digest).map(Tree::digest)

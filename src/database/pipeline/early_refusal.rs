@@ -31,10 +31,10 @@ pub(super) enum RefusalReason {
     NotAllowed(ErrorCode),
 }
 
-/// How many comparisons of an identity with an ACL one request may cause.
+/// The maximum number of comparisons between an identity and an ACL that one request may cause.
 const CHECKS_MAX: usize = 1 << 20;
 
-/// Whether a multi or multiRead with so many parts would delay all other clients: each part compares an ACL with each
+/// Whether a multi or multiRead with this many parts would delay all other clients: each part compares an ACL with each
 /// identity of the client. Clients normally have few identities.
 pub(super) const fn are_too_many_checks(parts: usize, identities: &[Identity]) -> bool {
     parts.saturating_mul(identities.len()) > CHECKS_MAX
@@ -47,19 +47,19 @@ pub(super) fn refuse_early(
     identities: &[Identity],
     (op, body): (OpCode, &[u8]),
     waited_ms: u64,
-    rules: EarlyRefusalConfig,
+    config: EarlyRefusalConfig,
 ) -> Option<RefusalReason> {
-    let throttled = rules.op_wait_max_ms.is_some_and(|max| waited_ms > max);
+    let throttled = config.op_wait_max_ms.is_some_and(|max| waited_ms > max);
     if throttled && op != OpCode::PING && op != OpCode::CLOSE_SESSION {
         return Some(RefusalReason::Throttled);
     }
-    if !rules.check_acls {
+    if !config.check_acls {
         return None;
     }
     check(database, identities, op, body).err().map(RefusalReason::NotAllowed)
 }
 
-/// Returns the parent of a path; `None` if the leader refuses the path for another reason than its ACL.
+/// Returns the parent of a path; `None` if the leader refuses the path for a reason other than its ACL.
 fn parent(path: &str) -> Option<&str> {
     let is_plain = !path.contains('\0') && !path::RESERVED.contains(&path);
     path::split(path).filter(|_| is_plain).map(|(parent, _)| parent)

@@ -1,19 +1,19 @@
-//! From a client's request to its answer.
+//! The request pipeline: from a client's request to its response.
 //!
-//! A client first asks for a session ([`session_request`]). Each later request takes this way:
+//! A client first asks for a session ([`session_request`]). Each later request takes this path:
 //!
 //! 1. `net` reads a frame from the client's socket and calls [`receive`] with the client's [`ClientConnection`].
 //! 2. A read is answered at once from the [`Database`], on the same thread ([`read`]). If the client still waits for a write,
 //!    the read waits in the connection's queue until that write is answered.
-//! 3. A write becomes a [`WriteRequest`] for the owner, the task that calls the peer. A learner forwards it to its leader.
+//! 3. A write becomes a [`WriteRequest`] for the event loop, the task that calls the peer. A learner forwards it to its leader.
 //!    The leader checks it against the tree and all proposed changes, and makes a txn ([`prepare`]).
 //! 4. The txn is logged and proposed. When a quorum has it, every server applies it, in order ([`commit`]).
-//! 5. Applying a txn sends the events of watches first, then the answer to the client that requested it, then the answers to
+//! 5. Applying a txn sends the events of watches first, then the response to the client that requested it, then the responses to
 //!    that client's waiting reads.
 //!
 //! ```text
-//! socket ─► receive ─┬─ read ───────────────────────► Database ─► answer
-//!                    └─ write ─► owner ─► TxnPreparer ─► log, quorum ─► InFlight::apply ─► events, answer, waiting reads
+//! socket ─► receive ─┬─ read ───────────────────────► Database ─► response
+//!                    └─ write ─► event loop ─► TxnPreparer ─► log, quorum ─► InFlight::apply ─► events, response, waiting reads
 //! ```
 //!
 //! The rules of semantics.md are in [`prepare`] for writes, and in [`read`] for all other requests.

@@ -127,10 +127,10 @@ pub struct OutstandingChanges {
     left: usize,
 }
 
-/// How many changes have come and gone.
+/// How many changes were added and removed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ChangeCounts {
-    /// New changes since the changes were counted last.
+    /// Changes added since the last count.
     pub added: usize,
     /// Changes that were removed now.
     pub removed: usize,

@@ -1,5 +1,5 @@
-//! Checks writes and makes txns of them. The checks are in the order of semantics.md 4; the first one that fails
-//! decides. A refused write becomes an error txn, because it takes a zxid (CL-55).
+//! Validates writes and turns them into txns. The checks run in the order of semantics.md 4; the first one that fails
+//! determines the error. A refused write becomes an error txn, because it consumes a zxid (CL-55).
 
 mod clickhouse;
 mod multi;
@@ -70,10 +70,10 @@ pub enum Prepared {
     EpochFull,
 }
 
-/// Prepares the writes of all clients, one after the other, as ZooKeeper's PrepRequestProcessor does.
+/// Prepares the writes of all clients sequentially, as ZooKeeper's PrepRequestProcessor does.
 #[derive(Debug)]
 pub struct TxnPreparer {
-    rules: PrepareConfig,
+    config: PrepareConfig,
     outstanding: OutstandingChanges,
     last_zxid: Zxid,
     /// A buffer in which log records are encoded one after the other. Each is then split off.
@@ -81,7 +81,7 @@ pub struct TxnPreparer {
 }
 
 const ARENA_BYTES: usize = 64 * 1024;
-/// Room that is enough for most records.
+/// A size that is sufficient for most records.
 const RECORD_BYTES: usize = 1024;
 
 /// The client that requests a write.
@@ -89,7 +89,7 @@ const RECORD_BYTES: usize = 1024;
 pub struct Requester<'a> {
     /// The client's session.
     pub session: SessionId,
-    /// The number that the client gave the request.
+    /// The client's id for the request.
     pub cxid: i32,
     /// The identities of the client.
     pub identities: &'a [Identity],
@@ -114,9 +114,9 @@ struct TxnContext<'a> {
 impl TxnPreparer {
     /// Prepares txns after `last_zxid`, which `tree` has applied.
     #[must_use]
-    pub fn new(rules: PrepareConfig, tree: &Tree, last_zxid: Zxid) -> Self {
+    pub fn new(config: PrepareConfig, tree: &Tree, last_zxid: Zxid) -> Self {
         let outstanding = OutstandingChanges::new(tree.options().hash_seed, tree.digest());
-        Self { rules, outstanding, last_zxid, arena: BytesMut::new() }
+        Self { config, outstanding, last_zxid, arena: BytesMut::new() }
     }
 
     /// The zxid of the last prepared txn.
@@ -154,7 +154,7 @@ impl TxnPreparer {
         {
             return self.refuse(now, tree, requester.session, requester.cxid, ErrorCode::MARSHALLING);
         }
-        // What ClickHouse adds is logged as a multi, so that Apache servers can read it.
+        // ClickHouse's extensions are logged as a multi, so that Apache servers can read it.
         let op = if let Request::ClickHouseWrite(_) = request { OpCode::MULTI } else { op };
         // The record contains the data of the request. With enough room for it, the arena is not copied while it grows.
         self.arena.reserve(body.len() + RECORD_BYTES);
@@ -181,7 +181,7 @@ impl TxnPreparer {
             return Prepared::Refused(ErrorCode::MARSHALLING);
         };
         self.txn(now, tree, requester, OpCode::RECONFIG, |this, context, out| {
-            if !this.rules.reconfig_enabled {
+            if !this.config.reconfig_enabled {
                 return Err(ErrorCode::RECONFIG_DISABLED);
             }
             let text = next(&request, context.header.zxid)?;
@@ -238,10 +238,10 @@ impl TxnPreparer {
     ) -> Prepared {
         let zxid = match self.last_zxid.next() {
             // Apache's leaders step down before they use the last zxid (EN-17).
-            Some(zxid) if zxid.counter() == u32::MAX && !self.rules.epoch_rolls_over => return Prepared::EpochFull,
+            Some(zxid) if zxid.counter() == u32::MAX && !self.config.epoch_rolls_over => return Prepared::EpochFull,
             Some(zxid) => zxid,
             None => match self.last_zxid.epoch().checked_add(1) {
-                Some(epoch) if self.rules.epoch_rolls_over => Zxid::new(epoch, 0),
+                Some(epoch) if self.config.epoch_rolls_over => Zxid::new(epoch, 0),
                 Some(_) | None => return Prepared::EpochFull,
             },
         };
@@ -254,7 +254,7 @@ impl TxnPreparer {
         header.encode(&mut out);
         let result_ops = match make(self, &context, &mut out) {
             Ok(result_ops) => {
-                if self.rules.digest {
+                if self.config.digest {
                     TxnDigest::new(self.outstanding.digest()).encode(&mut out);
                 }
                 result_ops
@@ -266,8 +266,8 @@ impl TxnPreparer {
                 Box::default()
             }
         };
-        // A record keeps the buffer alive in which it was encoded. After a large request has failed, its error record
-        // of a few bytes must not keep the large buffer.
+        // A record keeps alive the buffer in which it was encoded. After a large request has failed, its error record of a few
+        // bytes must not pin the large buffer.
         let body = if out.len() < RECORD_BYTES && out.capacity() > ARENA_BYTES {
             let body = Bytes::copy_from_slice(&out);
             out.clear();
@@ -356,7 +356,7 @@ impl TxnPreparer {
     }
 
     fn check_ttl(&self, create: &Create<'_>, mode: CreateFlags) -> Result<(), ErrorCode> {
-        if mode.ttl && !self.rules.extended_types {
+        if mode.ttl && !self.config.extended_types {
             return Err(ErrorCode::UNIMPLEMENTED);
         }
         let fits = if mode.ttl { (1..=TTL_MAX_MS).contains(&create.ttl_ms) } else { create.ttl_ms < 0 };
@@ -379,7 +379,7 @@ impl TxnPreparer {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         let (parent_path, _) = path::split(asked_path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
-        let acl = self.rules.auth.fix_up(create.acl, context.identities)?;
+        let acl = self.config.auth.fix_up(create.acl, context.identities)?;
         let parent = self.outstanding.find(context.tree, parent_path).ok_or(ErrorCode::NO_NODE)?;
         self.check_acl(context, &parent, Perms::CREATE)?;
         let path: Cow<'_, str> = if mode.sequential {
@@ -488,7 +488,7 @@ impl TxnPreparer {
     /// Prepares a setACL (semantics.md 4.4).
     fn set_acl(&mut self, context: &TxnContext<'_>, set_acl: &SetAcl<'_>, out: &mut BytesMut) -> Result<(), ErrorCode> {
         let path = valid_path(set_acl.path.as_deref())?;
-        let acl = self.rules.auth.fix_up(set_acl.acl, context.identities)?;
+        let acl = self.config.auth.fix_up(set_acl.acl, context.identities)?;
         let before = self.outstanding.find(context.tree, path).ok_or(ErrorCode::NO_NODE)?;
         self.check_acl(context, &before, Perms::ADMIN)?;
         let version = next_version(set_acl.version, before.stat.aversion)?;
@@ -518,9 +518,9 @@ impl TxnPreparer {
     /// not applied yet.
     fn close(&mut self, context: &TxnContext<'_>, out: &mut BytesMut) {
         let paths = self.outstanding.ephemerals_of(context.tree, context.header.session);
-        if self.rules.close_session_txn {
+        if self.config.close_session_txn {
             // The record names as many ephemerals as fit. Servers that apply it look for the others themselves.
-            let mut room = self.rules.record_bytes_max.saturating_sub(out.len() + RECORD_BYTES);
+            let mut room = self.config.record_bytes_max.saturating_sub(out.len() + RECORD_BYTES);
             let fits = |path: &&String| {
                 let left = room.checked_sub(path.len() + 4);
                 room = left.unwrap_or(0);
@@ -596,28 +596,28 @@ impl TxnPreparer {
     /// request.
     fn check_length(&self, record: &BytesMut) -> Result<(), ErrorCode> {
         let length = record.len() + TxnDigest::LENGTH;
-        if length <= self.rules.record_bytes_max { Ok(()) } else { Err(ErrorCode::MARSHALLING) }
+        if length <= self.config.record_bytes_max { Ok(()) } else { Err(ErrorCode::MARSHALLING) }
     }
 
     fn contents(&self, path: &str, data: Option<&[u8]>) -> FutureContents {
-        FutureContents::New(if self.rules.digest { ContentCrc::of(path, data) } else { ContentCrc::NONE })
+        FutureContents::New(if self.config.digest { ContentCrc::of(path, data) } else { ContentCrc::NONE })
     }
 
     fn check_acl(&self, context: &TxnContext<'_>, znode: &FutureZnode, perms: Perms) -> Result<(), ErrorCode> {
         let acl = znode.acl.resolve(context.tree);
-        if self.rules.auth.allows_stored(acl, perms, context.identities) { Ok(()) } else { Err(ErrorCode::NO_AUTH) }
+        if self.config.auth.allows_stored(acl, perms, context.identities) { Ok(()) } else { Err(ErrorCode::NO_AUTH) }
     }
 
     /// Checks the quota (semantics.md 8) against the tree, without the changes that are not applied yet.
     fn check_quota(&self, context: &TxnContext<'_>, path: &str, count: i64, bytes: i64) -> Result<(), ErrorCode> {
-        if !self.rules.enforce_quota {
+        if !self.config.enforce_quota {
             return Ok(());
         }
         let Some((subject, limits, usage)) = context.tree.quota_of(path) else { return Ok(()) };
         let over = |limit: i64, used: i64, more: i64| limit > -1 && more != 0 && used + more > limit;
         if over(limits.count_hard, usage.count, count) || over(limits.bytes_hard, usage.bytes, bytes) {
             tracing::warn!(quota = subject, ?limits, ?usage, "a write would exceed a hard quota, and is refused");
-            self.rules.namespaces.count_quota_exceeded(path);
+            self.config.namespaces.count_quota_exceeded(path);
             return Err(ErrorCode::QUOTA_EXCEEDED);
         }
         let over_soft = |hard: i64, soft: i64, used: i64, more: i64| hard < 0 && over(soft, used, more);
@@ -631,7 +631,7 @@ impl TxnPreparer {
 }
 
 /// The op codes under which the results of a successful multi are sent; empty for other requests. A server that
-/// forwards a request to the leader needs them for the answer.
+/// forwards a request to the leader needs them for the response.
 #[must_use]
 pub fn multi_result_ops(op: OpCode, body: &[u8]) -> Box<[OpCode]> {
     if op != OpCode::MULTI {

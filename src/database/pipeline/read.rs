@@ -27,13 +27,12 @@ use crate::wire::proto::{
 const LATENCY: Option<AdvancedSummary> = Some(AdvancedSummary::readlatency);
 /// The most bytes that a multiRead adds around each result.
 const RESULT_BYTES: usize = 100;
-/// Listing one child takes as long as encoding so many bytes of data: the name is looked up and put into Apache's
-/// order.
+/// Listing one child takes as long as encoding this many bytes of data: the name is looked up and sorted into Apache's order.
 const NAME_BYTES: usize = 128;
-/// The same for ClickHouse. It lists large tables in a multiRead, and would repeat a request that is refused for ever.
+/// The same for ClickHouse. It lists large tables in a multiRead, and would retry a refused request forever.
 const CLICKHOUSE_NAME_BYTES: usize = 16;
 
-/// Answers one request. The answer goes into the connection's buffer for output.
+/// Answers one request. The response goes into the connection's output buffer.
 pub(super) fn answer(
     database: &Database,
     connection: &Arc<ClientConnection>,
@@ -134,7 +133,7 @@ enum ReadResponse<'a> {
     Paths(Vec<String>),
     Results {
         results: Vec<(OpCode, Result<ReadResponse<'a>, ErrorCode>)>,
-        /// About the size of the encoded results.
+        /// The approximate size of the encoded results.
         bytes: usize,
         /// Whether the client is ClickHouse.
         is_clickhouse: bool,
@@ -205,7 +204,7 @@ impl ReadResponse<'_> {
                             MultiHeader { op, done: false, error: 0 }.encode(out);
                             counted_bytes += answer.encode(out);
                         }
-                        // ClickHouse expects an answer of the type that fits the request.
+                        // ClickHouse expects a response of the type that fits the request.
                         Err(error) if is_clickhouse => MultiHeader { op, done: false, error: error.0 }.encode(out),
                         Err(error) => {
                             MultiHeader { op: OpCode::ERROR, done: false, error: error.0 }.encode(out);

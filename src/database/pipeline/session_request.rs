@@ -21,7 +21,7 @@ pub struct SessionRequest {
 }
 
 /// Handles the first frame, which came from `client`. `admit` tells whether the server accepts another connect request
-/// for this session. Returns `None` if the connection is closed without an answer.
+/// for this session. Returns `None` if the connection is closed without a response.
 pub fn receive_connect_request(
     database: &Database,
     state: &mut ConnectionState,

@@ -90,8 +90,8 @@ impl ServerStatistics {
         self.packets_received.fetch_add(packets, Relaxed)
     }
 
-    /// Counts a reply of `bytes` bytes. `kind` selects the latency metric, of reads or of updates; `None` for replies
-    /// outside the order of requests, whose latency does not count.
+    /// Counts a reply of `bytes` bytes. `kind` selects the latency metric, of reads or of updates; `None` for out-of-order
+    /// replies, whose latency is not recorded.
     pub fn count_reply(&self, bytes: usize, kind: Option<AdvancedSummary>, latency_ms: u64) {
         if let Some(kind) = kind {
             self.count_latency(kind, latency_ms);
@@ -138,7 +138,7 @@ impl ServerStatistics {
         self.metrics.sample(BasicSummary::reads_after_write_in_session_queue, reads as u64);
     }
 
-    /// Counts an answer that has no reader any more: the client has disconnected.
+    /// Counts a response whose client has disconnected.
     pub fn count_stale_reply(&self) {
         self.metrics.count(Counter::stale_replies, 1);
     }
@@ -172,7 +172,7 @@ impl ServerStatistics {
         self.metrics.count(Counter::watch_bytes, (told * frame_bytes.saturating_sub(4)) as u64);
     }
 
-    /// Counts a sent frame that is no reply to a request.
+    /// Counts a sent frame that is not a reply to a request.
     pub fn sent(&self) {
         self.packets_sent.fetch_add(1, Relaxed);
     }
@@ -288,7 +288,7 @@ pub struct ConnectionStatistics {
     pub last_cxid: i32,
     /// The zxid in the last reply.
     pub last_zxid: i64,
-    /// When the last reply was sent, steady clock, ms.
+    /// When the last reply was sent, monotonic clock, ms.
     pub last_response_ms: u64,
     /// How long the last request took, ms.
     pub last_latency_ms: u32,

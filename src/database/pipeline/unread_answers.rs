@@ -1,6 +1,5 @@
-//! Limits the bytes of answers and events that all clients together leave unread. One client may leave much for a
-//! while, for example after many events or a long list. If all clients did so at once, the memory of the machine would
-//! not be enough.
+//! Limits the total size of the responses and events that clients leave unread. One client may have a large backlog for a
+//! while, for example after many events or a long list. If all clients had one at once, the machine would run out of memory.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -30,7 +29,7 @@ struct Holder {
     bytes: usize,
 }
 
-/// Leaves out the connections: their own output contains this value.
+/// Omits the connections, whose own `Debug` output contains this value.
 impl fmt::Debug for UnreadAnswers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("UnreadAnswers").field("max", &self.max).field("total", &self.total).finish_non_exhaustive()

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::wire::id_table::{HasId, IdTable};
 use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId};
 
-/// When a session was last active, steady clock, ms.
+/// When a session was last active, monotonic clock, ms.
 #[derive(Debug, Default)]
 pub struct Heartbeat(AtomicU64);
 
@@ -21,7 +21,7 @@ impl Heartbeat {
         self.0.fetch_max(steady_ms, Ordering::Relaxed);
     }
 
-    /// When the session was last active, steady clock, ms.
+    /// When the session was last active, monotonic clock, ms.
     #[must_use]
     pub fn heard_ms(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
@@ -186,7 +186,7 @@ impl Sessions {
         expired
     }
 
-    /// For each tick, the sessions that expire then if they are not active any more, in the order of their ids.
+    /// For each tick, the sessions that will expire then unless they become active again, in the order of their ids.
     #[must_use]
     pub fn expiry_sets(&self) -> BTreeMap<u64, Vec<SessionId>> {
         let mut sets: BTreeMap<u64, Vec<SessionId>> = BTreeMap::new();

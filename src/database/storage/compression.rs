@@ -9,7 +9,7 @@ use bytes::{Buf, BufMut};
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 
-/// How a snapshot file is compressed. The end of its name tells it.
+/// How a snapshot file is compressed, as given by the suffix of its name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Compression {
     /// No compression.
@@ -22,7 +22,7 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// The end of the file's name.
+    /// The suffix of the file's name.
     #[must_use]
     pub const fn suffix(self) -> &'static str {
         match self {
@@ -43,10 +43,10 @@ impl Compression {
         }
     }
 
-    /// Returns a reader of the decompressed bytes. The first bytes of a snapshot tell how it is compressed.
+    /// Returns a reader of the decompressed bytes. The compression is detected from the first bytes.
     ///
     /// # Errors
-    /// Errors of `source`.
+    /// Errors from `source`.
     pub fn detect<'a>(mut source: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
         let mut head = Vec::new();
         (&mut source).take(SNAPPY_MAGIC.len() as u64).read_to_end(&mut head)?;
@@ -68,7 +68,7 @@ impl Compression {
     /// Returns a writer that compresses into `out`.
     ///
     /// # Errors
-    /// Errors of `out`.
+    /// Errors from `out`.
     pub fn writer<W: Write>(self, out: W) -> io::Result<Compressor<W>> {
         Ok(match self {
             Compression::Plain => Compressor(Inner::Plain(out)),
@@ -91,7 +91,7 @@ impl<W: Write> Compressor<W> {
     /// Writes all of `bytes`.
     ///
     /// # Errors
-    /// Errors of the underlying writer.
+    /// Errors from the underlying writer.
     pub fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
         match &mut self.0 {
             Inner::Plain(out) => out.write_all(bytes),
@@ -103,7 +103,7 @@ impl<W: Write> Compressor<W> {
     /// Writes the rest and returns the underlying writer.
     ///
     /// # Errors
-    /// Errors of the underlying writer.
+    /// Errors from the underlying writer.
     pub fn finish(self) -> io::Result<W> {
         match self.0 {
             Inner::Plain(out) => Ok(out),

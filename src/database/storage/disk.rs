@@ -24,7 +24,7 @@ pub trait Disk {
     /// Returns the names of all files in a directory, in any order.
     ///
     /// # Errors
-    /// Errors of the file system; the same holds for all methods below.
+    /// File system errors; the same holds for all methods below.
     fn names(&self, dir: Dir) -> io::Result<Vec<String>>;
 
     /// Returns the size of a file in bytes.
@@ -43,7 +43,7 @@ pub trait Disk {
     /// write under a [`temporary_name`], flush, check the length, rename, flush the directory.
     ///
     /// # Errors
-    /// See [`names`](Self::names); also the errors of `fill`. The temporary file is then removed.
+    /// See [`names`](Self::names); also the errors from `fill`. The temporary file is then removed.
     fn replace(&self, dir: Dir, name: &str, fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<u64>;
 
     /// Removes a file. A crash can bring it back until [`sync_dir`](Self::sync_dir) returns.
@@ -52,7 +52,7 @@ pub trait Disk {
     /// See [`names`](Self::names).
     fn remove(&self, dir: Dir, name: &str) -> io::Result<()>;
 
-    /// Cuts a file to `size` bytes and flushes it.
+    /// Truncates a file to `size` bytes and flushes it.
     ///
     /// # Errors
     /// See [`names`](Self::names).
@@ -74,7 +74,7 @@ pub trait Disk {
 /// Reads a whole small file. Returns `None` if there is none.
 ///
 /// # Errors
-/// Errors of the disk.
+/// Disk errors.
 pub fn read_if_exists(disk: &dyn Disk, dir: Dir, name: &str) -> io::Result<Option<Vec<u8>>> {
     let mut file = match disk.open(dir, name, 0) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),

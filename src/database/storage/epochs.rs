@@ -6,11 +6,12 @@ use std::io;
 use super::disk::{Dir, Disk, is_full, read_if_exists, temporary_name};
 use crate::wire::ids::{Epoch, Zxid};
 
-/// A restored history begins at a multiple of this epoch, and skips at least as many. So members whose operators restore them one
-/// by one get the same zxid, even if the epochs that they have seen differ a little. An ensemble can be restored 16,000 times.
+/// A restored history begins at a multiple of this number of epochs, and skips at least that many. So members that are restored
+/// one by one get the same zxid, even if the epochs that they have seen differ slightly. An ensemble can be restored 16,000
+/// times.
 pub const RESTORE_EPOCH_STEP: Epoch = 1 << 16;
 
-/// Whether a restore has begun this epoch, and no leader.
+/// Whether this epoch was begun by a restore rather than by a leader.
 #[must_use]
 pub const fn is_epoch_of_restore(epoch: Epoch) -> bool {
     epoch > 0 && epoch % RESTORE_EPOCH_STEP == 0
@@ -53,10 +54,10 @@ pub enum EpochError {
     Io {
         /// The file's name.
         file: String,
-        /// What it said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The file has no number.
+    /// The file does not contain a number.
     #[error("{file} holds {found:?}, expected a decimal number; restore it, {ADVICE_COPY}")]
     NotANumber {
         /// The file's name.
@@ -103,10 +104,10 @@ impl EpochError {
 /// Reads both epochs of a member of an ensemble whose database ends at `last_zxid`. Writes the files that are missing.
 ///
 /// # Errors
-/// The cases in which storage.md 1.1 refuses to start, and errors of the disk.
+/// The cases in which storage.md 1.1 refuses to start, and disk errors.
 pub fn open_epochs(disk: &dyn Disk, last_zxid: Zxid) -> Result<Epochs, EpochError> {
-    // A server without its database writes negative epochs. They no longer count once an `initialize` marker has
-    // declared the database a new one.
+    // A server without its database writes negative epochs. They are ignored once an `initialize` marker has declared the
+    // database new.
     let is_known = |epoch: &Epoch| *epoch >= 0 || last_zxid.epoch() != 0;
     let current = match read_epoch(disk, EpochFile::Current)?.filter(is_known) {
         None => set_epoch(disk, EpochFile::Current, last_zxid.epoch())?,
@@ -121,13 +122,13 @@ pub fn open_epochs(disk: &dyn Disk, last_zxid: Zxid) -> Result<Epochs, EpochErro
         return Err(EpochError::AcceptedBehindCurrent { accepted, current });
     }
     forget_unfinished(disk)?;
-    // A server without its database has joined no epoch that counts. The file is right again once the database is back.
+    // Without its database, a server has not joined any epoch. The file is valid again once the database is back.
     let current = if last_zxid == Zxid(-1) { -1 } else { current };
     Ok(Epochs { current, accepted })
 }
 
-/// The epochs that a standalone server finds: 0, unless its data come from a member of an ensemble. It changes no file, and does
-/// not need them: if they cannot be read, the last txn tells.
+/// The epochs that a standalone server finds: 0, unless its data comes from a member of an ensemble. It changes no file, and
+/// does not need them: if they cannot be read, the epoch of the last txn is used.
 #[must_use]
 pub fn standalone_epochs(disk: &dyn Disk, last_zxid: Zxid) -> Epochs {
     let current = read_epoch(disk, EpochFile::Current).ok().flatten().unwrap_or(0).max(last_zxid.epoch());
@@ -164,7 +165,7 @@ fn adopt_unfinished(disk: &dyn Disk, current: Epoch, last_zxid: Zxid) -> Result<
     let logged = last_zxid.epoch();
     match read_number(disk, &temporary_name(EpochFile::Current.name())) {
         Ok(Some(unfinished)) if unfinished >= logged => return set_epoch(disk, EpochFile::Current, unfinished),
-        // A number below the epoch of the log is from an older write. A file without a number was cut short by a power
+        // A number below the epoch of the log is from an older write. A file without a number was truncated by a power
         // failure.
         Ok(_) | Err(EpochError::NotANumber { .. }) => {}
         Err(error) => return Err(error),

@@ -60,7 +60,7 @@ impl LastLogged {
     /// truncated the log.
     ///
     /// # Errors
-    /// Errors of the disk.
+    /// Disk errors.
     pub fn is_outdated(&self, disk: &dyn Disk) -> io::Result<bool> {
         Ok(accepted_epoch(disk)? > self.epoch)
     }
@@ -69,7 +69,7 @@ impl LastLogged {
 /// Reads the files in both directories.
 ///
 /// # Errors
-/// Errors of the disk.
+/// Disk errors.
 pub fn read_last_logged(disk: &dyn Disk) -> io::Result<LastLoggedFiles> {
     let mut files = LastLoggedFiles::default();
     for dir in DIRS {
@@ -88,7 +88,7 @@ pub fn read_last_logged(disk: &dyn Disk) -> io::Result<LastLoggedFiles> {
 /// Records that everything up to `zxid` is on stable storage. Files with a higher zxid stay as they are.
 ///
 /// # Errors
-/// Errors of the disk.
+/// Disk errors.
 pub fn write_last_logged(disk: &dyn Disk, zxid: Zxid, data_log_dir: &str) -> io::Result<()> {
     let before = read_last_logged(disk)?.last;
     if before.as_ref().is_some_and(|before| before.epoch == INCOMPLETE_DATABASE) {
@@ -106,15 +106,15 @@ pub fn write_last_logged(disk: &dyn Disk, zxid: Zxid, data_log_dir: &str) -> io:
 /// meantime does not change this.
 ///
 /// # Errors
-/// Errors of the disk.
+/// Disk errors.
 pub(super) fn write_incomplete(disk: &dyn Disk, last: &LastLogged) -> io::Result<()> {
     write(disk, &LastLogged { epoch: INCOMPLETE_DATABASE, ..last.clone() })
 }
 
-/// Removes the files. The caller knows that the database in the directories is complete, or will be in a moment.
+/// Removes the files. The caller knows that the database in the directories is complete, or is about to be.
 ///
 /// # Errors
-/// Errors of the disk.
+/// Disk errors.
 pub fn remove_last_logged(disk: &dyn Disk) -> io::Result<()> {
     for dir in DIRS {
         match disk.remove(dir, LAST_LOGGED_FILE) {
@@ -126,7 +126,7 @@ pub fn remove_last_logged(disk: &dyn Disk) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes both files. If both directories are one, the second write is skipped.
+/// Writes both files. If the two directories are the same, the second write is skipped.
 fn write(disk: &dyn Disk, last: &LastLogged) -> io::Result<()> {
     let text = last.text();
     for dir in DIRS {

@@ -1,8 +1,8 @@
 //! The txn log as a whole: its files in order, and one iteration over the txns of all files.
 //!
-//! This module decides which damage is tolerated (storage.md 2.2). A crash damages only the end of the file that was
-//! being written. That file is the last one, unless the server has begun another file after the crash, with the very
-//! next txn. All other txns that are missing or damaged were acknowledged once, so this is an error.
+//! This module decides which damage is tolerated (storage.md 2.2). A crash damages only the end of the file that was being
+//! written. That file is the last one, unless the server has begun another file after the crash, with the very next txn. Any
+//! other missing or damaged txn has been acknowledged, so its loss is an error.
 
 use std::io::{self, Read};
 use std::slice;
@@ -40,7 +40,7 @@ impl LogFile {
 /// Lists all log files, oldest first.
 ///
 /// # Errors
-/// Errors of the disk.
+/// Disk errors.
 pub fn list_logs(disk: &dyn Disk) -> io::Result<Vec<LogFile>> {
     let names = disk.names(Dir::Logs)?;
     let mut files: Vec<_> = names.iter().filter_map(|name| LogFile::parse(name)).collect();
@@ -59,7 +59,7 @@ pub fn files_from(files: &[LogFile], start: Zxid) -> &[LogFile] {
 /// file.
 ///
 /// # Errors
-/// Errors of the disk.
+/// Disk errors.
 pub fn is_blank(disk: &dyn Disk, file: &LogFile) -> io::Result<bool> {
     let mut head = Vec::new();
     disk.open(Dir::Logs, &file.name, 0)?.take(HEADER_LENGTH as u64).read_to_end(&mut head)?;
@@ -83,7 +83,7 @@ pub fn is_blank(disk: &dyn Disk, file: &LogFile) -> io::Result<bool> {
 /// Returns the files that a server must read if its database ends at `done`, and the files without content after them.
 ///
 /// # Errors
-/// Errors of the disk.
+/// Disk errors.
 pub fn files_to_replay(disk: &dyn Disk, done: Zxid) -> io::Result<(Vec<LogFile>, Vec<LogFile>)> {
     let files = list_logs(disk)?;
     let mut with_txns = files.len();
@@ -94,8 +94,8 @@ pub fn files_to_replay(disk: &dyn Disk, done: Zxid) -> io::Result<(Vec<LogFile>,
     Ok((files_from(files, Zxid(done.0.saturating_add(1))).to_vec(), blank.to_vec()))
 }
 
-/// Whether no txn can be missing between the two: `next` is the next zxid, or the first one of a later epoch. A
-/// standalone server counts on from the end of one epoch into the next, and does not leave out the counter 0.
+/// Whether no txn can be missing between the two: `next` is the next zxid, or the first one of a later epoch. On a standalone
+/// server the counter rolls over into the next epoch, and does not skip 0.
 #[must_use]
 pub fn follows(previous: Zxid, next: Zxid) -> bool {
     previous.0.checked_add(1) == Some(next.0) || (next.epoch() > previous.epoch() && next.counter() == 1)

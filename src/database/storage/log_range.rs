@@ -15,7 +15,7 @@ use crate::wire::ids::Zxid;
 /// not show such a gap. The snapshot that was written at that time shows it.
 ///
 /// # Errors
-/// Damage in the log, and errors of the disk.
+/// Damage in the log, and disk errors.
 pub fn read_txns_between(
     disk: &dyn Disk,
     from: Zxid,

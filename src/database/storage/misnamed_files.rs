@@ -26,7 +26,7 @@ pub struct MisnamedFile {
     pub content: DetectedContent,
 }
 
-/// What the first bytes of a file tell.
+/// The kind of file, as detected from its first bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DetectedContent {
     /// It begins like a snapshot.
@@ -67,7 +67,7 @@ pub fn misnamed_files(disk: &dyn Disk) -> io::Result<Vec<MisnamedFile>> {
 }
 
 fn content(disk: &dyn Disk, dir: Dir, name: &str) -> io::Result<Option<DetectedContent>> {
-    // Reading a pipe would wait for ever. Its size is 0.
+    // Reading a pipe would block forever. Its size is 0.
     if disk.size(dir, name)? < HEADER_LENGTH as u64 {
         return Ok(None);
     }
@@ -87,8 +87,8 @@ fn content(disk: &dyn Disk, dir: Dir, name: &str) -> io::Result<Option<DetectedC
 }
 
 impl MisnamedFile {
-    /// The name under which servers would read the file. `None` if the file does not tell: a log without txns, a snapshot
-    /// without a digest, or one that was written while the database changed. Reads all of a snapshot.
+    /// The name under which servers would read the file. `None` if the content does not determine it: a log without txns, a
+    /// snapshot without a digest, or one that was written while the database changed. Reads the whole of a snapshot.
     ///
     /// # Errors
     /// If the file is damaged or cannot be read.
@@ -111,8 +111,8 @@ impl MisnamedFile {
     }
 }
 
-/// Says what operators should know about a file: `dataDir/version-2/snapshot.5.old is a snapshot, but …`. A snapshot above
-/// `bytes_max` is not read for its name.
+/// Describes a file for operators: `dataDir/version-2/snapshot.5.old is a snapshot, but …`. A snapshot larger than `bytes_max`
+/// is not read to determine its name.
 #[must_use]
 pub fn describe(file: &MisnamedFile, disk: &dyn Disk, bytes_max: u64) -> String {
     let MisnamedFile { dir, name, content } = file;

@@ -30,7 +30,7 @@ pub struct ReadDatabase {
 /// snapshot that is old enough.
 ///
 /// # Errors
-/// Damage, and errors of the disk.
+/// Damage, and disk errors.
 pub fn read_until(
     disk: &dyn Disk,
     until: Option<Zxid>,
@@ -57,7 +57,7 @@ pub struct LogGap {
 /// leaves one in the log of a learner.
 ///
 /// # Errors
-/// Damage in the log, and errors of the disk.
+/// Damage in the log, and disk errors.
 pub fn each_txn(
     disk: &dyn Disk,
     from: Zxid,
@@ -69,7 +69,7 @@ pub fn each_txn(
         let (files, _) = files_to_replay(disk, Zxid(next.0.saturating_sub(1)))
             .map_err(|error| LogFault::Io(error).at("the directory of the log", 0))?;
         let Some(first) = files.first() else { return Ok(gaps) };
-        // After a gap, reading goes on with the txn after it. Otherwise it begins with the first txn of a file.
+        // After a gap, reading resumes with the txn after it. Otherwise it begins with the first txn of a file.
         let done = if gaps.is_empty() { first.zxid } else { next };
         let mut walk = LogWalk::new(disk, &files, Zxid(done.0.saturating_sub(1)), RECORD_BYTES_MAX);
         loop {

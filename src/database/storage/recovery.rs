@@ -83,8 +83,8 @@ pub enum DatabaseOrigin {
     Snapshot(SnapshotFile, Trailer),
     /// A new database. The caller writes `snapshot.0` now and then calls [`remove_initialize_marker`].
     New,
-    /// The directory is empty and had a database once, perhaps; or txns are missing that were logged. The server must
-    /// not vote. It can only join an existing leader.
+    /// The directory is empty and may have held a database, or logged txns are missing. The server must not vote. It can only
+    /// join an existing leader.
     Lost,
     /// An empty tree, because a setting says so and there are only logs. The caller writes a snapshot after the
     /// election, even after a DIFF.
@@ -108,9 +108,9 @@ pub enum RecoveryNote {
     MarkerFound,
     /// See [`DatabaseOrigin::Lost`]: there are no files.
     NotVoting,
-    /// See [`DatabaseOrigin::Lost`]: txns are missing that were logged.
+    /// See [`DatabaseOrigin::Lost`]: logged txns are missing.
     TxnsMissing(MissingTxns),
-    /// Txns are missing that were logged, and there is an `initialize` marker.
+    /// Logged txns are missing, and there is an `initialize` marker.
     LossAccepted(MissingTxns),
     /// [`LAST_LOGGED_FILE`] cannot be parsed.
     LastLoggedDamaged,
@@ -172,7 +172,7 @@ impl fmt::Display for RecoveryNote {
 /// Txns that this server has logged and that are not in its files.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MissingTxns {
-    /// The last txn that the server had logged at least.
+    /// A lower bound for the last txn that the server had logged.
     pub last: LastLogged,
     /// The last txn that is in the files.
     pub found: Zxid,
@@ -186,7 +186,7 @@ impl fmt::Display for MissingTxns {
     }
 }
 
-/// Why a server must not start. What an operator can do depends on the server: see `node::ServerError`.
+/// Why a server must not start. What an operator can do depends on the server: see `server::node::ServerError`.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
     /// The disk reports an error.
@@ -343,7 +343,7 @@ fn has_marker(disk: &dyn Disk) -> io::Result<bool> {
 /// Removes the `initialize` marker, if there is one.
 ///
 /// # Errors
-/// Errors of the disk.
+/// Disk errors.
 pub fn remove_initialize_marker(disk: &dyn Disk) -> io::Result<()> {
     for dir in MARKER_DIRS {
         match disk.remove(dir, MARKER) {
@@ -382,7 +382,7 @@ pub(super) fn load_snapshot(
             target.expect_bytes(disk.size(Dir::Snapshots, &file.name)?);
         }
         match read_snapshot(source, file.compression, &file.name, target) {
-            // An Apache server went on writing while it wrote this snapshot.
+            // An Apache server kept applying txns while it wrote this snapshot.
             Ok(trailer) if trailer.end_zxid().is_some_and(|end| end > until) => target.reset(),
             Ok(trailer) => {
                 target.snapshot_loaded(file.zxid, &trailer);
@@ -467,7 +467,7 @@ pub(super) fn replay(
     let (files, blank) = files_to_replay(disk, done)?;
     let mut walk = LogWalk::new(disk, &files, done, body_bytes_max);
     let (mut last, mut count) = (done, 0);
-    // Fails if a damaged snapshot is between two txns that do not follow each other for certain.
+    // Fails if a damaged snapshot lies between two txns that are not known to be consecutive.
     let refuse_gap = |previous: Zxid, next: Option<Zxid>| match damaged.iter().find(|snapshot| {
         let has_no_gap = next.is_some_and(|next| next <= **snapshot || previous.epoch() == next.epoch());
         previous < **snapshot && !has_no_gap
@@ -522,7 +522,7 @@ impl Tail {
 /// Later than every txn.
 pub(super) const LAST: Zxid = Zxid(i64::MAX);
 const MARKER: &str = "initialize";
-/// zkServer-initialize.sh puts the marker into dataDir, and the server of Apache looks for it in dataLogDir.
+/// zkServer-initialize.sh puts the marker into dataDir, and the Apache server looks for it in dataLogDir.
 const MARKER_DIRS: [Dir; 2] = [Dir::DataRoot, Dir::LogRoot];
 /// The same number as in Apache (storage.md 3.3).
 const SNAPSHOTS_TRIED_MAX: usize = 100;

@@ -27,7 +27,7 @@ pub struct Trailer {
 }
 
 impl Trailer {
-    /// The last txn whose effects the snapshot can have, if known. Snapshots of Apache are fuzzy: this zxid can be
+    /// The last txn whose effects the snapshot can have, if known. Apache's snapshots are fuzzy: this zxid can be
     /// above that in the file name.
     #[must_use]
     pub fn end_zxid(&self) -> Option<Zxid> {
@@ -188,7 +188,7 @@ fn read_trailer<R: Read>(stream: &mut ChecksumReader<R>) -> Result<Trailer, Snap
     }
     stream.check_sum()?;
     let mut trailer = Trailer::default();
-    // The parts of the trailer have no tag. If there is only a last zxid, its length tells (storage.md 3.1).
+    // The parts of the trailer have no tag. A trailer with only a last zxid is recognised by its length (storage.md 3.1).
     if stream.left() > LAST_ZXID_LENGTH {
         trailer.digest = Some(stream.section(decode_digest)?);
     }
@@ -275,7 +275,7 @@ impl<W: Write> SnapshotWriter<W> {
     /// Writes the file header.
     ///
     /// # Errors
-    /// Errors of `out`; the same holds for all methods below.
+    /// Errors from `out`; the same holds for all methods below.
     pub fn begin(out: W, compression: Compression) -> io::Result<Self> {
         let mut pending = Vec::with_capacity(PENDING_BYTES_MAX);
         pending.put_slice(&MAGIC);

@@ -12,7 +12,7 @@ use crate::wire::ids::Zxid;
 pub struct SnapshotFile {
     /// The last txn that was applied when writing began. All txns after it have to be replayed.
     pub zxid: Zxid,
-    /// The compression, from the end of the name.
+    /// The compression, from the suffix of the name.
     pub compression: Compression,
     /// The name in the directory.
     pub name: String,
@@ -42,7 +42,7 @@ impl SnapshotFile {
 /// Lists all snapshot files, newest first, including damaged ones.
 ///
 /// # Errors
-/// Errors of the disk.
+/// Disk errors.
 pub fn list_snapshots(disk: &dyn Disk) -> io::Result<Vec<SnapshotFile>> {
     let names = disk.names(Dir::Snapshots)?;
     let mut files: Vec<_> = names.iter().filter_map(|name| SnapshotFile::parse(name)).collect();
@@ -53,10 +53,10 @@ pub fn list_snapshots(disk: &dyn Disk) -> io::Result<Vec<SnapshotFile>> {
 /// A quick check before a file is read: an uncompressed file must end like a complete snapshot, a compressed one must
 /// begin like a file of its compression.
 ///
-/// This proves nothing for a compressed file: one that was cut short passes (storage.md 8).
+/// This proves nothing for a compressed file: one that was truncated passes (storage.md 8).
 ///
 /// # Errors
-/// Errors of the disk, with the name of the file.
+/// Disk errors, with the name of the file.
 pub fn looks_complete(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<bool> {
     has_its_ends(disk, file).map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", file.name)))
 }
@@ -76,14 +76,13 @@ fn has_its_ends(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<bool> {
     Ok(found == expected)
 }
 
-/// Writes a snapshot and returns its size in bytes. After an error or a crash there is no file under this name, not a
-/// part of one.
+/// Writes a snapshot and returns its size in bytes. An error or a crash leaves no file under this name, not even a partial one.
 ///
 /// `body` is called once. It writes the body of the snapshot (storage.md 3.2) in pieces of any size and returns the
 /// trailer.
 ///
 /// # Errors
-/// Errors of the disk and of `body`.
+/// Disk errors, and errors from `body`.
 pub fn write_snapshot(
     disk: &dyn Disk,
     file: &SnapshotFile,

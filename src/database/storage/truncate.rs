@@ -45,7 +45,7 @@ impl Truncation {
 /// Returns `None` if the files do not lead to exactly this state. The server must then ask the leader for a snapshot.
 ///
 /// # Errors
-/// Errors of the disk.
+/// Disk errors.
 pub fn plan_truncation(disk: &dyn Disk, target: Zxid, body_bytes_max: usize) -> io::Result<Option<Truncation>> {
     let Some((base, snapshots)) = split_snapshots(disk, target)? else { return Ok(None) };
     let Some(end) = find_end(disk, base, target, body_bytes_max)? else { return Ok(None) };
@@ -60,12 +60,12 @@ pub fn plan_truncation(disk: &dyn Disk, target: Zxid, body_bytes_max: usize) -> 
     Ok(Some(plan))
 }
 
-/// Plans to remove everything above `target`. There is a complete snapshot at `target` with the database of the leader.
-/// Changes nothing. If only some steps of the plan are carried out, the disk has the old database, a beginning of the
-/// old database, or the database of the leader.
+/// Plans to remove everything above `target`. There is a complete snapshot at `target` with the leader's database. Changes
+/// nothing. If only some steps of the plan are carried out, the disk has the old database, an earlier state of it, or the
+/// leader's database.
 ///
 /// # Errors
-/// Errors of the disk.
+/// Disk errors.
 pub fn plan_cleanup_after_snapshot(disk: &dyn Disk, target: Zxid, body_bytes_max: usize) -> io::Result<Truncation> {
     let snapshots = list_snapshots(disk)?.into_iter().filter(|file| file.zxid > target).map(|file| file.name).collect();
     let mut plan = Truncation { snapshots, ..Truncation::default() };
@@ -90,13 +90,12 @@ pub fn plan_cleanup_after_snapshot(disk: &dyn Disk, target: Zxid, body_bytes_max
     Ok(plan)
 }
 
-/// Carries out a plan. The caller stops the log thread before; afterwards it recovers the database and starts a new log
-/// thread.
+/// Carries out a plan. The caller stops the log thread first; afterwards it recovers the database and starts a new log thread.
 ///
 /// # Errors
-/// Errors of the disk.
+/// Disk errors.
 pub fn carry_out(disk: &dyn Disk, plan: &Truncation) -> io::Result<()> {
-    // This comes first, so that after a crash the server does not miss the txns that were cut.
+    // This comes first, so that after a crash the server does not report the truncated txns as missing.
     remove_last_logged(disk)?;
     for name in &plan.snapshots {
         disk.remove(Dir::Snapshots, name)?;

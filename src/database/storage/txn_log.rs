@@ -29,7 +29,7 @@ pub fn put_header(out: &mut impl BufMut) {
 /// Appends one record with this body, an encoded [`LogEntry`](crate::wire::txn::LogEntry).
 ///
 /// # Panics
-/// If the body is empty or longer than an `i32` can say. No proposal is.
+/// If the body is empty or its length does not fit into an `i32`. Neither happens for a proposal.
 pub fn put_record(out: &mut impl BufMut, body: &[u8]) {
     let Ok(length @ 1..) = i32::try_from(body.len()) else { panic!("a txn of {} bytes", body.len()) };
     out.put_u64(u64::from(simd_adler32::adler32(&body)));
@@ -81,7 +81,7 @@ pub enum LogFault {
     /// A record has no end byte, or its length is wrong, and good records follow.
     #[error("a txn is incomplete, and good ones follow it")]
     Incomplete,
-    /// There are zeros, as of padding, and good records follow.
+    /// There are zeros that look like padding, and good records follow.
     #[error("there are zeros instead of a txn, and good txns follow them")]
     Hole,
     /// The checksum of the body is right, but the body is not a txn.
@@ -106,7 +106,7 @@ pub enum LogFault {
 }
 
 impl LogFault {
-    /// Makes an error of it, with the place in the log.
+    /// Turns the fault into an error with its position in the log.
     #[must_use]
     pub fn at(self, file: &str, offset: u64) -> LogError {
         LogError { file: file.to_owned(), offset, fault: self }
@@ -251,7 +251,7 @@ impl<R: Read> LogReader<R> {
         fault.at(&self.file, self.offset())
     }
 
-    /// Tells what the file has after this position. Reads to the end of the file, or up to the next good record.
+    /// Reports what the file contains after this position. Reads to the end of the file, or up to the next good record.
     ///
     /// A record can begin at every byte: lengths in a damaged part cannot be trusted.
     ///
@@ -281,7 +281,7 @@ impl<R: Read> LogReader<R> {
         }
     }
 
-    /// The upper half of a checksum is always zero. This check avoids most checksums over other bytes.
+    /// The upper half of a checksum is always zero. Checking that avoids computing most checksums during the search.
     fn may_be_record(&self) -> bool {
         self.buffer.bytes().iter().take(4).all(|b| *b == 0)
     }

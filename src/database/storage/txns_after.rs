@@ -1,9 +1,9 @@
 //! Finds the committed txns after a zxid in the log, for backups. They are not copied: the result says where they are in the
 //! files.
 //!
-//! A log can have txns that were never committed. If a leader's snapshot has replaced the database of this server, they stay in
-//! the log before the gap that the snapshot leaves. So txns count as committed only if the log leads on from them without a
-//! gap, or if something else proves it.
+//! A log can contain txns that were never committed. If a leader's snapshot has replaced the database of this server, they stay
+//! in the log before the gap that the snapshot leaves. So txns are treated as committed only if the log continues from them
+//! without a gap, or if something else proves it.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -15,10 +15,10 @@ use super::snapshot_files::{SnapshotFile, list_snapshots};
 use super::txn_log::{LogError, LogFault, LogReader, LogStep};
 use crate::wire::ids::{Epoch, Zxid};
 
-/// The most pieces of one result. Each is an open file later.
+/// The maximum number of pieces in one result. Each is an open file later.
 const PIECES_MAX: usize = 64;
 
-/// What a server knows of its history at one moment.
+/// What a server knows of its history at one point in time.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KnownHistory {
     /// Everything up to here is committed and on this server's disk. It is the zxid of a txn, of a leader's snapshot, or of the
@@ -74,11 +74,11 @@ pub struct RecordPosition {
     pub offset: u64,
 }
 
-/// Finds txns after `after` with together about `bytes_max` bytes, but at least one. `position` can say where the txn `after`
-/// or an earlier one is; without it, the search begins at the start of a file.
+/// Finds txns after `after` that total about `bytes_max` bytes, but at least one. `position` can say where the txn `after` or
+/// an earlier one is; without it, the search begins at the start of a file.
 ///
 /// # Errors
-/// Damage in the log, and errors of the disk.
+/// Damage in the log, and disk errors.
 pub fn find_txns_after(
     disk: &dyn Disk,
     after: Zxid,
@@ -141,7 +141,7 @@ struct LogSearch<'a> {
     part: Option<LogPart>,
     /// The length of the part, in bytes.
     bytes: u64,
-    /// The part is complete, and only the proof is missing that its last txn is committed.
+    /// The part is complete, but its last txn is not yet proven to be committed.
     is_full: bool,
 }
 
@@ -221,7 +221,7 @@ impl LogSearch<'_> {
     /// Checks whether `next` is the first txn after `after`. Returns the result if it is not.
     fn first_link(&self, next: Zxid) -> Option<TxnsAfter> {
         let after = self.after_txn();
-        // If this server has a snapshot of that moment, its history contains the zxid.
+        // If this server has a snapshot at that zxid, its history contains the zxid.
         let is_snapshot = self.snapshots.iter().any(|file| file.zxid == self.after);
         let leads_on = self.after.0 + 1 == next.0
             || after.is_some_and(|after| follows(after, next) && self.last_txn_before(next) == Some(after))
@@ -264,7 +264,7 @@ impl LogSearch<'_> {
         }
     }
 
-    /// Whether the log has led on from the complete part to a txn of a later epoch.
+    /// Whether the log continues from the complete part to a txn of a later epoch.
     fn is_proven_by(&self, zxid: Zxid) -> bool {
         self.is_full && self.part.as_ref().is_some_and(|part| part.last.zxid.epoch() < zxid.epoch())
     }

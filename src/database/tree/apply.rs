@@ -1,5 +1,5 @@
-//! Applies txns to the tree (storage.md 5; semantics.md 1.3). A single txn can fail only while a log is replayed over a
-//! fuzzy snapshot. Such an error is ignored, as the replay needs it.
+//! Applies txns to the tree (storage.md 5; semantics.md 1.3). A single txn can fail only while a log is replayed over a fuzzy
+//! snapshot. Such an error is ignored, as replay requires.
 
 use super::quota::{QUOTA_LIMITS, QUOTA_STATS, QuotaUsage, Quotas};
 use super::znode_table::ZnodeId;
@@ -50,7 +50,7 @@ pub enum TreeChange<'a> {
     },
 }
 
-/// Is called for every change at the moment it happens, before any client can read it.
+/// Is notified of every change as it happens, before any client can read it.
 pub trait ChangeListener {
     /// Called for one change.
     fn on_change(&mut self, change: TreeChange<'_>);

@@ -1,4 +1,4 @@
-//! Filling a tree with the znodes of a snapshot.
+//! Builds a tree from the znodes of a snapshot.
 //!
 //! The work has two parts, so that two threads can share it ([`crate::disk::load_database`]). [`ParsedZnodes`] does what
 //! needs only the record of a znode: it copies the name and the data. [`TreeBuilder`] finds the parent, computes the digest and adds
@@ -17,7 +17,7 @@ use crate::wire::proto::{AclBytes, READ_ACL};
 /// Why a snapshot cannot be loaded: one of its znodes does not fit into the tree.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotZnodeError {
-    /// The snapshot has no parent of this znode before it.
+    /// The znode's parent does not precede it in the snapshot.
     #[error("znode {0:?} comes before its parent")]
     Orphan(String),
     /// The snapshot has this znode already.
@@ -125,11 +125,11 @@ pub struct TreeBuilder {
     /// The ACL table of the snapshot.
     acls: HashMap<i64, AclId, FixedState>,
     unknown_acls: usize,
-    /// The parent of the last znode, by path and place: often the next znode has the same one.
+    /// The parent of the last znode, by path and slot: often the next znode has the same one.
     parent: (Box<str>, ZnodeId),
     /// For the children of that parent. `None` if they are in no digest.
     digests: Option<ChildDigests>,
-    /// Size of the snapshot in bytes; 0 if it is not known, or the index has its size.
+    /// Size of the snapshot in bytes; 0 if it is not known, or once the index has been sized.
     snapshot_bytes: u64,
     /// Size of the records of all znodes so far, in bytes.
     znode_bytes: u64,
@@ -162,8 +162,8 @@ impl TreeBuilder {
         self.tree.len() == 1
     }
 
-    /// Tells the size of the snapshot, from which the size of the index is estimated. Without it the index grows step by
-    /// step, which takes longer.
+    /// Sets the size of the snapshot, from which the size of the index is estimated. Without it the index grows step by step,
+    /// which takes longer.
     pub const fn expect_bytes(&mut self, bytes: u64) {
         self.snapshot_bytes = bytes;
     }
@@ -208,7 +208,7 @@ impl TreeBuilder {
         self.index()
     }
 
-    /// Makes the znodes that were added since the last call known by their names.
+    /// Adds the znodes that were inserted since the last call to the index by name.
     fn index(&mut self) -> Result<(), SnapshotZnodeError> {
         self.tree.nodes.index_linked().map_err(|id| SnapshotZnodeError::Duplicate(self.tree.nodes.path(id)))?;
         self.size_index();
@@ -302,10 +302,10 @@ fn child_path(parent: &str, name: &str) -> String {
     if parent == "/" { format!("/{name}") } else { format!("{parent}/{name}") }
 }
 
-/// The number of znodes after which the number of all znodes is estimated.
+/// The total number of znodes is estimated after this many have been read.
 const SAMPLE: usize = 4096;
 /// Bytes of a znode in a snapshot besides its path and data (storage.md 3.2).
 const ZNODE_BYTES: u64 = 76;
-/// `world:anyone` without any permission: the ACL of a znode whose own one is missing in the snapshot, so that only the super
-/// user has access until the replay of the log has set it.
+/// `world:anyone` without any permission. A znode gets it if its own ACL is missing from the snapshot, so that only the super
+/// user has access until the replay of the log has set the ACL.
 const NO_PERMISSIONS: &[u8] = b"\0\0\0\x01\0\0\0\0\0\0\0\x05world\0\0\0\x06anyone";

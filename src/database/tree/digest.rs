@@ -1,4 +1,4 @@
-//! The tree digest: a number that is the same on two servers if their trees are (storage.md 4).
+//! The tree digest: a checksum that is equal on two servers if their trees are equal (storage.md 4).
 
 use std::sync::LazyLock;
 
@@ -7,7 +7,7 @@ use bytes::BufMut;
 use super::stat::StoredStat;
 use crate::wire::jute::JuteWrite;
 
-/// A copy of this is cheaper than a new hasher, which looks up the features of the processor.
+/// Cloning this is cheaper than creating a hasher, which detects the CPU's features.
 static EMPTY_CRC: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
 
 /// The CRC-32 of the path and the data of a znode. It is the part of the digest that stays if only counters change.

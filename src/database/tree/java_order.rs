@@ -16,7 +16,7 @@ const EPHEMERALS_BUCKETS_MIN: u32 = 16;
 /// Lists up to this length are sorted without an allocation.
 const SHORT_LIST: usize = 16;
 
-/// Calls `each` with the names of the children of a znode, in the order of Apache.
+/// Calls `each` with the names of the children of a znode, in Apache's order.
 pub(super) fn each_child<'a>(nodes: &'a ZnodeTable, parent: ZnodeId, each: impl FnMut(&'a [u8])) {
     let count = nodes.num_children(parent) as usize;
     if count <= SHORT_LIST {
@@ -62,7 +62,7 @@ fn each_of<'a>(
     keys.iter().for_each(|&key| each(names[key as u32 as usize]));
 }
 
-/// Sorts the ephemerals of one session, given as znodes with their paths, in the order of Apache.
+/// Sorts the ephemerals of one session, given as znodes with their paths, in Apache's order.
 pub(super) fn sort_ephemerals(nodes: &ZnodeTable, znodes: &mut [(ZnodeId, String)]) {
     let count = u32::try_from(znodes.len()).unwrap_or(u32::MAX);
     // Apache lists a copy of the set, which has room for its names and one more. Names in the same bucket of the copy

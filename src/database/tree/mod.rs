@@ -1,7 +1,7 @@
 //! The tree of znodes. One writer applies txns to it, and others read it.
 //!
-//! The tree never refuses a txn: `pipeline` checks a request before it becomes a txn. A txn can be applied again, as
-//! the replay of a log over a fuzzy snapshot needs it (storage.md 5).
+//! The tree never refuses a txn: `pipeline` checks a request before it becomes a txn. A txn can be applied twice, which
+//! replaying a log over a fuzzy snapshot requires (storage.md 5).
 
 mod acls;
 mod apply;
@@ -250,10 +250,9 @@ impl Tree {
         self.digest = self.digest.wrapping_add(digest.into());
     }
 
-    /// Subtracts the digest that a znode had before a change. This can be the cached digest: then exactly the number is
-    /// subtracted that was added. If the znode of this server differs from that of the leader, the cached digest
-    /// differs, too, and the check fails. This does not find memory that has changed by itself. Loading a snapshot
-    /// finds it, because that computes all digests anew.
+    /// Subtracts the digest that a znode had before a change. This can be the cached digest, which is exactly the number that
+    /// was added. If this server's znode differs from the leader's, the cached digest differs too, and the check fails. This
+    /// does not detect memory corruption. Loading a snapshot does, because it recomputes all digests.
     fn remove_digest(&mut self, path: &str, id: ZnodeId) {
         self.digest = self.digest.wrapping_sub(self.znode_digest(path, id));
     }

@@ -2,7 +2,7 @@
 
 use crate::wire::ids::SessionId;
 
-/// The kind of a znode, as the stored owner tells.
+/// The kind of a znode, as encoded in its stored owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ZnodeOwner {
     /// A persistent znode: it stays until it is deleted.
@@ -34,8 +34,8 @@ const TTL_MARK: i64 = 0xff << 56;
 pub const TTL_MAX_MS: i64 = (1 << 40) - 1;
 
 impl ZnodeOwner {
-    /// Decodes a stored owner. If `encoding` does not cover a TTL, it counts as a session. The time to live is in the
-    /// lower 40 bits, as in Apache also for owners that 3.5.3 has stored.
+    /// Decodes a stored owner. A TTL that `encoding` does not cover is treated as a session. The time to live is in the lower
+    /// 40 bits; as in Apache, that also applies to owners that 3.5.3 has stored.
     #[must_use]
     pub const fn from_stored(owner: i64, encoding: TtlEncoding) -> Self {
         let is_ttl = match encoding {

@@ -10,7 +10,7 @@ pub const QUOTA_LIMITS: &str = "zookeeper_limits";
 /// The name of the znode with the usage of a quota.
 pub const QUOTA_STATS: &str = "zookeeper_stats";
 
-/// Whether `path` is the znode for limits of the root. Such a quota must not exist: an Apache server dies when it
+/// Whether `path` is the limits znode of a quota on the root. Such a quota must not exist: an Apache server crashes when it
 /// applies it (client-protocol.md 5.4).
 #[must_use]
 pub fn is_quota_of_root(path: &str) -> bool {
@@ -34,7 +34,7 @@ impl QuotaLimits {
     /// No limits.
     pub const NONE: QuotaLimits = QuotaLimits { count: -1, bytes: -1, count_hard: -1, bytes_hard: -1 };
 
-    /// Parses the text. A limit that cannot be parsed counts as none: a client wrote it, and it must not stop the
+    /// Parses the text. A limit that cannot be parsed is ignored: a client wrote it, and it must not stop the
     /// server (client-protocol.md 5.4).
     #[must_use]
     pub fn parse(data: Option<&[u8]>) -> Self {

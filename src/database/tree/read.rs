@@ -108,7 +108,7 @@ impl<'a> ZnodeRef<'a> {
         if self.id == ROOT { "/".to_owned() } else { self.tree.nodes.path(self.id) }
     }
 
-    /// Its place in this tree, which does not change while it exists.
+    /// Its slot in this tree, which does not change while it exists.
     pub(crate) const fn id(self) -> ZnodeId {
         self.id
     }
@@ -126,7 +126,7 @@ impl Tree {
         Some(ZnodeRef { tree: self, id: self.nodes.find(path)? })
     }
 
-    /// The znode in a place that [`ZnodeRef::id`] has returned.
+    /// The znode in a slot that [`ZnodeRef::id`] has returned.
     pub(crate) const fn znode(&self, id: ZnodeId) -> ZnodeRef<'_> {
         ZnodeRef { tree: self, id }
     }
@@ -173,21 +173,21 @@ impl Tree {
         znodes.into_iter().map(|(_, path)| path).collect()
     }
 
-    /// The ephemerals of a session, in the order of their places in memory. This is faster for many znodes than the
+    /// The ephemerals of a session, in the order of their slots in memory. This is faster for many znodes than the
     /// order of Apache, which would touch the memory at random.
     #[must_use]
     pub(crate) fn unsorted_ephemerals_of(&self, session: SessionId) -> Vec<String> {
         self.ephemerals.get(&session).into_iter().flatten().map(|&id| self.nodes.path(id)).collect()
     }
 
-    /// Hands up to `count` znodes to `each`, by their place in memory. Returns where to go on, if there may be more.
+    /// Passes up to `count` znodes to `each`, in slot order. Returns where to resume, if there may be more.
     pub(crate) fn scan(&self, from: ZnodeId, count: usize, mut each: impl FnMut(ZnodeRef<'_>)) -> Option<ZnodeId> {
         let end = self.nodes.end().min(from.saturating_add(count as u32));
         (from..end).filter(|id| self.nodes.is_alive(*id)).for_each(|id| each(ZnodeRef { tree: self, id }));
         (end < self.nodes.end()).then_some(end)
     }
 
-    /// The sessions that own most ephemerals, at most `limit`.
+    /// The sessions that own the most ephemerals, at most `limit`.
     #[must_use]
     pub fn most_ephemerals(&self, limit: usize) -> Vec<(SessionId, usize)> {
         let mut all: Vec<_> = self.ephemerals.iter().map(|(session, znodes)| (*session, znodes.len())).collect();

@@ -1,9 +1,9 @@
-//! Iterates over the tree as it was at one zxid, for a snapshot, while writes go on.
+//! Iterates over the tree as it was at one zxid, for a snapshot, while writes continue.
 //!
-//! A walk goes through the [`ZnodeTable`] from start to end, a few znodes at a time.
-//! Before a znode changes that the walk has not reached yet, its old record is kept. If a znode is created in a place
-//! that the walk has not reached yet, the walk remembers that the place was empty. So the result is the tree as it was
-//! when the walk began. The cost is that of the znodes that change in the meantime.
+//! A walk goes through the [`ZnodeTable`] from start to end, a few znodes at a time. Before a write changes a znode that the
+//! walk has not reached yet, its old record is saved. If a znode is created in a slot that the walk has not reached yet, the
+//! walk remembers that the slot was empty. So the result is the tree as it was when the walk began. The cost is proportional to
+//! the znodes that change in the meantime.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -18,11 +18,11 @@ use super::znode_table::{ROOT, ZnodeId, ZnodeTable};
 #[derive(Debug)]
 pub(super) struct Walk {
     number: u64,
-    /// The next place. The walker changes it under the shared lock of the tree; the writer only reads it.
+    /// The next slot. The walker changes it under the shared lock of the tree; the writer only reads it.
     next: AtomicU32,
-    /// The end of the places that existed when the walk began.
+    /// The end of the slots that existed when the walk began.
     end: ZnodeId,
-    /// The old records of places that have changed since; `None` for a place that was empty.
+    /// The old records of slots that have changed since; `None` for a slot that was empty.
     old_records: HashMap<ZnodeId, Option<Vec<u8>>>,
     /// Whether another walk was asked for meanwhile.
     is_awaited: bool,
@@ -123,7 +123,7 @@ impl Tree {
         }
     }
 
-    /// Remembers that the place of a new znode was empty when the walk began.
+    /// Remembers that the slot of a new znode was empty when the walk began.
     pub(super) fn preserve_absence(&mut self, id: ZnodeId) {
         if self.needs_old_record(id) {
             self.keep(id, None);
@@ -151,7 +151,7 @@ impl Tree {
     }
 }
 
-/// Builds paths in one buffer. It holds only while the tree does not change.
+/// Builds paths in one buffer. Valid only while the tree does not change.
 #[derive(Default)]
 struct LastPath {
     path: String,

@@ -1,4 +1,4 @@
-//! The counters and times of a znode, as memory, snapshots and the digest have them.
+//! The counters and times of a znode, as they are stored in memory and snapshots and included in the digest.
 
 use bytes::BufMut;
 

@@ -5,7 +5,7 @@
 //! a set of names. The fields that only some znodes need, because they were changed, have children or have an owner,
 //! are in a second table, see [`ZnodeExtra`].
 //!
-//! The place of a znode is always after that of its parent. So a snapshot can go through the table from start to end
+//! The slot of a znode is always after that of its parent. So a snapshot can go through the table from start to end
 //! and still write parents before their children.
 
 use std::collections::BTreeSet;
@@ -19,13 +19,13 @@ use hashbrown::hash_table::Entry;
 use super::acls::AclId;
 use super::stat::StoredStat;
 
-/// The place of a znode in the table.
+/// The slot of a znode in the table.
 pub(crate) type ZnodeId = u32;
 
-/// The place of the root, which never changes.
+/// The slot of the root, which never changes.
 pub(crate) const ROOT: ZnodeId = 0;
 
-/// No znode: the end of a list, or a free place.
+/// No znode: the end of a list, or a free slot.
 const NONE: ZnodeId = u32::MAX;
 
 const CHUNK: usize = 4096;
@@ -34,8 +34,8 @@ const ANNEX_CHUNK: usize = 1024;
 /// The index has room for this many znodes from the beginning.
 const INDEX_MIN: usize = 28;
 
-/// While the index grows, each new znode moves at least so many places into the larger index.
-const MOVED_PLACES_MIN: u32 = 64;
+/// While the index grows, each new znode moves at least this many slots into the larger index.
+const MOVED_SLOTS_MIN: u32 = 64;
 
 /// Room for at most this many znodes is made in advance, whatever the size of a snapshot suggests.
 const ZNODES_EXPECTED_MAX: usize = 1 << 26;
@@ -173,7 +173,7 @@ impl Znode {
 #[derive(Debug)]
 pub(crate) struct ZnodeTable {
     chunks: Vec<Box<[Znode]>>,
-    /// The number of places that were ever used, including free ones.
+    /// The number of slots that were ever used, including free ones.
     used: u32,
     free: BTreeSet<ZnodeId>,
     extras: ZnodeExtras,
@@ -187,9 +187,9 @@ pub(crate) struct ZnodeTable {
 struct PreviousIndex {
     /// Never changed. An entry of a deleted znode does no harm, because a look-up compares parent and name.
     entries: HashTable<ZnodeId>,
-    /// The places whose znodes may be missing in the larger index.
+    /// The slots whose znodes may be missing in the larger index.
     unmoved: Range<ZnodeId>,
-    /// How many places move with each new znode.
+    /// How many slots move with each new znode.
     step: u32,
 }
 
@@ -215,7 +215,7 @@ impl ZnodeTable {
         self.used as usize - self.free.len()
     }
 
-    /// The end of the places in use.
+    /// The end of the slots in use.
     pub(crate) fn end(&self) -> ZnodeId {
         self.used
     }
@@ -276,8 +276,8 @@ impl ZnodeTable {
         }
     }
 
-    /// Builds a larger index of the znodes before `end`. It adds them in the order of the table, which is their order in memory. A hash
-    /// table that grows by itself adds them in its own order, and waits for the memory of each znode.
+    /// Builds a larger index of the znodes before `end`. It adds them in table order, which is their order in memory. A hash
+    /// table that resizes itself adds them in its own order, and incurs a cache miss for each znode.
     fn grow_index(&mut self, znodes: usize, end: ZnodeId) {
         let mut index = HashTable::with_capacity(znodes);
         let hash = |id| rehash(&self.chunks, &self.hasher, id);
@@ -291,7 +291,7 @@ impl ZnodeTable {
     fn begin_larger_index(&mut self) {
         let larger = HashTable::with_capacity((2 * self.index.len()).max(INDEX_MIN));
         let room = (larger.capacity() - self.index.len()) as u32;
-        let step = self.used.div_ceil(room).max(MOVED_PLACES_MIN);
+        let step = self.used.div_ceil(room).max(MOVED_SLOTS_MIN);
         let entries = std::mem::replace(&mut self.index, larger);
         self.previous_index = Some(PreviousIndex { entries, unmoved: ROOT + 1..self.used, step });
     }
@@ -302,7 +302,7 @@ impl ZnodeTable {
         for id in previous.unmoved.by_ref().take(previous.step as usize) {
             if self.is_alive(id) {
                 let hash = |&id: &ZnodeId| rehash(&self.chunks, &self.hasher, id);
-                // A new znode that has got a free place is there already.
+                // A new znode that has reused a free slot is there already.
                 self.index.entry(hash(&id), |&other| other == id, hash).or_insert(id);
             }
         }
@@ -326,7 +326,8 @@ impl ZnodeTable {
         id
     }
 
-    /// Adds a child that is not found by its name until [`ZnodeTable::index_linked`] is called. Only for a table without free places.
+    /// Adds a child that is not found by its name until [`ZnodeTable::index_linked`] is called. Only for a table without
+    /// free slots.
     pub(super) fn link(&mut self, parent: ZnodeId, znode: Znode) -> ZnodeId {
         let id = self.place(znode, Some(parent));
         let extra = self.extra_mut(parent);
@@ -340,8 +341,8 @@ impl ZnodeTable {
         id
     }
 
-    /// Adds all znodes to the index that were only linked. Their places in the index are scattered; in a loop that does nothing else,
-    /// the processor waits for many of them at the same time.
+    /// Adds all znodes that were only linked to the index. Their index entries are scattered; in a loop that does nothing else,
+    /// the CPU overlaps many of the cache misses.
     ///
     /// # Errors
     /// A znode whose parent has another child of its name.
@@ -499,7 +500,7 @@ impl ZnodeTable {
         path
     }
 
-    /// Puts a znode into the lowest free place after its parent, or into a new place.
+    /// Puts a znode into the lowest free slot after its parent, or into a new slot.
     fn place(&mut self, znode: Znode, parent: Option<ZnodeId>) -> ZnodeId {
         let free = parent.and_then(|parent| self.free.range(parent + 1..).next().copied());
         let id = free.unwrap_or(self.used);
@@ -651,7 +652,7 @@ mod tests {
             match &nodes.previous_index {
                 Some(previous) => {
                     steps_while_growing += 1;
-                    assert!(nodes.index.len() <= indexed + 65 && previous.step == MOVED_PLACES_MIN);
+                    assert!(nodes.index.len() <= indexed + 65 && previous.step == MOVED_SLOTS_MIN);
                 }
                 None => assert_eq!(nodes.index.len(), nodes.len() - 1, "each znode is indexed once"),
             }

@@ -1,4 +1,4 @@
-//! The tables of watches.
+//! The watch tables, indexed by path and by watcher.
 
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
@@ -239,7 +239,7 @@ impl WatchTable {
         self.total == 0
     }
 
-    /// The watchers with most paths, at most `limit`.
+    /// The watchers with the most paths, at most `limit`.
     #[must_use]
     pub fn most(&self, limit: usize) -> Vec<(WatcherId, usize)> {
         let counts = (0..).zip(&self.by_watcher).map(|(number, places)| (WatcherId(number), places.len()));

@@ -1,4 +1,4 @@
-//! What operators can do about a login that has failed, for the log.
+//! Advice for operators that is logged with an authentication failure.
 
 use super::SaslError;
 use crate::wire::kerberos::KerberosError;

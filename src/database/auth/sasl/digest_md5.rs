@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! client                                                      server
-//!   any token ────────────────────────────────────────────────► ServerExchange::Initial
+//!   any token ────────────────────────────────────────────────► DigestExchange::Initial
 //!   respond_to_challenge ◄───── realm, nonce ────────────────── Challenged
 //!   ExpectedProof ───────────── username, cnonce, response ───► Over: the user is known
 //!   accept ◄─────────────────── rspauth ───────────────────────
@@ -53,7 +53,7 @@ impl SaslService {
     }
 }
 
-/// A value that nobody can predict: 40 letters.
+/// An unpredictable value of 40 characters.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Nonce(Box<str>);
 
@@ -80,7 +80,7 @@ impl NonceGenerator {
         Nonce(BASE64_STANDARD.encode(&self.hash(number, b"")[..NONCE_BYTES]).into())
     }
 
-    /// Secret random bytes with this number. They have nothing in common with the nonce, which everybody may see.
+    /// Secret random bytes for this number. They are independent of the nonce, which is public.
     #[must_use]
     pub fn seed(&self, number: u64) -> [u8; 32] {
         self.hash(number, b"seed")
@@ -295,7 +295,7 @@ fn hash(parts: &[&[u8]]) -> [u8; 16] {
     parts.iter().fold(Md5::new(), |hash, part| hash.chain_update(part)).finalize().into()
 }
 
-/// The encoding of names and passwords in the digest: ISO 8859-1 if it has all their letters, otherwise UTF-8.
+/// The encoding of names and passwords in the digest: ISO 8859-1 if it can represent all their characters, otherwise UTF-8.
 fn latin_1(text: &str) -> Vec<u8> {
     let letters: Option<Vec<u8>> = text.chars().map(|letter| u8::try_from(letter).ok()).collect();
     letters.unwrap_or_else(|| text.as_bytes().to_vec())

@@ -41,7 +41,7 @@ impl<'a> Directives<'a> {
         Ok(Self(found))
     }
 
-    /// The value of the directive `name`, if there is one. Upper and lower case are the same.
+    /// The value of the directive `name`, if there is one. Names are case-insensitive.
     ///
     /// # Errors
     /// [`SaslError::Twice`].

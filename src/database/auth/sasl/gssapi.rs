@@ -1,5 +1,6 @@
-//! GSSAPI (RFC 4752): a login with a ticket of Kerberos. Once the ticket is accepted, both sides agree on how to protect the
-//! connection. ZooKeeper offers nothing but authentication: TLS does the rest. All bytes are those of Java.
+//! The SASL mechanism GSSAPI (RFC 4752): authentication with a Kerberos ticket. Once the ticket is accepted, both sides
+//! negotiate a security layer. ZooKeeper offers authentication only, and leaves the rest to TLS. The tokens are byte for byte
+//! those of Java.
 //!
 //! ```text
 //! client                                                             server
@@ -10,7 +11,7 @@
 //!       ───────────────────── 1, 0, the user to act as ───────────► Over: the user is known
 //! ```
 //!
-//! Without a proof, the offer is the first answer.
+//! Without a proof, the offer is the first response.
 
 use std::sync::Arc;
 
@@ -28,11 +29,11 @@ const OFFER: [u8; 4] = [AUTHENTICATION_ONLY, 1, 0, 0];
 /// What a client chooses. The user that it wants to act as follows.
 const CHOICE: [u8; 4] = [AUTHENTICATION_ONLY, 0, 0, 0];
 
-/// Checks the tickets of everybody who logs in at one service.
+/// Validates the tickets that are presented to one service.
 #[derive(Debug)]
 pub struct TicketAcceptor {
     acceptor: RwLock<Acceptor>,
-    /// Tokens of the last minutes: each is accepted once.
+    /// Recently accepted tokens, so that none is accepted twice.
     replays: Arc<ReplayCache>,
 }
 
@@ -55,7 +56,7 @@ pub(super) enum GssapiExchange {
     /// The client has sent nothing yet.
     #[default]
     Initial,
-    /// The client has got a proof that this is the service, and has to confirm that with an empty token.
+    /// The server has proven its identity, and the client has to acknowledge that with an empty token.
     Accepted(Box<AcceptedClient>),
     /// The client has to choose how the connection is protected.
     LayerOffered(Box<AcceptedClient>),
@@ -144,12 +145,12 @@ impl TicketLogin {
     /// # Errors
     /// See [`SaslError`].
     pub fn start(ticket: &ServiceTicket, wall_ms: i64, seed: [u8; 32]) -> Result<(Vec<u8>, Self), SaslError> {
-        // The server's offer is signed with a key from the ticket. So it is a proof as well.
+        // The server's offer is signed with a key from the ticket, so it also authenticates the server.
         let (token, initiator) = Initiator::start(ticket, wall_ms, seed, Proof::Client);
         Ok((token, Self { user: ticket.client.to_string(), context: initiator.finish(None)? }))
     }
 
-    /// Answers the server's offer. If the server accepts the answer, the login has succeeded.
+    /// Answers the server's offer. If the server accepts the response, the login has succeeded.
     ///
     /// # Errors
     /// [`SaslError::Kerberos`] if the offer is not signed by a server that could read the ticket.

@@ -1,4 +1,4 @@
-//! A login from the server's side, whatever its mechanism is.
+//! The server side of a SASL login, for any mechanism.
 
 use std::sync::Arc;
 
@@ -7,12 +7,12 @@ use super::{DigestExchange, NonceGenerator, SaslError, SaslService, SaslStep};
 use crate::config::UserPasswords;
 use crate::wire::kerberos::Principal;
 
-/// How others log in at this server.
+/// How clients or other servers authenticate to this server.
 #[derive(Clone, Debug)]
 pub struct SaslLogins {
     /// The mechanism, and what it needs.
     pub mechanism: SaslMechanism,
-    /// Makes the random parts of the answers.
+    /// Makes the random parts of the responses.
     pub nonces: NonceGenerator,
 }
 
@@ -21,11 +21,11 @@ pub struct SaslLogins {
 pub enum SaslMechanism {
     /// Passwords, by user.
     DigestMd5(UserPasswords),
-    /// Tickets of Kerberos.
+    /// Kerberos tickets.
     Gssapi(Arc<TicketAcceptor>),
 }
 
-/// When a token has arrived.
+/// The time of a token's arrival, and the login that it belongs to.
 #[derive(Clone, Copy, Debug)]
 pub struct LoginMoment {
     /// Milliseconds since the Unix epoch.
@@ -34,7 +34,7 @@ pub struct LoginMoment {
     pub number: u64,
 }
 
-/// How far a login has come. Only the part for the server's mechanism is used.
+/// The state of a login. Only the part for the server's mechanism is used.
 #[derive(Debug, Default)]
 pub struct LoginExchange {
     passwords: DigestExchange,

@@ -1,5 +1,5 @@
-//! SASL: logins with passwords (DIGEST-MD5) or with tickets of Kerberos (GSSAPI). Clients log in by it (client-protocol.md 9.2),
-//! and so do servers at each other (election.md 7). A server offers one mechanism: the one that its login file has keys for.
+//! SASL authentication with passwords (DIGEST-MD5) or Kerberos tickets (GSSAPI), for clients (client-protocol.md 9.2) and
+//! between servers (election.md 7). A server offers one mechanism: the one for which its JAAS configuration has credentials.
 
 mod advice;
 mod digest_md5;
@@ -25,7 +25,7 @@ pub enum SaslError {
     /// The token is longer than the limit.
     #[error("a SASL token of {0} bytes is too long")]
     Long(usize),
-    /// The token has not the form `name=value,…`.
+    /// The token is not of the form `name=value,…`.
     #[error("a SASL token cannot be parsed")]
     Syntax,
     /// A required directive is missing.
@@ -52,7 +52,7 @@ pub enum SaslError {
     /// The ticket, or what came after it, is not valid.
     #[error(transparent)]
     Kerberos(#[from] KerberosError),
-    /// The login has ended before, and a connection has only one.
+    /// The login has already ended, and a connection can log in only once.
     #[error("a SASL token has arrived after the end of the login")]
     Over,
 }
@@ -60,22 +60,22 @@ pub enum SaslError {
 /// Users of SASL, and what an identity of the scheme `sasl` allows.
 #[derive(Clone, Debug, Default)]
 pub struct ClientLoginConfig {
-    /// How clients log in. `None`: SASL is not configured, and every token gets a null token as its answer.
+    /// How clients log in. `None`: SASL is not configured, and every token gets a null token as its response.
     pub logins: Option<SaslLogins>,
-    /// What ACLs call a user with a realm.
+    /// How Kerberos principals map to ACL ids.
     pub names: PrincipalNames,
     /// Whether ACLs may contain the scheme `sasl`: an `authProvider.N` setting names its provider.
     pub provider: bool,
     /// `zookeeper.superUser`, `zookeeper.superUser.N`: users that are also the super user.
     pub super_users: Vec<Box<str>>,
-    /// `zookeeper.letAnySaslUserDoX`: an ACL entry with this id is for every SASL user.
+    /// `zookeeper.letAnySaslUserDoX`: an ACL entry with this id is forevery SASL user.
     pub any_user_id: Option<Box<str>>,
     /// `zookeeper.allowSaslFailedClients`: a client whose login has failed stays connected, without an identity.
     pub allow_failed: bool,
 }
 
 impl ClientLoginConfig {
-    /// Returns the answer to a client's token, and the identities that the client has proven with it.
+    /// Returns the response to a client's token, and the identities that the client has proven with it.
     ///
     /// # Errors
     /// See [`SaslError`].
@@ -107,7 +107,7 @@ impl ClientLoginConfig {
         self.provider && (id == SUPER_ID || entry == id || self.any_user_id.as_deref() == Some(entry))
     }
 
-    /// What an ACL with an index gives to the user `id`.
+    /// The permissions that an indexed ACL grants to the user `id`.
     pub(super) fn permissions_of(&self, acl: IndexedAcl<'_>, id: &str) -> Perms {
         let any_user = self.any_user_id.as_deref().map_or(Perms(0), |any| acl.perms_of(super::SASL, any));
         match id {
@@ -133,7 +133,7 @@ mod tests {
     use crate::config::{Credentials, Secret};
     use crate::wire::proto::{Acl, AclBytes, ErrorCode, Perms};
 
-    fn rules(sasl: ClientLoginConfig) -> AuthConfig {
+    fn config(sasl: ClientLoginConfig) -> AuthConfig {
         let names = ["bob", "super", "a/b@c", "a@b@c"];
         let users = names.iter().map(|name| ((*name).to_owned(), Secret("secret".to_owned()))).collect();
         let logins = SaslLogins { mechanism: SaslMechanism::DigestMd5(users), nonces: NonceGenerator::new([5; 32]) };
@@ -145,16 +145,16 @@ mod tests {
     }
 
     /// Logs in with this password. Returns the error, the identities, and whether the client accepts the server's last token.
-    fn login(rules: &AuthConfig, user: &str, password: &str) -> (ErrorCode, Vec<Identity>, bool) {
+    fn login(config: &AuthConfig, user: &str, password: &str) -> (ErrorCode, Vec<Identity>, bool) {
         let credentials = Credentials { user: user.to_owned(), password: Secret(password.to_owned()) };
         let (mut exchange, moment) = (LoginExchange::default(), LoginMoment { wall_ms: 0, number: 7 });
-        let first = rules.answer_sasl(&mut exchange, b"", moment);
+        let first = config.answer_sasl(&mut exchange, b"", moment);
         assert_eq!((first.error, first.identities), (ErrorCode::OK, Vec::new()));
         let cnonce = NonceGenerator::new([6; 32]).nonce(1);
         let (response, expected) =
             respond_to_challenge(SaslService::CLIENTS, &credentials, &first.token.unwrap(), &cnonce)
                 .expect("a challenge");
-        let answer = rules.answer_sasl(&mut exchange, &response, moment);
+        let answer = config.answer_sasl(&mut exchange, &response, moment);
         assert_eq!(answer.failure.is_some(), answer.token.is_none());
         (answer.error, answer.identities, answer.token.is_some_and(|token| expected.accept(&token).is_ok()))
     }
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn the_password_decides_who_a_client_is() {
-        let known = rules(ClientLoginConfig { super_users: vec!["super".into()], ..with_provider() });
+        let known = config(ClientLoginConfig { super_users: vec!["super".into()], ..with_provider() });
         assert_eq!(login(&known, "bob", "secret"), (ErrorCode::OK, vec![Identity::new("sasl", "bob")], true));
         let both = vec![Identity::new("sasl", "super"), Identity::new("super", "")];
         assert_eq!(login(&known, "super", "secret"), (ErrorCode::OK, both, true));
@@ -179,7 +179,7 @@ mod tests {
         let nobody = |error| (error, Vec::new(), false);
         assert_eq!(login(&known, "a@b@c", "secret"), nobody(ErrorCode::AUTH_FAILED), "the name is not a principal");
         assert_eq!(login(&known, "bob", "secret2"), nobody(ErrorCode::AUTH_FAILED));
-        let open = rules(ClientLoginConfig { allow_failed: true, ..with_provider() });
+        let open = config(ClientLoginConfig { allow_failed: true, ..with_provider() });
         assert_eq!(login(&open, "bob", "secret2"), nobody(ErrorCode::OK));
         let required = AuthConfig { enforced_schemes: vec!["digest".into(), "sasl".into()], ..open };
         assert_eq!(login(&required, "bob", "secret2"), nobody(ErrorCode::SESSION_CLOSED_REQUIRE_AUTH));
@@ -193,18 +193,18 @@ mod tests {
     #[test]
     fn acls_need_the_provider_of_the_scheme() {
         let entry = |id: &'static str| Acl { perms: Perms(31), scheme: Some("sasl".into()), id: Some(id.into()) };
-        let allows = |rules: &AuthConfig, id: &'static str, user: &str| {
+        let allows = |config: &AuthConfig, id: &'static str, user: &str| {
             let acl = AclBytes::encode_list(&[entry(id)]);
-            rules.allows(AclBytes::decode(&acl).unwrap().1, Perms(0), Perms::READ, &[Identity::new("sasl", user)])
+            config.allows(AclBytes::decode(&acl).unwrap().1, Perms(0), Perms::READ, &[Identity::new("sasl", user)])
         };
-        let known = rules(ClientLoginConfig { any_user_id: Some("all".into()), ..with_provider() });
+        let known = config(ClientLoginConfig { any_user_id: Some("all".into()), ..with_provider() });
         assert!(allows(&known, "bob", "bob") && allows(&known, "all", "bob") && allows(&known, "bob", "super"));
         assert!(!allows(&known, "bob", "all") && !allows(&known, "super", "bob"));
-        let without = rules(ClientLoginConfig::default());
+        let without = config(ClientLoginConfig::default());
         assert!(!allows(&without, "bob", "bob"));
-        let fixed = |rules: &AuthConfig, entry: Acl<'_>| {
+        let fixed = |config: &AuthConfig, entry: Acl<'_>| {
             let bytes = AclBytes::encode_list(&[entry]);
-            let fixed = rules.fix_up(AclBytes::decode(&bytes).unwrap().1, &[Identity::new("sasl", "bob")]);
+            let fixed = config.fix_up(AclBytes::decode(&bytes).unwrap().1, &[Identity::new("sasl", "bob")]);
             fixed.map(std::borrow::Cow::into_owned)
         };
         let auth = Acl { perms: Perms(31), scheme: Some("auth".into()), id: None };

@@ -1,4 +1,4 @@
-//! What ACLs call a user of a realm (AC-21).
+//! Maps Kerberos principals to the ids that ACLs use (AC-21).
 
 use super::{SaslUser, is_valid};
 use crate::config::NameRules;
@@ -18,7 +18,8 @@ pub struct PrincipalNames {
 }
 
 impl PrincipalNames {
-    /// The id of a user. `None` if ACLs cannot contain its name: it has more than two components, or signs that separate them.
+    /// The ACL id of a principal. `None` if ACLs cannot contain its name: it has more than two components, or contains
+    /// separator characters.
     pub(super) fn acl_id(&self, user: &SaslUser) -> Option<String> {
         match user {
             SaslUser::Name(name) if !is_valid(name) => None,
@@ -44,7 +45,7 @@ impl PrincipalNames {
             return None;
         }
         let user = self.rules.user(components, realm, self.default_realm.as_deref());
-        // A name that no rule is for stays whole.
+        // A name that matches no rule is kept whole.
         let (removes_host, removes_realm) = (user.is_some() && self.remove_host, user.is_some() && self.remove_realm);
         let mut id = user.unwrap_or_else(|| name.clone());
         if let Some(host) = host.filter(|_| !removes_host) {

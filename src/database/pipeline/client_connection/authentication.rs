@@ -1,5 +1,5 @@
-//! Authentication of a client connection: the requests `auth` and `sasl`. They are answered at once, whatever else
-//! waits (client-protocol.md 9.1).
+//! Authentication of a client connection: the requests `auth` and `sasl`. They are answered at once, ahead of any queued
+//! requests (client-protocol.md 9.1).
 
 use super::{ClientConnection, ConnectionState};
 use crate::database::auth::sasl::LoginMoment;
@@ -9,7 +9,7 @@ use crate::wire::ids::Zxid;
 use crate::wire::jute::JuteWrite;
 use crate::wire::proto::{Auth, ErrorCode, OpCode, ReplyHeader, RequestHeader};
 
-/// The most bytes of identities that one connection may have.
+/// The maximum total size of one connection's identities, bytes.
 const IDENTITY_BYTES_MAX: usize = 64 << 10;
 
 impl ConnectionState {

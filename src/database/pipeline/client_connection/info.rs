@@ -1,4 +1,4 @@
-//! What admin commands show of a client connection, and how they reset it.
+//! The details of a client connection that admin commands report and reset.
 
 use std::net::SocketAddr;
 

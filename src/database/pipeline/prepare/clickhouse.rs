@@ -1,6 +1,6 @@
 //! The writes that ClickHouse adds to the protocol. They are logged as creates, deletes and checks in a multi, so that all
 //! servers can read them. Where ClickHouse Keeper changes nothing and still answers OK, a check is logged: applying it has
-//! no effect, and its path is needed for the answer.
+//! no effect, and its path is needed for the response.
 
 use bytes::BytesMut;
 
@@ -13,7 +13,7 @@ use crate::wire::proto::{
 };
 use crate::wire::txn::{CreateKind, Txn};
 
-/// The bytes of a delete in a multi, without its path.
+/// The size of a delete in a multi, without its path, bytes.
 const PART_BYTES: usize = 12;
 /// How many outstanding changes the removeRecursives of one multi may look through. More would delay all other clients.
 const SCANNED_MAX: usize = 1 << 24;
@@ -82,8 +82,8 @@ impl TxnPreparer {
         }
     }
 
-    /// Appends a delete for each znode, children before their parents, and a check that tells where they end. Returns how
-    /// many parts that are. A znode that does not exist is no error.
+    /// Appends a delete for each znode, children before their parents, and a check that marks their end. Returns the number of
+    /// parts. A znode that does not exist is not an error.
     pub(super) fn remove_recursive(
         &mut self,
         context: &TxnContext<'_>,
@@ -98,8 +98,8 @@ impl TxnPreparer {
         let mut parts = 1;
         if let Some(parent) = self.outstanding.find(context.tree, parent_path) {
             self.check_acl(context, &parent, Perms::DELETE)?;
-            // If there are more znodes than the client wants or fit into a record, ClickHouse deletes them in steps.
-            let fitting = self.rules.record_bytes_max / (PART_BYTES + top.len());
+            // If the znodes exceed the client's limit or do not fit into a record, ClickHouse deletes them in steps.
+            let fitting = self.config.record_bytes_max / (PART_BYTES + top.len());
             let znodes_max = fitting.min(remove.znodes_max as usize).max(1);
             let paths = self.outstanding.subtree(context.tree, top, znodes_max).ok_or(ErrorCode::NOT_EMPTY)?;
             parts += paths.len();

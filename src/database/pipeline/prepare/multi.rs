@@ -33,7 +33,7 @@ impl TxnPreparer {
                     if records == at {
                         out.truncate(start);
                     } else {
-                        // The answer has one result for each operation, so the record needs one part for each.
+                        // The response has one result for each operation, so the record needs one part for each.
                         out.truncate(list + 4);
                         (0..at).for_each(|_| put_error(ErrorCode::OK, out));
                     }
@@ -48,8 +48,7 @@ impl TxnPreparer {
         Ok(ops.iter().map(layout).collect())
     }
 
-    /// Prepares one operation. Appends its parts of the record, and returns how many these are: one, except for
-    /// removeRecursive.
+    /// Prepares one operation. Appends its parts of the record, and returns their number: one, except for removeRecursive.
     pub(super) fn part(
         &mut self,
         context: &TxnContext<'_>,

@@ -1,6 +1,6 @@
-//! Parts of a multi whose paths begin with [`RAISE_COUNTER`]. They raise a znode's version, or the sequence number of its next child,
-//! in one step: `zkd import` needs that. They are logged as an ordinary setData or create, whose record has the new number anyway,
-//! so all servers can apply them. They need the same permissions as these.
+//! Raises a znode's version, or the sequence number of its next child, in one step, for `zkd import`. These requests are parts
+//! of a multi whose paths begin with [`RAISE_COUNTER`]. They are logged as an ordinary setData or create, whose record contains
+//! the new number anyway, so all servers can apply them. They need the same permissions as a setData or create.
 
 use bytes::BytesMut;
 
@@ -13,7 +13,7 @@ use crate::wire::txn::CreateKind;
 const SEQUENCE_DIGITS: usize = 10;
 
 impl TxnPreparer {
-    /// Sets the data. The request has the version that the znode gets, instead of the one that it has.
+    /// Sets the data. The request carries the znode's new version instead of its current one.
     pub(super) fn set_data_with_version(
         &mut self,
         context: &TxnContext<'_>,

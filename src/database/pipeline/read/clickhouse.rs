@@ -1,7 +1,7 @@
 //! The reads that ClickHouse adds to the protocol, and the znodes that tell ClickHouse what this server can do.
 //!
-//! These znodes are not in the tree: no snapshot, digest or list of children has them. If a client has created a znode with
-//! one of their paths, that one counts.
+//! These znodes are not in the tree: they appear in no snapshot, digest or list of children. A znode that a client has created
+//! at one of their paths takes precedence.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -17,13 +17,13 @@ use crate::wire::proto::{
     ListSelection, MAX_REQUEST_SIZE_PATH, OpCode, Perms, Stat, feature_flags,
 };
 
-/// The most bytes in a list with data or Stats, or with znodes at all depths. The database is locked while the answer is
+/// The maximum size of a list that includes data or Stats, or is recursive, bytes. The database is locked while the response is
 /// encoded.
 pub(super) const LIST_BYTES_MAX: usize = 32 << 20;
 /// Bytes of an encoded Stat.
 const STAT_BYTES: usize = 68;
 
-/// Children, or everything below a znode, with what the client wants to know of them.
+/// The children or all descendants of a znode, with the details that the client has requested.
 pub(super) struct Children<'a> {
     op: OpCode,
     parent: ZnodeRef<'a>,
@@ -68,7 +68,7 @@ impl Children<'_> {
 }
 
 impl<'a> ReadContext<'a> {
-    /// The data of a znode that tells ClickHouse what this server can do. The client that reads it gets answers in
+    /// The data of a znode that tells ClickHouse what this server can do. The client that reads it gets responses in
     /// ClickHouse's form from now on, where that differs from Apache's.
     #[inline]
     pub(super) fn system_znode(&self, state: &mut ConnectionState, path: &str) -> Option<Vec<u8>> {
@@ -117,13 +117,13 @@ impl<'a> ReadContext<'a> {
         } else {
             let _stopped = parent.child_znodes().try_for_each(|(name, znode)| find(name.into(), znode));
         }
-        // The names of children are no secret, but their kind, Stat and data are.
+        // The names of children are not secret, but their kind, Stat and data are.
         let tells_more = list.filter != ChildFilter::All || list.with_stat || list.with_data;
         if tells_more && !children.iter().all(|(_, znode)| self.is_allowed(*znode, Perms::READ)) {
             return Err(ErrorCode::NO_AUTH);
         }
         if shuffle {
-            // Each request of a client gets another order.
+            // Each request of a client gets a different order.
             let seed = state.session().0.cast_unsigned().rotate_left(32) ^ state.statistics.received;
             fastrand::Rng::with_seed(seed).shuffle(&mut children);
             children.truncate(znodes_max);
@@ -150,7 +150,7 @@ impl<'a> ReadContext<'a> {
         Ok(ReadResponse::Paths(paths))
     }
 
-    /// Visits the znodes below the one at `path`, those near it first, without the subtrees that the client may not read.
+    /// Visits the descendants of the znode at `path` breadth first, skipping the subtrees that the client may not read.
     fn visit_below(
         &self,
         path: &str,
