@@ -1,5 +1,5 @@
-//! What happens between accepting a client's connection and serving it: the limits on connections, socket options, and the TLS
-//! handshake. If the client shows a certificate, its subject becomes an identity of the connection.
+//! Admits a client connection before it is served: connection limits, socket options and the TLS handshake. If the client
+//! presents a certificate, its subject becomes an identity of the connection.
 
 use std::io;
 use std::net::SocketAddr;
@@ -41,7 +41,7 @@ impl AcceptedSocket {
     }
 }
 
-/// Serves the connections of one thread. Open connections go on after the port has been closed.
+/// Serves the connections of one thread. Established connections stay open after the port is closed.
 pub(super) async fn serve_accepted(
     context: Arc<ClientContext>,
     words: WordThread,
@@ -84,7 +84,7 @@ fn begin(context: &Arc<ClientContext>, group: &Arc<ConnectionGroup>, accepted: I
 /// Serves a plaintext connection, or one that may begin with a TLS handshake.
 type Served = Either<ConnectionIo, Pin<Box<dyn Future<Output = ()> + Send>>>;
 
-/// Makes the TLS handshake, if the client begins one, and serves the connection. The subject of the client's certificate
+/// Performs the TLS handshake, if the client begins one, and serves the connection. The subject of the client's certificate
 /// becomes an identity (SC-06).
 async fn serve_with_tls(
     context: Arc<ClientContext>,

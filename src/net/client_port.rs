@@ -1,4 +1,4 @@
-//! The ports for clients: accepts connections and distributes them over the threads that serve them.
+//! The client ports: accepts connections and distributes them across the threads that serve them.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use crate::sockets::listen::{self, listen_on};
 const HANDOVER_MAX: usize = 1024;
 /// How long to wait after `accept` has failed, for instance because the process has no file descriptor left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
-/// How long to wait before zkd tries again to listen at a new address.
+/// Delay between attempts to listen on a new address.
 const BIND_RETRY: Duration = Duration::from_secs(1);
 
 /// Why the client port could not be opened.
@@ -36,7 +36,7 @@ pub struct ListenError {
     pub source: io::Error,
 }
 
-/// Addresses and TLS of the ports for clients.
+/// Addresses and TLS of the client ports.
 #[derive(Clone, Debug, Default)]
 pub struct ClientPortConfig {
     /// `clientPort`, as `host:port`. `None`: the port is closed until [`ClientPort::change_address`] is called.
@@ -45,11 +45,11 @@ pub struct ClientPortConfig {
     pub secure: Option<String>,
     /// Keys and certificates. Needed for the secure port and for port unification.
     pub tls: Option<Arc<Tls>>,
-    /// `client.portUnification`: the client port takes both plaintext and TLS.
+    /// `client.portUnification`: the client port accepts both plaintext and TLS.
     pub port_unification: bool,
 }
 
-/// Controls the ports for clients. When the last clone is dropped, the ports are closed and open connections go on.
+/// Controls the client ports. When the last clone is dropped, the ports are closed and established connections stay open.
 #[derive(Clone, Debug)]
 pub struct ClientPort {
     /// Where to listen, `host:port`; `None`: nowhere.
@@ -59,24 +59,25 @@ pub struct ClientPort {
 }
 
 impl ClientPort {
-    /// Closes the client port. Open connections go on.
+    /// Closes the client port. Established connections stay open.
     pub fn stop_accepting(&self) {
         self.address.send_replace(None);
     }
 
-    /// Closes the client port and the secure port. Open connections go on.
+    /// Closes the client port and the secure port. Established connections stay open.
     pub fn stop_all(&self) {
         self.stop_accepting();
         self.secure.send_replace(None);
     }
 
-    /// Closes the client port at its old address and opens it at `address`, `host:port`. Open connections go on (EN-33).
+    /// Closes the client port at its old address and opens it at `address`, `host:port`. Established connections stay open
+    /// (EN-33).
     pub fn change_address(&self, address: String) {
         self.address.send_replace(Some(address));
     }
 }
 
-/// Checks that no other process listens at `address`. The port is not opened yet: clients should not connect before the server
+/// Checks that no other process listens on `address`. The port is not opened yet: clients should not connect before the server
 /// can serve them.
 ///
 /// # Errors
@@ -86,8 +87,7 @@ pub fn check_port_free(address: &str, thread: &Handle) -> Result<(), ListenError
     checked.map_err(|source| ListenError { address: address.to_owned(), source })
 }
 
-/// Opens the ports for clients. Returns the addresses of the client port and of the secure port; `None` for a port that is not
-/// open.
+/// Opens the client ports. Returns the addresses of the client port and of the secure port; `None` for a port that is not open.
 ///
 /// `backlog` is `clientPortListenBacklog`, -1 for the system's default. The thread `accepting` accepts connections and
 /// distributes them over `threads`.
@@ -129,7 +129,7 @@ pub fn listen(
     Ok((ClientPort { address: Arc::new(address), secure: Arc::new(secure) }, [bound, bound_secure]))
 }
 
-/// Lets `thread` serve the connections that are sent to the returned queue.
+/// Makes `thread` serve the connections that are sent to the returned queue.
 fn serve_on(thread: &Handle, context: &Arc<ClientContext>, words: &WordThread) -> mpsc::Sender<IncomingConnection> {
     let (sender, receiver) = mpsc::channel(HANDOVER_MAX);
     thread.spawn(serve_accepted(Arc::clone(context), words.clone(), receiver));
@@ -180,14 +180,14 @@ impl Port {
                     if changed.is_err() {
                         return;
                     }
-                    listener = self.listen_anew(&mut wanted).await;
+                    listener = self.listen_with_retry(&mut wanted).await;
                 }
             }
         }
     }
 
-    /// Listens at the wanted address, and tries again until that succeeds. `None` if no address is wanted.
-    async fn listen_anew(&self, wanted: &mut watch::Receiver<Option<String>>) -> Option<TcpListener> {
+    /// Listens on the requested address, retrying until that succeeds. `None` if the port is to stay closed.
+    async fn listen_with_retry(&self, wanted: &mut watch::Receiver<Option<String>>) -> Option<TcpListener> {
         loop {
             let address = wanted.borrow_and_update().clone()?;
             match listen_on(&address, self.backlog).await {

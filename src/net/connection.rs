@@ -1,7 +1,7 @@
-//! The socket of one client connection: a future that reads requests, lets `pipeline` answer them, and writes the replies.
-//! [`ClientConnection`] has the state that other threads need, too.
+//! The socket I/O of one client connection: a future that reads requests, passes them to `database::pipeline`, and writes the
+//! responses. [`ClientConnection`] holds the state that is shared with other threads.
 //!
-//! This file does the I/O. What happens to a frame once it has arrived is in [`requests`].
+//! Complete frames are handled in [`requests`].
 
 mod requests;
 
@@ -32,12 +32,12 @@ use crate::security::tls::Stream;
 const SHARED_BUFFER_BYTES: usize = 64 * 1024;
 /// An output buffer of up to this size is reused by its connection. A larger one is freed once it is sent.
 const REUSED_BYTES_MAX: usize = 1024;
-/// Smaller output buffers are freed as well, since they are cheap to allocate. So an idle client, which only gets a pong
-/// now and then, holds no buffer.
+/// Smaller output buffers are freed as well, since they are cheap to allocate. An idle client, which only receives ping
+/// responses, therefore holds no buffer.
 const REUSED_BYTES_MIN: usize = 256;
-/// The least room to reserve for a frame that has arrived in part.
+/// The minimum capacity to reserve for a partially received frame.
 const FRAME_ROOM_BYTES_MIN: usize = 4096;
-/// Steps (write, read, answer) of one connection before the other connections of its thread are served.
+/// Steps (write, read, process) of one connection before it yields to the other connections of its thread.
 const STEPS_MAX: usize = 4;
 /// Socket writes in one step. Without a limit, watch events that arrive as fast as they are sent would never let a step end.
 const WRITES_MAX: usize = 16;
@@ -45,7 +45,7 @@ const WRITES_MAX: usize = 16;
 const LAST_OUTPUT_MAX: Duration = Duration::from_secs(10);
 
 thread_local! {
-    /// Every read goes here first. Only a frame that has arrived in part, or has to wait, needs a buffer of its own.
+    /// Every read goes here first. Only a frame that is incomplete, or has to wait, needs its own buffer.
     static SHARED_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; SHARED_BUFFER_BYTES]);
 }
 
@@ -59,11 +59,11 @@ pub(super) struct ConnectionIo {
     output: Vec<u8>,
     /// How many bytes of `output` have been sent.
     sent: usize,
-    /// Whether the server-wide total of unread answers may include bytes of this connection.
+    /// Whether the server-wide total of unread responses may include bytes of this connection.
     is_in_unread_total: bool,
     /// Whether the first four bytes have arrived and were not a four-letter word.
     is_protocol_client: bool,
-    /// Set while the frames in `input` wait because too many requests are in process.
+    /// Set while the frames in `input` wait because too many requests are in flight.
     stall: Option<Box<Stall>>,
     /// Runs while the connection is to be closed and the client does not read the remaining output.
     last_output_timer: Option<Pin<Box<Sleep>>>,
@@ -103,7 +103,7 @@ impl ConnectionIo {
         let is_all_sent = self.flush(cx)?.is_ready();
         self.report_unread(is_all_sent);
         if is_all_sent && self.is_finished() {
-            let is_over = self.stream.poll_goodbye(cx)?.is_ready() || self.last_output_timed_out(cx);
+            let is_over = self.stream.poll_close_notify(cx)?.is_ready() || self.last_output_timed_out(cx);
             return if is_over { Poll::Ready(Ok(StepResult::Closed)) } else { Poll::Pending };
         }
         if !is_all_sent && self.must_close(cx) {
@@ -142,7 +142,7 @@ impl ConnectionIo {
         Poll::Pending
     }
 
-    /// Updates this connection's part of the server-wide total of unread answers (`unreadAnswersMaxBytes`).
+    /// Updates this connection's part of the server-wide total of unread responses (`unreadAnswersMaxBytes`).
     fn report_unread(&mut self, is_all_sent: bool) {
         let unread = &self.context.statistics.unread;
         if is_all_sent {
@@ -174,7 +174,7 @@ impl ConnectionIo {
         }
         state.set_waker(cx.waker());
         self.output = if state.has_out() { state.take_out() } else { Vec::new() };
-        // The owner may have added this buffer to the total already.
+        // The event loop may have added this buffer to the total already.
         self.is_in_unread_total |= self.output.len() >= UNREAD_COUNTED_BYTES_MIN;
         !self.output.is_empty()
     }
@@ -201,14 +201,14 @@ impl ConnectionIo {
         timer.as_mut().poll(cx).is_ready()
     }
 
-    /// Whether the client is not read for now: this client, or all clients together, have too much in process.
+    /// Whether reading is paused (backpressure): this client, or all clients together, have too much in flight.
     fn must_not_read(&self) -> bool {
         if self.output.len() - self.sent > UNSENT_BYTES_MAX {
             return true;
         }
         let state = self.connection.lock();
         let waiting = state.waiting();
-        // If the connection was closed a moment ago, nothing more is read. Its last answer is sent in the next step.
+        // If the connection was closed a moment ago, nothing more is read. Its last response is sent in the next step.
         matches!(state.phase(), ConnectionPhase::Connecting | ConnectionPhase::Closing)
             || waiting >= WAITING_MAX
             || state.waiting_bytes() >= WAITING_BYTES_MAX

@@ -1,7 +1,7 @@
-//! All client connections of one thread, polled by one task.
+//! Polls all client connections of one thread from a single task.
 //!
-//! Grouping them saves thread switches and system calls: the writes that several connections receive in one round leave for
-//! the owner in one message, and the owner wakes one task to send replies on many connections.
+//! Grouping them saves context switches and system calls: the writes that several connections receive in one round go to the
+//! event loop in one message, and the event loop wakes one task to send responses on many connections.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -24,9 +24,9 @@ use crate::database::pipeline::WriteRequest;
 
 /// The client connections of one thread. A *round* is one poll of the task that runs them.
 pub(super) struct ConnectionGroup {
-    owner: Arc<dyn ClientEventSink>,
+    event_loop: Arc<dyn ClientEventSink>,
     words: WordThread,
-    /// Writes received in this round, to be sent to the owner together.
+    /// Writes received in this round, to be sent to the event loop together.
     writes: Mutex<Vec<WriteRequest>>,
     /// How many more connections may be served in this round.
     polls_left: AtomicUsize,
@@ -41,22 +41,22 @@ pub(super) struct ConnectionGroup {
 /// Connections that are served or accepted in one round, before other tasks of the thread run.
 const POLLS_MAX: usize = 256;
 
-/// How long one round may serve connections: a client can send many expensive reads, which need no owner.
+/// How long one round may serve connections: a client can send many expensive reads, which bypass the event loop.
 const ROUND_MAX: Duration = Duration::from_millis(10);
 
 /// Handshake steps in one round. Each step takes milliseconds of computation, during which no other connection is served.
 const HANDSHAKE_STEPS_MAX: usize = 1;
 
 impl ConnectionGroup {
-    pub(super) fn new(owner: Arc<dyn ClientEventSink>, words: WordThread) -> Arc<Self> {
+    pub(super) fn new(event_loop: Arc<dyn ClientEventSink>, words: WordThread) -> Arc<Self> {
         let round_end = Mutex::new(Instant::now());
         let (writes, polls_left, handshake_steps_left, waiting_handshakes) = Default::default();
-        Arc::new(Self { owner, words, writes, polls_left, round_end, handshake_steps_left, waiting_handshakes })
+        Arc::new(Self { event_loop, words, writes, polls_left, round_end, handshake_steps_left, waiting_handshakes })
     }
 
     /// Runs the connection that `begin` makes of each accepted socket. `begin` returns `None` to drop a socket.
     ///
-    /// Never returns: open connections go on after the channel of accepted sockets has closed.
+    /// Never returns: established connections stay open after the channel of accepted sockets has closed.
     pub(super) async fn run<A, C: Future<Output = ()>>(
         &self,
         mut accepted: mpsc::Receiver<A>,
@@ -117,21 +117,21 @@ impl ConnectionGroup {
         waiting.drain(..woken).for_each(Waker::wake);
     }
 
-    /// The thread that computes slow answers to four-letter words.
+    /// The thread that computes slow responses to four-letter words.
     pub(super) fn words(&self) -> &WordThread {
         &self.words
     }
 
-    /// Queues writes for the owner. They leave at the end of this round.
+    /// Queues writes for the event loop. They are sent at the end of this round.
     pub(super) fn queue_writes(&self, requests: Vec<WriteRequest>) {
         self.writes.lock().extend(requests);
     }
 
-    /// Sends the queued writes to the owner now. Called before another message of a connection that must not overtake them.
+    /// Sends the queued writes to the event loop now. Called before another message of a connection that must not overtake them.
     pub(super) fn flush_writes(&self) {
         let writes = std::mem::take(&mut *self.writes.lock());
         if !writes.is_empty() {
-            self.owner.write(writes);
+            self.event_loop.write(writes);
         }
     }
 }
@@ -177,8 +177,8 @@ mod tests {
 
     /// A group of `count` connections. Whenever `again` is notified, each sends two writes and adds a line to `trace`.
     async fn running_group(count: usize, again: &Arc<Notify>, trace: &Trace) -> (Arc<ConnectionGroup>, Arc<Batches>) {
-        let owner = Arc::new(Batches::default());
-        let group = ConnectionGroup::new(owner.clone(), WordThread::start().expect("a thread"));
+        let event_loop = Arc::new(Batches::default());
+        let group = ConnectionGroup::new(event_loop.clone(), WordThread::start().expect("a thread"));
         let (accept, accepted) = mpsc::channel(count);
         let begin = {
             let (group, again, trace) = (group.clone(), again.clone(), trace.clone());
@@ -211,21 +211,21 @@ mod tests {
         for _ in 0..2 + count / POLLS_MAX {
             tokio::task::yield_now().await;
         }
-        (group, owner)
+        (group, event_loop)
     }
 
     #[tokio::test]
-    async fn writes_of_one_round_reach_the_owner_in_one_message() {
+    async fn writes_of_one_round_reach_the_event_loop_in_one_message() {
         let again = Arc::new(Notify::new());
-        let (group, owner) = running_group(3, &again, &Trace::default()).await;
+        let (group, event_loop) = running_group(3, &again, &Trace::default()).await;
         again.notify_waiters();
-        assert!(owner.0.lock().is_empty());
+        assert!(event_loop.0.lock().is_empty());
         tokio::task::yield_now().await;
-        assert_eq!(*owner.0.lock(), [6]);
+        assert_eq!(*event_loop.0.lock(), [6]);
         group.queue_writes(vec![write()]);
         group.flush_writes();
         group.flush_writes();
-        assert_eq!(*owner.0.lock(), [6, 1], "sent at once, and only once");
+        assert_eq!(*event_loop.0.lock(), [6, 1], "sent at once, and only once");
     }
 
     #[tokio::test]
@@ -282,7 +282,7 @@ mod tests {
                         }
                     })
                     .await;
-                    // Stands for an expensive read.
+                    // Simulates an expensive read.
                     let end = Instant::now() + EACH;
                     while Instant::now() < end {}
                     trace.lock().push("connection");
@@ -305,7 +305,7 @@ mod tests {
     #[tokio::test]
     async fn many_ready_connections_do_not_starve_other_tasks_of_the_thread() {
         let (again, trace) = (Arc::new(Notify::new()), Trace::default());
-        let (_group, owner) = running_group(10 * POLLS_MAX, &again, &trace).await;
+        let (_group, event_loop) = running_group(10 * POLLS_MAX, &again, &trace).await;
         again.notify_waiters();
         let other = trace.clone();
         tokio::spawn(async move { other.lock().push("other") }).await.expect("no panic");
@@ -314,6 +314,6 @@ mod tests {
         while trace.lock().len() < 10 * POLLS_MAX + 1 {
             tokio::task::yield_now().await;
         }
-        assert_eq!(owner.0.lock().iter().sum::<usize>(), 20 * POLLS_MAX);
+        assert_eq!(event_loop.0.lock().iter().sum::<usize>(), 20 * POLLS_MAX);
     }
 }

@@ -21,11 +21,11 @@ pub struct ConnectionLimits {
     pub per_address_max: usize,
     /// `maxCnxns`: connections in all; 0 is no limit.
     pub total_max: usize,
-    /// `globalOutstandingLimit`: with more requests in process, the server reads only connections that have none in process.
+    /// `globalOutstandingLimit`: with more requests in flight, the server reads only from connections that have none in flight.
     pub outstanding_max: i64,
-    /// Rules for a request that arrives: large requests, early checks.
+    /// Checks on incoming requests: the limit on large requests, and early validation.
     pub receive: ReceiveConfig,
-    /// `unreadAnswersMaxBytes`: bytes of answers that all clients together may leave unread.
+    /// `unreadAnswersMaxBytes`: bytes of responses that all clients together may leave unread.
     pub unread_bytes_max: usize,
     /// `zookeeper.nio.sessionlessCnxnTimeout`, ms: a connection that has not asked for a session by then is closed.
     pub sessionless_ms: u64,
@@ -39,7 +39,7 @@ pub struct ConnectionLimits {
 pub(super) const WAITING_MAX: usize = 1000;
 /// The same limit in bytes of waiting requests.
 pub(super) const WAITING_BYTES_MAX: usize = 16 << 20;
-/// If a connection has this many bytes of unsent answers, it is not read.
+/// If a connection has this many bytes of unsent responses, it is not read.
 pub(super) const UNSENT_BYTES_MAX: usize = 1 << 20;
 
 /// All client connections of a server.

@@ -1,8 +1,8 @@
-//! Keeps the last file descriptors for the server's own files. Without a free descriptor, the log cannot start its next file
-//! and no snapshot can be written.
+//! Reserves file descriptors for the server's own files. Without a free descriptor, the server can neither roll the transaction
+//! log nor write a snapshot.
 //!
-//! The system gives a new socket the lowest free number. So the number of a new socket shows how many descriptors are in use,
-//! and nothing has to be counted.
+//! The kernel gives a new socket the lowest free descriptor, so that number shows how many are in use and nothing has to be
+//! counted.
 
 use std::io;
 use std::os::fd::AsRawFd;
@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
-/// Descriptors kept for files and other servers. As many again are kept for the HTTP ports. If the process may open few
-/// descriptors, each share is an eighth of them.
+/// Descriptors reserved for files and other servers. The same number again is reserved for the HTTP ports. If the process's limit
+/// is low, each share is an eighth of it.
 const RESERVED_MAX: u64 = 64;
-/// Refused connections are logged once in this time.
+/// Minimum interval between log messages about refused connections.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Which port has accepted a connection.
@@ -52,7 +52,7 @@ impl DescriptorReserve {
         is_admitted
     }
 
-    /// Logs an error of `accept` if it comes from missing descriptors; returns whether it does.
+    /// Logs an `accept` error if it is caused by a lack of descriptors; returns whether it is.
     pub(crate) fn log_if_shortage(&mut self, error: &io::Error) -> bool {
         let is_exhausted = matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE));
         if is_exhausted {

@@ -1,4 +1,4 @@
-//! The election port: one connection to each other server, made by the server with the larger id (election.md 2).
+//! The leader election port: one connection to each other server, initiated by the server with the larger id (election.md 2).
 //!
 //! For each server only the newest unsent message is kept, because a newer vote replaces the older one.
 
@@ -31,9 +31,9 @@ use crate::sockets::listen::{keep_listening, listen_for_servers};
 use crate::sockets::resolve::cache_addresses;
 use crate::wire::ids::Sid;
 
-/// How long to wait before zkd tries again to listen at an address, while the configured number of attempts lasts.
+/// Delay between attempts to bind an address, up to the configured number of attempts.
 const BIND_RETRY: Duration = Duration::from_secs(1);
-/// The same after that number of attempts.
+/// Delay between attempts to bind after the configured number is exhausted.
 const BIND_RETRY_LATER: Duration = Duration::from_secs(10);
 
 /// Configuration of the election port.
@@ -41,7 +41,7 @@ const BIND_RETRY_LATER: Duration = Duration::from_secs(10);
 pub struct ElectionPortConfig {
     /// `zookeeper.cnxTimeout`: how long connecting to another server may take.
     pub connect: Duration,
-    /// `quorumCnxnTimeoutMs`: how long another server may take to send the first message, which says who it is.
+    /// `quorumCnxnTimeoutMs`: how long another server may take to send the initial message (hello), which identifies it.
     pub hello: Duration,
     /// `zookeeper.electionPortBindRetry`; `None`: no limit.
     pub bind_tries: Option<u32>,
@@ -69,7 +69,7 @@ struct ElectionShared {
     servers: Mutex<BTreeMap<Sid, RemoteServer>>,
 }
 
-/// The connection to another server, and what waits for it.
+/// The connection to another server, and its pending message.
 #[derive(Default)]
 struct RemoteServer {
     /// The next message to send, on the current connection or on the one that is being made.
@@ -90,7 +90,7 @@ struct ElectionConnection {
 }
 
 impl ElectionPort {
-    /// Starts to listen at all election addresses of this server; returns as soon as one of them is open.
+    /// Starts to listen on all election addresses of this server; returns as soon as one of them is open.
     ///
     /// # Errors
     /// When none of the addresses can be opened within `bind_tries` attempts each.
@@ -118,7 +118,7 @@ impl ElectionPort {
         Err(failure)
     }
 
-    /// Takes a new membership: listens at this server's new addresses, connects to new members and disconnects removed ones.
+    /// Applies a new membership: listens on this server's new addresses, connects to new members and disconnects removed ones.
     pub fn set_members(&self, membership: Membership) {
         let shared = &self.shared;
         let MemberChanges { joined, left } = shared.addresses.set_members(membership);
@@ -167,7 +167,7 @@ impl RemoteServer {
 /// Reports whether an address could be opened. [`ElectionPort::open`] stops listening to the reports after the first success.
 type BindReport = mpsc::UnboundedSender<io::Result<()>>;
 
-/// Listens at one address. Attempts never end: if the server runs with another of its addresses, this one may become available
+/// Listens on one address. Attempts never end: if the server runs with another of its addresses, this one may become available
 /// later.
 async fn bind(address: &str, tries: Option<u32>, report: &BindReport) -> TcpListener {
     for tried in 1.. {
@@ -218,8 +218,8 @@ async fn accept(shared: Arc<ElectionShared>, address: String, report: BindReport
 }
 
 impl ElectionShared {
-    /// Another server has connected. If its id is larger than this server's, the connection is kept. Otherwise this server
-    /// closes it and connects itself.
+    /// Handles an incoming connection. It is kept if the other server's id is larger than this server's. Otherwise this server
+    /// closes it and connects back.
     async fn receive(self: &Arc<Self>, socket: TcpStream) -> io::Result<()> {
         socket.set_nodelay(true)?;
         self.set_up(&socket)?;
@@ -261,7 +261,7 @@ impl ElectionShared {
             }
             match connected {
                 Ok(stream) if sid < shared.addresses.me() => shared.keep(sid, stream, Vec::new()),
-                // The other server has the larger id. It has read this server's hello and will connect itself.
+                // The other server has the larger id. It has read this server's hello and will connect back.
                 Ok(stream) => stream.close_gracefully().await,
                 Err(error) => {
                     tracing::debug!(sid = sid.0, %error, "cannot connect to the election port of a server");
@@ -299,8 +299,8 @@ impl ElectionShared {
         let mut servers = self.servers.lock();
         let server = servers.entry(sid).or_default();
         server.disconnect();
-        // The waiting message may be a vote of an earlier election. The owner is told that the server can be reached, and sends
-        // its current vote.
+        // The waiting message may be a vote of an earlier election. The event loop is told that the server can be reached, and
+        // sends its current vote.
         server.message = None;
         server.connections += 1;
         let number = server.connections;
@@ -358,8 +358,8 @@ impl ElectionShared {
         self.servers.lock().get_mut(&sid).and_then(|server| server.message.take())
     }
 
-    /// A connection has ended. If the network has failed, the last vote may be lost with it. Then this server connects again,
-    /// whereupon the owner repeats its vote.
+    /// Handles the end of a connection. After a network failure the last vote may be lost, so this server reconnects, and the
+    /// event loop then resends its vote.
     fn connection_ended(self: &Arc<Self>, sid: Sid, number: u64, is_network_failure: bool) {
         let mut servers = self.servers.lock();
         let Some(server) = servers.get_mut(&sid) else { return };

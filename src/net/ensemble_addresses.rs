@@ -21,7 +21,7 @@ pub struct EnsembleAddresses {
 #[derive(Debug)]
 struct Known {
     membership: Membership,
-    /// This server's line in the last configuration that contained it. A server that was removed keeps its addresses.
+    /// This server's `server.N` entry in the last configuration that contained it. A removed server keeps its addresses.
     own: Option<ServerSpec>,
 }
 
@@ -50,7 +50,7 @@ impl EnsembleAddresses {
         self
     }
 
-    /// Readdresses the membership.
+    /// Replaces the membership, and returns which servers were added and removed.
     pub(super) fn set_members(&self, membership: Membership) -> MemberChanges {
         let mut known = self.known.write();
         let (before, after) = (sids(&known.membership), sids(&membership));
@@ -102,7 +102,7 @@ impl EnsembleAddresses {
         self.port_number(port).map_or_else(Vec::new, |number| self.listen(number))
     }
 
-    /// Where a server line has the number of this port. `None` if the port is not configured.
+    /// The number of this port in a `server.N` entry. `None` if the port is not configured.
     fn port_number(&self, port: LearnerPort) -> Option<impl Fn(&ServerAddress) -> u16> {
         let master = match port {
             LearnerPort::Quorum => None,

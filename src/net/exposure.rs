@@ -1,5 +1,5 @@
-//! Warns if the ports for other servers are open to the internet and ask for neither a certificate nor a password. Whoever can
-//! connect to them can read the whole database and change it.
+//! Warns if the quorum and election ports are open to the internet without TLS or SASL authentication. Anyone who can connect to
+//! them can read and modify the whole database.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use super::quorum_sasl::QuorumSasl;
 use crate::security::tls::QuorumTls;
 
-/// Warns if other servers need no proof of identity at `listener`, and its address is a public one.
+/// Warns if `listener` has a public address and does not require other servers to authenticate.
 pub(super) fn warn_if_exposed(listener: SocketAddr, quorum_tls: &QuorumTls, sasl: &QuorumSasl) {
     if quorum_tls.needs_certificates() || sasl.is_required() {
         return;

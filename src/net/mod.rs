@@ -1,9 +1,9 @@
-//! Sockets: the ports for clients, the election port and the quorum port. This module decides nothing: it turns bytes into
-//! requests and packets for the modules below it.
+//! The server's network I/O: the client ports, the election port and the quorum port. This module makes no protocol decisions: it
+//! turns bytes into requests and packets for the sans-I/O core.
 //!
-//! Client connections are served by a few threads, each with a tokio runtime of its own. One thread reads, answers and writes a
-//! request. A connection is one future, which holds no buffer while its client is idle. The connections between servers share a
-//! thread with the owner.
+//! Client connections are served by a few threads, each with its own tokio runtime. A request is read and responded to on one
+//! thread. A connection is one future, which holds no buffer while its client is idle. The connections between servers share a
+//! thread with the event loop.
 
 mod accepted;
 mod client_port;
@@ -37,8 +37,8 @@ use crate::database::pipeline::{
 use crate::replication::peer::Input;
 use crate::wire::ids::{ConnectionId, Now};
 
-/// Where client connections send what only the owner can handle. Its methods never wait. [`ConnectionLimits`] bounds how
-/// much is in process, so the queue to the owner needs no limit of its own.
+/// Where client connections send what only the event loop can handle. Its methods never block. [`ConnectionLimits`] bounds how
+/// much is in flight, so the event loop's queue needs no limit of its own.
 pub trait ClientEventSink: Send + Sync {
     /// A client asks for a session.
     fn connect(&self, connection: Arc<ClientConnection>, request: SessionRequest);
@@ -48,16 +48,16 @@ pub trait ClientEventSink: Send + Sync {
     fn connection_closed(&self, connection: ConnectionId);
 }
 
-/// Where connections between servers send their inputs for the owner. Its methods never wait.
+/// Where connections between servers send their inputs for the event loop. Its methods never block.
 pub trait PeerInputSink: Send + Sync {
     /// Sends one input.
     fn send(&self, input: Input);
-    /// Sends one input. The owner drops `permit` once the input is handled and the log thread is not far behind. The connection
-    /// reads its socket only while it gets permits, so it cannot run ahead of the owner.
+    /// Sends one input. The event loop drops `permit` once the input is handled and the log thread is not far behind. The
+    /// connection reads its socket only while it gets permits, so it cannot run ahead of the event loop.
     fn send_with_permit(&self, input: Input, permit: FlowPermit);
 }
 
-/// Allows a connection to have one more input in the owner's queue. Dropping it gives the place back.
+/// Allows a connection to have one more input in the event loop's queue. Dropping it releases the slot.
 pub type FlowPermit = Box<dyn Send>;
 
 /// What the first four bytes of a connection are.
@@ -66,18 +66,18 @@ pub enum WordAnswer {
     NotAWord,
     /// A four-letter word whose argument has not arrived yet.
     Incomplete,
-    /// A four-letter word with its answer. This is also the answer to a word that is not allowed.
+    /// A four-letter word with its response. Also used for a word that is not allowed.
     Text(String),
-    /// A four-letter word whose answer takes time: it may wait for locks and for the owner.
+    /// A four-letter word whose response takes time: it may wait for locks and for the event loop.
     Deferred(DeferredAnswer),
 }
 
-/// Computes the answer to a four-letter word. Runs on a thread that may block.
+/// Computes the response to a four-letter word. Runs on a thread that may block.
 pub type DeferredAnswer = Box<dyn FnOnce() -> String + Send>;
 
 /// Answers four-letter words (client-protocol.md 8).
 pub trait FourLetterWords: Send + Sync {
-    /// The answer to `word`, which has come to `port`. `rest` are the bytes that have arrived after it. Never waits.
+    /// The response to `word`, received on `port`. `rest` holds the bytes that arrived after it. Never blocks.
     fn answer(&self, word: [u8; 4], rest: &[u8], port: ClientPortKind) -> WordAnswer;
 }
 
@@ -91,7 +91,7 @@ pub trait Clock: Send + Sync {
 pub struct ClientContext {
     /// The database, from which reads are answered.
     pub database: SharedDatabase,
-    /// Takes session requests and writes.
+    /// The event loop, which handles session requests and writes.
     pub owner: Arc<dyn ClientEventSink>,
     /// Answers four-letter words.
     pub words: Arc<dyn FourLetterWords>,
@@ -105,6 +105,6 @@ pub struct ClientContext {
     pub limits: ConnectionLimits,
     /// Throttles for sessions and requests.
     pub throttles: Arc<Throttles>,
-    /// False while this server cannot serve sessions. Then a connection that asks for one is closed without an answer.
+    /// False while this server cannot serve sessions. Then a connection that asks for one is closed without a response.
     pub serving: AtomicBool,
 }

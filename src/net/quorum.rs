@@ -1,7 +1,7 @@
 //! Connections for replication: the quorum port, at which a leader accepts learners; the port of an observer master; and the
 //! connection of a learner to its leader or observer master.
 //!
-//! These files decide nothing. They turn bytes into packets for the owner, and send what the owner wants sent, in its order.
+//! These modules make no protocol decisions. They turn bytes into packets for the event loop, and send its output in order.
 
 mod learners;
 mod receiver;
@@ -35,7 +35,7 @@ use crate::sockets::connect::connect;
 use crate::sockets::listen::keep_listening;
 use crate::wire::ids::{LinkId, Sid};
 
-/// If this many bytes wait for one learner, its connection is closed: it reads too slowly to ever catch up.
+/// If this many bytes are queued for one learner, its connection is closed: it reads too slowly to ever catch up.
 const UNSENT_BYTES_MAX: usize = 512 << 20;
 /// How long connecting to a leader or observer master may take. It covers one lost packet.
 const CONNECT_MAX: Duration = Duration::from_millis(1200);
@@ -134,8 +134,8 @@ impl QuorumPort {
 
     /// Opens this port for learners and closes any other; closes the connections of all learners.
     ///
-    /// The connections are reset, not closed in order. If the network is broken in one direction, an orderly end would wait for
-    /// the acknowledgement of earlier data, and the learners would keep following for `syncLimit`.
+    /// The connections are reset, not closed gracefully. If the network is broken in one direction, a graceful close would wait
+    /// for the acknowledgement of earlier data, and the learners would keep following for `syncLimit`.
     pub fn listen(&mut self, port: Option<LearnerPort>) {
         let links = std::mem::take(&mut *self.learners.links.lock());
         for socket in links.values().filter_map(|link| link.socket.as_ref()) {
@@ -147,7 +147,7 @@ impl QuorumPort {
         self.listen_addresses.send_replace(listen_at);
     }
 
-    /// Listens at this server's current addresses after the members have changed. Connected learners stay connected.
+    /// Listens on this server's current addresses after the members have changed. Connected learners stay connected.
     pub fn update_listen_addresses(&self) {
         let Some(port) = self.port else { return };
         let listen_at = self.addresses.listen_learners(port);
@@ -160,7 +160,7 @@ impl QuorumPort {
         });
     }
 
-    /// Sends bytes to a learner. If the learner has too much to read already, closes its connection.
+    /// Sends bytes to a learner. Closes the connection if its queue is already over the limit.
     pub fn send_to_learner(&self, link: LinkId, bytes: Vec<u8>) {
         let mut links = self.learners.links.lock();
         if let Some(learner) = links.get(&link)
@@ -193,7 +193,7 @@ impl QuorumPort {
         }
     }
 
-    /// Logs that two learners have the same myid: `serves` follows, and `waits` is refused.
+    /// Logs that two learners have the same myid: `serves` is following, and `waits` is refused.
     pub fn warn_of_duplicate_myid(&self, sid: Sid, serves: LinkId, waits: LinkId) {
         let links = self.learners.links.lock();
         let address = |link| links.get(&link).and_then(|link| link.learner);
@@ -225,7 +225,7 @@ impl QuorumPort {
         let _timed_out = timeout(time_limit, all_sent).await;
     }
 
-    /// Connects to a leader or observer master. Closes the connection to the one before.
+    /// Connects to a leader or observer master. Closes the previous connection.
     pub fn connect(&mut self, link: LinkId, sid: Sid, port: LearnerPort) {
         self.leader = None;
         let (queue, outgoing) = mpsc::unbounded_channel();

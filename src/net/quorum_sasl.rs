@@ -1,8 +1,8 @@
-//! SASL between servers (EN-40): on both of their ports, the server that has connected logs in first, with a password or with a
-//! ticket of Kerberos.
+//! SASL authentication between servers (EN-40). On the election port and the quorum port, the connecting server authenticates
+//! first, with a password or a Kerberos ticket.
 //!
-//! An ensemble changes from no logins to required logins in three rounds of restarts. First each server checks the logins of others,
-//! then it logs in itself, and then it refuses servers without a login.
+//! Authentication is enabled in three rolling restarts. First each server checks the credentials of others, then it presents its
+//! own, and finally it refuses servers that do not authenticate.
 
 use std::fmt;
 use std::io;
@@ -31,11 +31,11 @@ pub struct QuorumLoginConfig {
     pub accepted: SaslLogins,
     /// `quorum.auth.serverRequireSasl`: refuse servers without a valid login.
     pub required: bool,
-    /// What this server shows when it connects to another one. `None` without `quorum.auth.learnerRequireSasl`.
+    /// The credentials for outgoing connections. `None` without `quorum.auth.learnerRequireSasl`.
     pub own: Option<ShownLogin>,
 }
 
-/// What this server shows when it connects to another one.
+/// The credentials that this server presents when it connects to another one.
 pub enum ShownLogin {
     /// A user name and its password.
     Password(Credentials),
@@ -45,7 +45,7 @@ pub enum ShownLogin {
         login: Box<KerberosLogin>,
         /// Knows the realms of hosts.
         conf: Arc<Krb5Conf>,
-        /// `quorum.auth.kerberos.servicePrincipal`: whom the ticket is for. `_HOST` stands for the host of the other server.
+        /// `quorum.auth.kerberos.servicePrincipal`: the principal of the other server. `_HOST` is replaced by its host.
         service: String,
     },
 }
@@ -65,21 +65,21 @@ pub struct QuorumSasl(Option<Arc<SaslShared>>);
 
 #[derive(Debug)]
 struct SaslShared {
-    rules: QuorumLoginConfig,
-    /// How many logins have begun. The random parts of each come from its number.
+    config: QuorumLoginConfig,
+    /// How many logins have begun. Each derives its random values from its number.
     logins: AtomicU64,
 }
 
 impl QuorumSasl {
     /// With `quorum.auth.enableSasl=true`.
     #[must_use]
-    pub fn new(rules: QuorumLoginConfig) -> Self {
-        Self(Some(Arc::new(SaslShared { rules, logins: AtomicU64::new(0) })))
+    pub fn new(config: QuorumLoginConfig) -> Self {
+        Self(Some(Arc::new(SaslShared { config, logins: AtomicU64::new(0) })))
     }
 
     /// Whether servers without a valid login are refused.
     pub(super) fn is_required(&self) -> bool {
-        self.0.as_ref().is_some_and(|shared| shared.rules.required)
+        self.0.as_ref().is_some_and(|shared| shared.config.required)
     }
 
     /// Checks the login of a server that has connected. If that server begins with something else, and no login is required,
@@ -99,8 +99,8 @@ impl QuorumSasl {
         };
         let from = stream.peer_address().ok().map(tracing::field::display);
         match failure {
-            failure if shared.rules.required => {
-                match &shared.rules.accepted.mechanism {
+            failure if shared.config.required => {
+                match &shared.config.accepted.mechanism {
                     SaslMechanism::DigestMd5(_) => tracing::warn!(
                         from,
                         reason = %failure,
@@ -119,7 +119,7 @@ impl QuorumSasl {
             QuorumLoginError::NoLogin(received) => Ok(received),
             QuorumLoginError::Disconnected(_) => Ok(Vec::new()),
             failure => {
-                match &shared.rules.accepted.mechanism {
+                match &shared.config.accepted.mechanism {
                     SaslMechanism::DigestMd5(_) => tracing::warn!(
                         from,
                         reason = %failure,
@@ -139,7 +139,7 @@ impl QuorumSasl {
         }
     }
 
-    /// Logs in at a server that this one has connected to. `addresses`, `host:port` each, are those of that server.
+    /// Authenticates to a server that this one has connected to. `addresses` are that server's, each as `host:port`.
     ///
     /// # Errors
     /// When the other server does not accept the login within `time_limit`, or does not prove who it is.
@@ -150,7 +150,7 @@ impl QuorumSasl {
         time_limit: Duration,
     ) -> io::Result<()> {
         let Some(shared) = &self.0 else { return Ok(()) };
-        let Some(own) = &shared.rules.own else { return Ok(()) };
+        let Some(own) = &shared.config.own else { return Ok(()) };
         let to = stream.peer_address().ok().map(tracing::field::display);
         with_timeout(time_limit, shared.log_in(own, stream, addresses)).await.map_err(|failure| {
             match (&failure, own) {
@@ -182,7 +182,7 @@ impl QuorumSasl {
 }
 
 impl SaslShared {
-    /// The side that was connected to: sends challenges until the login has succeeded or failed.
+    /// The accepting side: sends challenges until authentication succeeds or fails.
     async fn check_login(&self, stream: &mut Stream, members: &EnsembleAddresses) -> Result<(), QuorumLoginError> {
         let mut first = [0; AUTH_MAGIC.len()];
         if let Err(error) = stream.read_exact(&mut first).await {
@@ -196,7 +196,7 @@ impl SaslShared {
         let (mut exchange, number) = (LoginExchange::default(), self.next_number());
         loop {
             let moment = LoginMoment { wall_ms: now_ms(), number };
-            let step = self.rules.accepted.step(&mut exchange, SaslService::SERVERS, &token, moment);
+            let step = self.config.accepted.step(&mut exchange, SaslService::SERVERS, &token, moment);
             let result = match step {
                 Ok(LoginStep::Challenge(challenge)) => {
                     write_packet(stream, AuthStatus::InProgress, Some(&challenge)).await?;
@@ -216,7 +216,7 @@ impl SaslShared {
         }
     }
 
-    /// The side that has connected.
+    /// The connecting side.
     async fn log_in(
         &self,
         own: &ShownLogin,
@@ -224,11 +224,11 @@ impl SaslShared {
         addresses: &[String],
     ) -> Result<(), QuorumLoginError> {
         match own {
-            ShownLogin::Password(own) => self.show_password(own, stream).await,
+            ShownLogin::Password(own) => self.log_in_with_password(own, stream).await,
             ShownLogin::Ticket { login, conf, service } => {
                 let service = service_at(service, addresses, conf)?;
                 let ticket = login.service_ticket(&service).await.map_err(Box::new)?;
-                let seed = self.rules.accepted.nonces.seed(self.next_number());
+                let seed = self.config.accepted.nonces.seed(self.next_number());
                 let (token, login) = TicketLogin::start(&ticket, now_ms(), seed)?;
                 let offer = exchange(stream, &token).await?;
                 let answer = login.respond(&offer)?;
@@ -241,9 +241,9 @@ impl SaslShared {
         }
     }
 
-    async fn show_password(&self, own: &Credentials, stream: &mut Stream) -> Result<(), QuorumLoginError> {
+    async fn log_in_with_password(&self, own: &Credentials, stream: &mut Stream) -> Result<(), QuorumLoginError> {
         let challenge = exchange(stream, b"").await?;
-        let nonce = self.rules.accepted.nonces.nonce(self.next_number());
+        let nonce = self.config.accepted.nonces.nonce(self.next_number());
         let (response, expected) = respond_to_challenge(SaslService::SERVERS, own, &challenge, &nonce)?;
         write_packet(stream, AuthStatus::InProgress, Some(&response)).await?;
         match read_packet(stream, &[]).await? {
@@ -257,8 +257,8 @@ impl SaslShared {
     }
 }
 
-/// Whether this user is a server of the ensemble. With passwords, each that is known belongs to one. With Kerberos, every user of
-/// the realm gets a ticket, so the name must be `service/host`, with the host of a server.
+/// Checks that this user is a server of the ensemble. With passwords, every known user is one. With Kerberos, any user of the
+/// realm can get a ticket, so the principal must be `service/host`, with the host of a server.
 fn check_user(user: &SaslUser, acts_as: &str, members: &EnsembleAddresses) -> Result<(), QuorumLoginError> {
     match user {
         SaslUser::Name(name) if name == acts_as => Ok(()),
@@ -270,8 +270,8 @@ fn check_user(user: &SaslUser, acts_as: &str, members: &EnsembleAddresses) -> Re
     }
 }
 
-/// The name of the other server, from `quorum.auth.kerberos.servicePrincipal`. As in Java, the realm is that of the host, whatever
-/// realm the setting names.
+/// The other server's principal, from `quorum.auth.kerberos.servicePrincipal`. As in Java, the realm is that of the host,
+/// regardless of the realm in the setting.
 fn service_at(service: &str, addresses: &[String], conf: &Krb5Conf) -> Result<Principal, PrincipalError> {
     let name = service.split('@').next().unwrap_or_default();
     let (service, host) = name.split_once('/').unwrap_or((name, "_HOST"));

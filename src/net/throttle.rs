@@ -1,5 +1,5 @@
-//! Two throttles for clients: how many may open a session in a time (TH-03), and how many requests may be in process at once
-//! (TH-05). `mntr` reports them under Apache's names.
+//! The two client throttles: the rate of new sessions (TH-03), and the number of requests in flight (TH-05). `mntr` reports them
+//! under Apache's names.
 
 mod requests;
 mod sessions;
@@ -28,7 +28,7 @@ pub struct Throttles {
     pub(super) metrics: Arc<Metrics>,
     /// Connections whose requests wait, in the order in which they began to wait.
     stalled: Mutex<BTreeMap<u64, Waker>>,
-    /// Whether `stalled` has entries. Checked after every answer, without the lock.
+    /// Whether `stalled` has entries. Checked after every response, without the lock.
     has_stalled: AtomicBool,
     next_place: AtomicU64,
 }
@@ -53,7 +53,7 @@ impl Throttles {
         }
     }
 
-    /// Whether a client may open or renew this session now. `dice` is a random number from 0 to below 1.
+    /// Whether a client may open or renew this session now. `dice` is a random number in `0.0..1.0`.
     pub fn admit(&self, session: SessionId, now_ms: u64, dice: f64) -> bool {
         let missing = {
             let mut bucket = self.bucket.lock();
@@ -67,7 +67,7 @@ impl Throttles {
         true
     }
 
-    /// The chance that a client is refused although there are tokens.
+    /// The probability that a client is refused although tokens are available.
     #[must_use]
     pub fn drop_chance(&self) -> f64 {
         self.bucket.lock().drop_chance()

@@ -1,5 +1,4 @@
-//! The thread that computes slow answers to four-letter words, one after the other. It may block, for instance while it
-//! asks the owner.
+//! The thread that runs slow four-letter words, one at a time. It may block, for instance while it queries the event loop.
 
 use std::io;
 use std::sync::Arc;
@@ -28,7 +27,7 @@ impl WordThread {
         Ok(Self { work })
     }
 
-    /// Computes an answer on the thread, sends it, and closes the connection. The connection takes no more input.
+    /// Computes a response on the thread, sends it, and closes the connection. The connection takes no more input.
     pub(super) fn answer(&self, connection: &Arc<ClientConnection>, compute: DeferredAnswer) {
         connection.lock().wait_for_word_answer();
         // Cannot fail: the thread lives at least as long as this value.
@@ -36,7 +35,7 @@ impl WordThread {
     }
 }
 
-/// Sends the answer to a four-letter word and closes the connection.
+/// Sends the response to a four-letter word and closes the connection.
 pub(super) fn send_and_close(connection: &ClientConnection, text: &str) {
     let waker = {
         let mut state = connection.lock();

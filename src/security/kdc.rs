@@ -1,5 +1,5 @@
-//! Sends a request to the KDCs of a realm and returns the first answer. Only the addresses in `krb5.conf` are asked, never ones from
-//! DNS records.
+//! Sends a request to the KDCs of a realm and returns the first response. Only the addresses in `krb5.conf` are used, never DNS
+//! SRV records.
 
 use std::fmt::Write;
 use std::io;
@@ -20,13 +20,13 @@ pub(super) enum Protocol {
     Tcp,
 }
 
-/// The rounds in which all KDCs are asked, with the time that each of them has to answer. A firewall may block one protocol.
+/// The rounds in which all KDCs are tried, each with its timeout per KDC. A firewall may block one protocol.
 const ROUNDS: [(Protocol, Duration); 3] = [
     (Protocol::Udp, Duration::from_secs(1)),
     (Protocol::Tcp, Duration::from_secs(3)),
     (Protocol::Udp, Duration::from_secs(3)),
 ];
-/// The rounds for requests that are too long for UDP, or whose answers are.
+/// The rounds for requests that are too long for UDP, or whose responses are.
 const ROUNDS_OVER_TCP: [(Protocol, Duration); 2] =
     [(Protocol::Tcp, Duration::from_secs(3)), (Protocol::Tcp, Duration::from_secs(5))];
 
@@ -76,7 +76,7 @@ async fn ask_over_udp(address: &str, request: &[u8]) -> io::Result<Vec<u8>> {
     Ok(answer)
 }
 
-/// Each message comes after its length in 32 bits.
+/// Each message has a 32-bit length prefix.
 async fn ask_over_tcp(address: &str, request: &[u8], time_limit: Duration) -> io::Result<Vec<u8>> {
     let mut stream = connect(&[address.to_owned()], time_limit).await?;
     let length = u32::try_from(request.len()).map_err(io::Error::other)?;

@@ -1,5 +1,5 @@
-//! Tickets for clients: logs in at the KDC with a keytab or a credential cache, gets tickets for services, and keeps them until
-//! 80 % of their lifetime are over.
+//! The Kerberos client: logs in to the KDC with a keytab or a credential cache, gets service tickets, and caches them for 80% of
+//! their lifetime.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -21,9 +21,9 @@ use crate::wire::kerberos::{
 
 /// The longest accepted `krb5.conf`, bytes.
 const CONF_BYTES_MAX: usize = 1 << 20;
-/// The most realms on the way from the client's to the service's.
+/// The maximum number of realms on the trust path from the client's realm to the service's.
 const REALMS_MAX: usize = 10;
-/// After a failure, the next attempt to replace a ticket that is still valid. Java's clients wait as long.
+/// Delay after a failed attempt to replace a ticket that is still valid. Java's clients wait as long.
 const RETRY_MS: i64 = 60_000;
 
 /// What a client logs in with. The file is read at each login, so it can be replaced.
@@ -33,10 +33,10 @@ pub enum KerberosCredentials {
     Keytab {
         /// The file.
         path: PathBuf,
-        /// Whose keys.
+        /// The principal.
         client: Principal,
     },
-    /// The tickets that `kinit` has got.
+    /// The tickets that `kinit` has obtained.
     Cache(PathBuf),
 }
 
@@ -62,24 +62,24 @@ pub enum TicketError {
         /// What happened at each KDC.
         failures: String,
     },
-    /// The KDC gives no ticket.
+    /// The KDC refuses to issue a ticket.
     #[error("{client} gets no ticket for {service}: {reason}")]
     Refused {
-        /// Who has asked.
+        /// The client principal.
         client: Principal,
-        /// For what.
+        /// The service principal.
         service: Principal,
         /// Why.
         reason: Box<KdcError>,
     },
-    /// The service's realm cannot be reached over the realms that trust each other.
+    /// No cross-realm trust path leads to the service's realm.
     #[error(
         "there is no way from the realm of {client} to the one of {service}: its KDC sent the client through {REALMS_MAX} realms"
     )]
     TooManyRealms {
-        /// Who has asked.
+        /// The client principal.
         client: Principal,
-        /// For what.
+        /// The service principal.
         service: Principal,
     },
     /// The system has no random numbers.
@@ -87,7 +87,7 @@ pub enum TicketError {
     Random(String),
 }
 
-/// A client of Kerberos. Its methods may be called from several tasks; one at a time talks to the KDC.
+/// A Kerberos client. Its methods may be called from several tasks; only one at a time talks to the KDC.
 pub struct KerberosLogin {
     conf: Arc<Krb5Conf>,
     credentials: KerberosCredentials,
@@ -114,13 +114,13 @@ impl Tickets {
 }
 
 impl KerberosLogin {
-    /// Does nothing yet.
+    /// Creates the client without contacting the KDC.
     #[must_use]
     pub fn new(conf: Arc<Krb5Conf>, credentials: KerberosCredentials) -> Self {
         Self { conf, credentials, tickets: Mutex::default() }
     }
 
-    /// Logs in unless it is logged in. Returns whom the tickets belong to.
+    /// Logs in unless already logged in. Returns the client principal.
     ///
     /// # Errors
     /// See [`TicketError`].
@@ -129,7 +129,7 @@ impl KerberosLogin {
         self.login_ticket(&mut tickets).await.map(|ticket| ticket.client)
     }
 
-    /// Starts a login at a service. Returns the token for the service, and what takes its answer.
+    /// Starts to authenticate to a service. Returns the token for the service, and the initiator that checks its response.
     ///
     /// # Errors
     /// There is no ticket for the service.
@@ -145,7 +145,7 @@ impl KerberosLogin {
     pub async fn service_ticket(&self, service: &Principal) -> Result<ServiceTicket, TicketError> {
         let asked_ms = now_ms();
         let mut tickets = self.tickets.lock().await;
-        // Another task has waited for the KDCs in vain, and this one has waited for that task.
+        // Another task has just failed to reach the KDCs while this one was waiting for it.
         if let Some((_, error)) = tickets.failure.as_ref().filter(|(failed_ms, _)| *failed_ms > asked_ms) {
             return Err(error.clone());
         }
@@ -175,7 +175,7 @@ impl KerberosLogin {
         }
     }
 
-    /// Asks the KDC of the client's realm, and then those that it names.
+    /// Queries the KDC of the client's realm, and follows its referrals.
     async fn new_ticket(&self, tickets: &mut Tickets, service: &Principal) -> Result<ServiceTicket, TicketError> {
         let mut granting = self.login_ticket(tickets).await?;
         let mut realm = service.realm().to_owned();
@@ -195,7 +195,7 @@ impl KerberosLogin {
         Err(TicketError::TooManyRealms { client: granting.client, service: service.clone() })
     }
 
-    /// The ticket of the login. Makes a new one if the last one is old.
+    /// The ticket-granting ticket (TGT). Gets a new one if the current one is due for renewal.
     async fn login_ticket(&self, tickets: &mut Tickets) -> Result<ServiceTicket, TicketError> {
         let now_ms = now_ms();
         let known = tickets.login.as_ref().filter(|ticket| !ticket.is_expired(now_ms)).cloned();
@@ -249,7 +249,7 @@ impl KerberosLogin {
         }
     }
 
-    /// Reads the tickets of `kinit`. If the login is old, it is renewed, as `kinit -R` does, but not written back.
+    /// Reads the tickets from `kinit`. A TGT that is due for renewal is renewed, as by `kinit -R`, but not written back.
     async fn log_in_with_cache(&self, path: &Path) -> Result<ServiceTicket, TicketError> {
         let fail = |reason: String| TicketError::File { path: path.to_owned(), reason };
         let file = read(path, CREDENTIAL_CACHE_BYTES_MAX).map_err(|error| fail(error.to_string()))?;
@@ -280,7 +280,7 @@ impl KerberosLogin {
         })
     }
 
-    /// Asks the KDCs of a realm. If `take` finds that the answer is too long for UDP, asks again over TCP.
+    /// Asks the KDCs of a realm. If `take` finds that the response is too long for UDP, asks again over TCP.
     async fn ask<T>(
         &self,
         realm: &str,

@@ -1,4 +1,4 @@
-//! Which files servers and clients of Kerberos use, by their settings and by the variables that MIT's programs have.
+//! Locates `krb5.conf`, keytabs and credential caches, from the settings and from MIT Kerberos's environment variables.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -7,8 +7,7 @@ use super::kerberos::{KerberosCredentials, load_krb5_conf};
 use crate::config::{KerberosClient, KerberosConfig, TicketCache};
 use crate::wire::kerberos::{Krb5Conf, Krb5ConfError, Principal, PrincipalError};
 
-/// Reads the configuration of Kerberos: the file in the settings, or else the one in `KRB5_CONFIG`, or else the system's if there is
-/// one.
+/// Reads `krb5.conf`: the file in the settings, or else the one in `KRB5_CONFIG`, or else the system's if there is one.
 ///
 /// # Errors
 /// When a file cannot be read, or is invalid.
@@ -23,7 +22,8 @@ pub fn krb5_conf(settings: &KerberosConfig) -> Result<Krb5Conf, Krb5ConfError> {
     })
 }
 
-/// The credentials that a login file describes. A keytab comes before a ticket cache: it has the same principal, and does not expire.
+/// The credentials that a JAAS configuration describes. A keytab takes precedence over a ticket cache: it has the same principal,
+/// and does not expire.
 ///
 /// # Errors
 /// When the principal is invalid.
@@ -38,7 +38,7 @@ pub fn kerberos_credentials(client: &KerberosClient, conf: &Krb5Conf) -> Result<
     })
 }
 
-/// Where `kinit` writes its tickets if nobody says otherwise.
+/// Where `kinit` writes its tickets by default.
 fn default_ticket_cache() -> PathBuf {
     let named = env::var("KRB5CCNAME").ok();
     let path = named.map(|name| name.strip_prefix("FILE:").map_or_else(|| name.clone(), str::to_owned));

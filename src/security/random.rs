@@ -5,7 +5,7 @@ use std::io;
 use rustix::io::retry_on_intr;
 use rustix::rand::{GetRandomFlags, getrandom};
 
-/// Bytes that nobody can predict. Soon after the machine has started, this may wait until the system can give them.
+/// Cryptographically secure random bytes. Shortly after boot, this may block until the kernel has enough entropy.
 ///
 /// # Errors
 /// When the system has no random numbers, for example because its kernel is older than Linux 3.17.

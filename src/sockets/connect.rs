@@ -10,16 +10,16 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::resolve::{LOOKUP_MAX, no_address, resolve};
 
-/// Each further address of a server is tried this much later than the one before it.
+/// Delay between connection attempts to successive addresses of a server.
 const HEAD_START: Duration = Duration::from_millis(100);
 /// Once one address has failed, the others have this long to answer: enough for one lost packet.
 const OTHERS_MAX: Duration = Duration::from_secs(2);
 
-/// How often a name is resolved again while its address does not answer. In containers a restarted server has a new address, and
-/// the name service learns of it later.
+/// How often a name is resolved again while its address does not respond. In containers a restarted server has a new address,
+/// which appears in DNS only later.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Tries the addresses, `host:port` each, side by side and returns the first connection. Earlier addresses have a head start.
+/// Tries the addresses, each as `host:port`, concurrently and returns the first connection. Earlier addresses have a head start.
 ///
 /// # Errors
 /// The error of the last address that failed, or a timeout after `time_limit`.
@@ -28,7 +28,7 @@ pub(crate) async fn connect(addresses: &[String], time_limit: Duration) -> io::R
     connect_with(move |address| resolve(address, lookup_max), addresses, time_limit).await
 }
 
-/// Like [`connect`], with `resolve` in place of the name service.
+/// Like [`connect`], with `resolve` in place of DNS.
 async fn connect_with<R, F>(resolve: R, addresses: &[String], time_limit: Duration) -> io::Result<TcpStream>
 where
     R: Fn(String) -> F + Clone + Send + Sync + 'static,
@@ -74,7 +74,7 @@ where
     Ok(stream)
 }
 
-/// Resolves a name again and again; returns its addresses when there is one that is not in `before`.
+/// Resolves a name repeatedly; returns its addresses once one of them is not in `before`.
 async fn new_addresses<F>(resolve: impl Fn(String) -> F, name: &str, before: &[SocketAddr]) -> Vec<SocketAddr>
 where
     F: Future<Output = io::Result<Vec<SocketAddr>>>,
@@ -121,7 +121,7 @@ mod tests {
         (listener, address)
     }
 
-    /// A name service whose names the test sets.
+    /// A DNS server whose names the test sets.
     #[derive(Clone, Default)]
     struct Names(Arc<Mutex<BTreeMap<String, Vec<SocketAddr>>>>);
 
@@ -153,7 +153,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_name_is_resolved_again_while_its_address_does_not_answer() {
-        // The system answers no further connections if nobody accepts the waiting ones.
+        // The kernel ignores further connection attempts once the backlog is full.
         let silent = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
         silent.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("bound");
         silent.listen(0).expect("listens");

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use crate::sockets::resolve::{LOOKUP_MAX, no_address, resolve};
 
-/// Connections of other servers that may wait to be accepted.
+/// The listen backlog of the ports for other servers.
 const BACKLOG: i32 = 1024;
 
 /// Listens on `host:port`: on the first address of the host that can be bound. `backlog` is -1 for the system's default.

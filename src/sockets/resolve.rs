@@ -1,6 +1,5 @@
-//! Resolves host names. A name is resolved again each time it is used, because its host may get another address, and in
-//! containers it does. If the name service fails or is slow, zkd uses the addresses that it found last, as Apache does: an
-//! ensemble should survive the loss of its name service.
+//! Resolves host names. A name is resolved again each time it is used, because its address can change, as it does in containers.
+//! If DNS fails or is slow, zkd uses the last known addresses, as Apache does: an ensemble should survive a DNS outage.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,9 +10,9 @@ use parking_lot::Mutex;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
-/// How long to wait for the name service if the name was resolved before.
+/// How long to wait for DNS if the name was resolved before.
 pub(crate) const LOOKUP_MAX: Duration = Duration::from_secs(1);
-/// Names whose addresses are kept. No ensemble has as many.
+/// The maximum number of cached names. No ensemble has this many.
 const CACHED_NAMES_MAX: usize = 1024;
 
 /// What is known of each name.
@@ -35,14 +34,14 @@ pub(crate) async fn resolve(address: String, time_limit: Duration) -> io::Result
     Ok(hosts.into_iter().map(|host| SocketAddr::new(host, port)).collect())
 }
 
-/// Caches the addresses of a server that is connected, so that it can be reached later without a name service.
+/// Caches the addresses of a server that is connected, so that it can be reached later without a DNS server.
 pub(crate) async fn cache_addresses(addresses: Vec<String>) {
     for address in addresses {
         let _ignored = resolve(address, LOOKUP_MAX).await;
     }
 }
 
-/// Asks the name service. IPv4 addresses come first, as in Java.
+/// Asks DNS. IPv4 addresses come first, as in Java.
 async fn look_up(host: String) -> io::Result<Vec<IpAddr>> {
     let mut found: Vec<_> = lookup_host((host.trim_matches(['[', ']']), 0)).await?.map(|found| found.ip()).collect();
     found.sort_by_key(IpAddr::is_ipv6);
@@ -68,7 +67,7 @@ impl NameCache {
     ) -> io::Result<Vec<IpAddr>> {
         let cached = self.0.lock().get(host).map(|cached| cached.addresses.clone());
         let name = host.to_owned();
-        // The lookup goes on in its own task: an answer that comes too late for this call is cached for the next one.
+        // The lookup goes on in its own task: a response that comes too late for this call is cached for the next one.
         let lookup = tokio::spawn(async move { look_up.await.inspect(|found| self.insert(name, found)) });
         let Some(cached) = cached else { return lookup.await.map_err(io::Error::other)? };
         let found = timeout(time_limit, lookup).await.map_err(io::Error::from);

@@ -1,4 +1,4 @@
-//! Numbers of the protocol. Each kind has its own type, so that a session id cannot be used as a zxid.
+//! Identifiers used in the protocols. Each kind has its own type, so that a session id cannot be used as a zxid.
 
 use std::fmt;
 use std::str::FromStr;
@@ -51,7 +51,7 @@ impl Zxid {
     }
 }
 
-/// A text that is no zxid.
+/// The error for a string that is not a zxid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("expected a zxid like 0x100000003")]
 pub struct NoZxid;
@@ -94,10 +94,9 @@ impl SessionId {
 
     /// The first id that a server uses after a start: its myid in the top byte, a time in bits 16 to 55 (CL-08).
     ///
-    /// `random` moves the time to an arbitrary origin. Apache's time has one as well: it counts from the start of the
-    /// machine. So even if the clock stands still or goes backwards between two starts, the ids of ended sessions are
-    /// not used again. That matters because a session's password is computed from its id: the clients of the ended
-    /// sessions would be accepted for the new ones.
+    /// `random` shifts the time to an arbitrary origin. Apache's time has one as well: it is measured from boot. So even if the
+    /// clock stands still or goes backwards between two starts, the ids of ended sessions are not reused. That matters because a
+    /// session's password is computed from its id: the clients of the ended sessions would be accepted for the new ones.
     #[must_use]
     pub const fn first(sid: Sid, clock_ms: u64, random: u64) -> Self {
         let time = (clock_ms.wrapping_add(random) << 24) >> 8;
@@ -143,10 +142,10 @@ pub struct ConnectionId(pub u64);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct LinkId(pub u64);
 
-/// The current time. Modules below the waterline never read a clock: they get the time with each input.
+/// The current time. The sans-I/O core never reads a clock: it receives the time with each input.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Now {
-    /// Milliseconds of a clock that never goes backwards. Deadlines use it.
+    /// Milliseconds of a monotonic clock. Deadlines use it.
     pub steady_ms: u64,
     /// Milliseconds since the Unix epoch. Only txn headers use it.
     pub wall_ms: i64,

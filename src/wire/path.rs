@@ -1,4 +1,4 @@
-//! Paths of znodes: which are valid, and how they are split (semantics.md 1.6).
+//! Validates and splits znode paths (semantics.md 1.6).
 
 use std::ops::RangeInclusive;
 
@@ -55,7 +55,7 @@ pub fn validate(path: &str) -> Result<(), PathError> {
     Ok(())
 }
 
-/// Whether a path is that of a znode `top` or of one below it.
+/// Whether a path is `top` or is below it.
 #[must_use]
 pub fn is_inside(path: &str, top: &str) -> bool {
     top == "/" || path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -102,13 +102,13 @@ pub const RESERVED: [&str; 4] = ["/", "/zookeeper", QUOTA_ROOT, CONFIG];
 pub const QUOTA_ROOT: &str = "/zookeeper/quota";
 /// This znode contains the configuration of the ensemble.
 pub const CONFIG: &str = "/zookeeper/config";
-/// If getACL has this before a path, the Stat in the answer has the stored owner, which tells containers and TTLs. Other servers than
-/// zkd answer that there is no such znode.
+/// A path prefix for getACL: the Stat in the response then has the stored owner, which identifies containers and TTL znodes.
+/// Servers other than zkd respond with NoNode.
 pub const STORED_OWNER: &str = "/zookeeper/stored-owner";
-/// If a part of a multi has this before its path, setData names the version that the znode gets, and create names the sequence number
-/// that its parent has reached. Other leaders than zkd answer that there is no such znode.
+/// A path prefix for the operations of a multi: setData then sets the znode's version, and create sets the sequence number that
+/// the parent has reached. Leaders other than zkd respond with NoNode.
 pub const RAISE_COUNTER: &str = "/zookeeper/raise-counter";
-/// No counter of sequence numbers is raised above this. It overflows at 2^31, and the znode is of no use from then on.
+/// No sequence counter is raised above this. It overflows at 2^31, which makes the znode unusable.
 pub const NEXT_SEQUENCE_MAX: i32 = 2_000_000_000;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What happens to the bytes that a client has sent: four-letter words, the session request, and requests, one frame each.
+//! Handles the bytes that a client has sent: four-letter words, the session request, and then one request per frame.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,13 +16,13 @@ use crate::net::word_thread::send_and_close;
 use crate::wire::ids::Now;
 use crate::wire::proto::OpCode;
 
-/// How long frames of one connection are processed at a time, ms. The database is locked meanwhile, so no txn is applied.
+/// Time slice for processing the frames of one connection, ms. The database is locked meanwhile, so no txn is applied.
 const LOCKED_MS_MAX: u64 = 2;
-/// Of every so many requests, the time for one is measured.
+/// Sampling interval for read latency: one in this many requests is timed.
 const MEASURED_EVERY: u64 = 64;
 
 impl ConnectionIo {
-    /// Processes the complete frames in `input` until the client has to wait; returns how many bytes that were.
+    /// Processes the complete frames in `input` until the client has to wait; returns the number of bytes consumed.
     pub(super) fn process(&mut self, input: &[u8]) -> usize {
         if !self.is_protocol_client
             && let Some(done) = self.four_letter_word(input)
@@ -86,34 +86,34 @@ impl ConnectionIo {
         done
     }
 
-    /// Adds samples to the metrics of reads, which the connection's own thread answers. They began at `began_ms`.
+    /// Records latency samples for reads, which are served on the connection's own thread. They began at `began_ms`.
     fn measure_reads(&self, began_ms: u64, reads: u64) {
         let (metrics, now) = (&self.context.throttles.metrics, self.context.clock.now());
         metrics.sample(BasicSummary::read_commit_proc_issued, reads);
         metrics.observe(AdvancedSummary::read_final_proc_time_ms, now.steady_ms.saturating_sub(began_ms) / reads);
     }
 
-    /// Whether a stalled request is dropped, and its connection closed, because no client waits for the answer any more. With
+    /// Whether a stalled request is dropped, and its connection closed, because no client waits for the response any more. With
     /// `zookeeper.request_throttle_drop_stale=false` such a request is answered. closeSession is never dropped: the session has
     /// to end even if its client is gone.
     fn drops_stale_request(&self, state: &mut ConnectionState, frame: &[u8], waited_ms: u64) -> bool {
         let throttles = &self.context.throttles;
-        let rules = &throttles.requests;
-        let is_gone = rules.stale_connection && self.stall.as_ref().is_some_and(|stall| stall.client_is_gone);
-        let is_late = rules.stale_latency && i128::from(waited_ms) > i128::from(state.timeout_ms());
+        let config = &throttles.requests;
+        let is_gone = config.stale_connection && self.stall.as_ref().is_some_and(|stall| stall.client_is_gone);
+        let is_late = config.stale_latency && i128::from(waited_ms) > i128::from(state.timeout_ms());
         if !(is_gone || is_late) || frame.get(4..8) == Some(&OpCode::CLOSE_SESSION.0.to_be_bytes()[..]) {
             return false;
         }
-        if rules.drop_stale {
+        if config.drop_stale {
             throttles.metrics.count(Counter::stale_requests_dropped, 1);
             state.cut();
         } else {
             throttles.metrics.count(Counter::stale_requests, 1);
         }
-        rules.drop_stale
+        config.drop_stale
     }
 
-    /// The next complete frame, if the connection takes one now.
+    /// The next complete frame, if the connection can accept one now.
     fn next_frame<'a>(&self, state: &mut ConnectionState, input: &'a [u8]) -> Option<&'a [u8]> {
         let takes_frames = match state.phase() {
             ConnectionPhase::New => true,
@@ -169,7 +169,7 @@ impl ConnectionIo {
         }
     }
 
-    /// Answers a four-letter word; returns how many bytes are used up. `None` if the bytes are not a word.
+    /// Responds to a four-letter word; returns the number of bytes consumed. `None` if the bytes are not a four-letter word.
     fn four_letter_word(&mut self, input: &[u8]) -> Option<usize> {
         let Some((word, rest)) = input.split_first_chunk::<4>() else { return Some(0) };
         match self.context.words.answer(*word, rest, self.connection.port_kind) {

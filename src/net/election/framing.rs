@@ -1,4 +1,4 @@
-//! The bytes of an election connection: the hello with which a server introduces itself, then messages with a length.
+//! Framing on an election connection: the hello with which a server identifies itself, then length-prefixed messages.
 
 use std::io;
 use std::net::IpAddr;
@@ -41,7 +41,7 @@ pub(super) async fn read_hello(stream: &mut Stream) -> io::Result<Hello> {
     }
 }
 
-/// How many bytes of a hello are missing, as far as the bytes so far tell. Never more than the hello has.
+/// A lower bound on the bytes that are still missing from a hello, so that nothing is read past its end.
 fn missing_bytes(bytes: &[u8]) -> u64 {
     let have = bytes.len();
     let whole = match bytes.get(16..20).and_then(|length| length.first_chunk()) {

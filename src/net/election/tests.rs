@@ -1,4 +1,4 @@
-//! Two election ports on this host that connect to each other.
+//! Tests with two local election ports that connect to each other.
 
 use std::net::TcpListener as Listener;
 
@@ -67,7 +67,7 @@ async fn received_round(inputs: &mut UnboundedReceiver<Input>) -> i64 {
     }
 }
 
-/// A restarted server believes the votes that it receives. "I follow you", sent before its restart, once made it lead alone.
+/// A restarted server trusts the votes that it receives. A stale "I follow you" from before its restart could make it lead alone.
 #[tokio::test]
 async fn a_new_connection_sends_no_old_votes() {
     let members = members();

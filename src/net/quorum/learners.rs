@@ -81,7 +81,7 @@ impl LearnerAcceptor {
             };
             {
                 // `QuorumPort::listen` closes all connections under this lock. So either it has removed this one before, or it
-                // will close it after the owner knows it.
+                // will close it after the event loop knows it.
                 let links = learners.links.lock();
                 if !links.contains_key(&link) {
                     return;
@@ -93,7 +93,8 @@ impl LearnerAcceptor {
                 if let Packet::LearnerInfo(info) = packet {
                     warn_if_unknown(info, from, addresses);
                     let sid = info.sid.and_then(|sid| u8::try_from(sid).ok()).map(Sid);
-                    let learner = sid.map(|sid| know(metrics.learners.of(sid), info.observer, from, &counted));
+                    let learner =
+                        sid.map(|sid| register_traffic(metrics.learners.of(sid), info.observer, from, &counted));
                     learner.into_iter().for_each(|learner| drop(known.set(learner)));
                 }
                 if let Some(KnownLearner { observer: Some(observer), .. }) = known.get() {
@@ -118,8 +119,8 @@ impl LearnerAcceptor {
         links.insert(link, Link { queue, unsent, learner, known, socket: to_reset, task });
     }
 
-    /// Makes the TLS handshake and checks the password, as configured. Returns the connection and the bytes that the
-    /// learner has sent instead of a password.
+    /// Performs the TLS handshake and SASL authentication, as configured. Returns the connection and any bytes that the learner
+    /// sent in place of a SASL packet.
     async fn authenticate(&self, socket: TcpStream) -> io::Result<(Stream, Vec<u8>)> {
         let mut stream = self.config.quorum_tls.accept(socket, self.addresses.hosts()).await?;
         let received = self.config.sasl.accept(&mut stream, &self.addresses, self.config.connect).await?;
@@ -127,7 +128,7 @@ impl LearnerAcceptor {
     }
 }
 
-/// Listens at `address`, and tries again until that succeeds.
+/// Listens on `address`, and retries until that succeeds.
 async fn listen(address: &str) -> TcpListener {
     let mut tried = 0;
     loop {
@@ -149,15 +150,20 @@ async fn listen(address: &str) -> TcpListener {
     }
 }
 
-/// Begins to count the traffic with a learner. `unsent` are the bytes that wait to be sent.
-fn know(metrics: Arc<LearnerMetrics>, is_observer: bool, from: SocketAddr, unsent: &Arc<AtomicUsize>) -> KnownLearner {
+/// Starts the traffic statistics for a learner. `unsent` counts the bytes in its send queue.
+fn register_traffic(
+    metrics: Arc<LearnerMetrics>,
+    is_observer: bool,
+    from: SocketAddr,
+    unsent: &Arc<AtomicUsize>,
+) -> KnownLearner {
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
     let observer = is_observer.then(|| Arc::new(ObserverConnection::new(from, now_ms, Arc::clone(unsent))));
     metrics.observer.lock().clone_from(&observer);
     KnownLearner { metrics, observer }
 }
 
-/// Warns if a learner introduces itself with an id that no server line has.
+/// Warns if a learner identifies itself with an id that has no `server.N` entry.
 fn warn_if_unknown(info: &LearnerInfo, from: SocketAddr, addresses: &EnsembleAddresses) {
     let is_known = |sid: i64| u8::try_from(sid).is_ok_and(|sid| !addresses.election(Sid(sid)).is_empty());
     if !info.sid.is_some_and(is_known) {

@@ -1,4 +1,4 @@
-//! The receiving side of a replication connection: bytes become packets for the owner.
+//! The receiving side of a replication connection: decodes packets for the event loop.
 
 use std::io;
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use crate::wire::ids::LinkId;
 
 /// Room that is reserved before each read, bytes.
 const READ_BYTES: usize = 64 * 1024;
-/// If this many inputs of one connection wait for the owner, its socket is not read.
+/// If this many inputs of one connection wait for the event loop, its socket is not read.
 const UNHANDLED_MAX: usize = 64;
-/// While a long database arrives, the owner is told after this many bytes. Otherwise the leader would count as silent, because
-/// the transfer may take longer than any timeout.
+/// While a large snapshot arrives, progress is reported to the event loop after this many bytes. Otherwise the leader would be
+/// considered unresponsive, because the transfer may take longer than any timeout.
 const PROGRESS_BYTES: usize = 256 * 1024;
 
 /// Decodes the packets of a learner until the connection ends. `received` are the bytes that were read before. `on_packet` sees
-/// each packet before the owner.
+/// each packet before the event loop.
 pub(super) async fn receive_from_learner(
     mut reader: ReadSide,
     received: &[u8],
@@ -65,7 +65,7 @@ pub(super) async fn receive_from_leader(
     }
 }
 
-/// Waits until fewer than [`UNHANDLED_MAX`] inputs wait for the owner.
+/// Waits until fewer than [`UNHANDLED_MAX`] inputs wait for the event loop.
 async fn acquire(permits: &Arc<Semaphore>) -> io::Result<FlowPermit> {
     let permit = Arc::clone(permits).acquire_owned().await.map_err(io::Error::other)?;
     Ok(Box::new(permit))

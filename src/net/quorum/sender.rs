@@ -22,10 +22,10 @@ use crate::wire::ids::LinkId;
 const BATCH_BYTES: usize = 64 * 1024;
 /// How much of the tree is encoded at a time, bytes. The database is locked meanwhile, so no txn is applied.
 const LOCKED_BYTES: usize = 64 * 1024;
-/// While much is sent, the owner is told after this many bytes. Otherwise the learner would count as silent, because it answers
-/// only at the end.
+/// During a large transfer, progress is reported to the event loop after this many bytes. Otherwise the learner would be
+/// considered unresponsive, because it responds only at the end.
 const PROGRESS_BYTES: usize = 256 * 1024;
-/// A longer batch is a part of the leader's history, not a batch of current writes. The owner is told of its progress.
+/// A longer batch is a part of the leader's history, not a batch of current writes. The event loop is told of its progress.
 const LONG_BATCH_BYTES: usize = 4 << 20;
 
 /// Something to send.
@@ -136,7 +136,7 @@ async fn send_snapshot(
             unreported = 0;
             inputs.send(Input::SnapshotProgress(link));
         }
-        // The owner runs on the same thread.
+        // The event loop runs on the same thread.
         yield_now().await;
         match walked {
             WalkProgress::More => {}
@@ -150,7 +150,7 @@ async fn send_snapshot(
     Ok(())
 }
 
-/// Tells the owner that the transfer of a snapshot has ended, also if its connection fails: the database keeps data for each
+/// Tells the event loop that the transfer of a snapshot has ended, also if its connection fails: the database keeps data for each
 /// transfer that is in progress.
 struct SnapshotEnd<'a> {
     walk: u64,
@@ -164,7 +164,7 @@ impl Drop for SnapshotEnd<'_> {
     }
 }
 
-/// The queue of one connection. When the connection ends, the owner is told of the snapshots that were never begun.
+/// The queue of one connection. When the connection ends, the event loop is told of the snapshots that were never begun.
 struct SendQueue<'a> {
     outgoing: mpsc::UnboundedReceiver<Outgoing>,
     inputs: &'a Arc<dyn PeerInputSink>,

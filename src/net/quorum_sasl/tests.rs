@@ -26,8 +26,8 @@ fn members() -> EnsembleAddresses {
     EnsembleAddresses::new(Sid(1), false, None, Membership::settled(ensemble))
 }
 
-/// Connects two servers. `client` first sends `first`, then shows its password if it has one. Returns what the accepting
-/// side has read instead of a password, and the result of the connecting side.
+/// Connects two servers. `client` first sends `first`, then presents its password if it has one. Returns what the accepting side
+/// has read instead of a password, and the result of the connecting side.
 async fn log_in(server: &QuorumSasl, client: &QuorumSasl, first: &[u8]) -> (io::Result<Vec<u8>>, io::Result<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let connected = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();

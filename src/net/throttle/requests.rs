@@ -1,4 +1,4 @@
-//! The throttle for requests: if too many are in process, a connection keeps its next request until others are answered.
+//! The request throttle: if too many requests are in flight, a connection holds back its next one until others complete.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tokio::time::{Sleep, sleep};
 use super::Throttles;
 use crate::metrics::{AdvancedSummary, Counter};
 
-/// How many requests may be in process.
+/// How many requests may be in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RequestThrottleConfig {
     /// `zookeeper.request_throttle_max_requests`; 0 is no limit.
@@ -45,8 +45,8 @@ impl Throttles {
         self.requests.requests_max <= 0 || self.statistics.outstanding.load(Relaxed) < self.requests.requests_max
     }
 
-    /// Wakes as many stalled connections as there is room for, those that wait longest first. The owner calls this after it has
-    /// answered requests.
+    /// Wakes as many stalled connections as there is room for, those that wait longest first. The event loop calls this after it
+    /// has answered requests.
     pub fn wake_stalled(&self) {
         // Pairs with the fence in `wait`: either this thread sees the waiting connection, or that connection sees the room.
         fence(Ordering::SeqCst);
@@ -75,7 +75,7 @@ impl Throttles {
         self.wake_stalled();
     }
 
-    /// Whether the number of requests in process is limited (`request_throttle_max_requests`).
+    /// Whether the number of requests in flight is limited (`request_throttle_max_requests`).
     #[must_use]
     pub const fn limits_requests(&self) -> bool {
         self.requests.requests_max > 0

@@ -74,8 +74,8 @@ fn escape(bytes: &[u8]) -> String {
     format!("{}{inner}{}", blanks(&text[..lead]), blanks(&text[lead + inner.len()..]))
 }
 
-/// Whether the certificate is for `host`, a name or an address. Its subject alternative names decide. The common name counts
-/// only if there are none (SC-08).
+/// Whether the certificate is valid for `host`, a name or an address. The subject alternative names decide. The common name is
+/// used only if there are none (SC-08).
 pub(super) fn is_for_host(certificate: &[u8], host: &str) -> bool {
     let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return false };
     let host = host.trim_matches(['[', ']']);

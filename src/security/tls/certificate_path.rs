@@ -14,22 +14,22 @@ use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate, X509Version};
 
 use super::der::{BIT_STRING, SEQUENCE, element};
 
-/// Certificates that may stand between the shown one and a trusted one. webpki has the same limit.
+/// The maximum number of intermediate certificates. webpki has the same limit.
 const INTERMEDIATES_MAX: usize = 6;
 /// Signatures that are checked for one path. If many certificates had the same name, the search could try them in every order.
 const SIGNATURES_MAX: usize = 100;
 const ANY_POLICY: &str = "2.5.29.32.0";
 
-/// Which side has shown a certificate.
+/// Which side has presented a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ShownBy {
-    /// The side that made the connection.
+    /// The side that initiated the connection.
     Client,
     /// The side that accepted it.
     Server,
 }
 
-/// Finds a path from `end_entity`, over some of the `intermediates`, to one of the `anchors`. Both ends are included.
+/// Finds a path from `end_entity`, through some of the `intermediates`, to one of the `anchors`. Both ends are included.
 ///
 /// # Errors
 /// What is wrong with `end_entity`, or with the last issuer that was tried.
@@ -90,7 +90,7 @@ pub(super) fn has_signed(
     suitable.any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())
 }
 
-/// Whether the authority with the certificate `issuer` has issued `certificate`: its name and its key fit.
+/// Whether the CA certificate `issuer` has issued `certificate`: its name and its key match.
 pub(super) fn has_issued(
     issuer: &[u8],
     certificate: &[u8],
@@ -116,7 +116,7 @@ struct PathSearch<'s> {
 }
 
 impl<'s> PathSearch<'s> {
-    /// `path` begins with the certificate that was shown. Each further one has signed the one before it.
+    /// `path` begins with the certificate that was presented. Each further one has signed the one before it.
     fn reaches_anchor(&mut self, path: &mut Vec<&'s Certificate<'s>>) -> bool {
         let (anchors, intermediates) = (self.anchors, self.intermediates);
         if let Some(anchor) = anchors.iter().find(|anchor| self.has_issued(anchor, path, true)) {
@@ -213,13 +213,12 @@ impl<'a> Certificate<'a> {
         if is_for { Ok(()) } else { Err(CertificateError::InvalidPurpose) }
     }
 
-    /// Checks that this certificate belongs to an authority that may have `below` other authorities under it.
+    /// Checks that this certificate belongs to a CA that may have `below` other CAs under it.
     fn may_issue(&self, below: usize, is_anchor: bool) -> Result<(), CertificateError> {
         if self.x509.name_constraints().ok().flatten().is_some() {
             return Err(CertificateError::UnhandledCriticalExtension);
         }
-        // Certificates before version 3 cannot say that they belong to an authority. If one is in the trust store, it
-        // counts as such.
+        // Certificates before version 3 cannot be marked as CA certificates. One that is in the trust store is treated as such.
         let is_old_anchor = is_anchor && self.x509.version() != X509Version::V3;
         let constraints = self.x509.basic_constraints().ok().flatten().map(|extension| extension.value);
         let is_authority = constraints.is_some_and(|constraints| {
@@ -267,9 +266,8 @@ fn is_known(extension: &ParsedExtension<'_>) -> bool {
     )
 }
 
-/// Checks the policies of a path. zkd asks for no policy itself, so they matter only if an authority requires one. Then all
-/// certificates of the path must have a policy in common. If such a path maps policies of one authority to those of
-/// another, it is refused.
+/// Checks the policies of a path. zkd asks for no policy itself, so they matter only if a CA requires one. Then all certificates
+/// of the path must have a policy in common. If such a path maps policies of one CA to those of another, it is refused.
 fn policies_hold(path: &[&Certificate<'_>]) -> bool {
     let extensions = || path.iter().flat_map(|one| one.x509.extensions()).map(|one| one.parsed_extension());
     let is_required = extensions().any(|one| match one {

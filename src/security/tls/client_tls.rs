@@ -1,4 +1,4 @@
-//! TLS for the tools of the command line, which connect to servers as any client does.
+//! TLS for the command-line tools, which connect to servers as ordinary clients.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::verifier::CertificateVerifier;
 use super::{Stream, TlsError, check_path};
 use crate::config::TlsSettings;
 
-/// Makes the TLS handshake with servers.
+/// Performs the TLS handshake with servers.
 #[derive(Debug)]
 pub struct ClientTls {
     config: Arc<ClientConfig>,
@@ -32,7 +32,7 @@ pub struct ClientTls {
 }
 
 impl ClientTls {
-    /// Reads the stores. Without a key store, the client shows no certificate. Without a trust store, it trusts the authorities that
+    /// Reads the stores. Without a key store, the client presents no certificate. Without a trust store, it trusts the CAs that
     /// this system trusts, as Java does.
     ///
     /// # Errors
@@ -46,8 +46,8 @@ impl ClientTls {
             None => system_authorities(),
         };
         let verifier = Arc::new(CertificateVerifier::new(trusted, false, &provider).map_err(fail)?);
-        let rules = RevocationConfig::new(settings, "zookeeper.ssl.crl=false and zookeeper.ssl.ocsp=false");
-        let revocation = rules.map(|rules| RevocationChecks::new(rules, verifier.algorithms()));
+        let checks = RevocationConfig::new(settings, "zookeeper.ssl.crl=false and zookeeper.ssl.ocsp=false");
+        let revocation = checks.map(|checks| RevocationChecks::new(checks, verifier.algorithms()));
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let client = client.with_protocol_versions(&versions(&settings.versions(false)));
         let client = client.map_err(|error| fail(error.to_string()))?;
@@ -63,7 +63,7 @@ impl ClientTls {
         Ok(Self { config: Arc::new(config), verifier, revocation, checks_host: settings.verify_hosts })
     }
 
-    /// Makes the handshake. `host` is the server's name or address as the user has written it.
+    /// Performs the handshake. `host` is the server's name or address as the user has written it.
     ///
     /// # Errors
     /// When the handshake fails, or the certificate is for another host. [`explain_for_user`] explains the error.
@@ -87,7 +87,7 @@ impl ClientTls {
     }
 }
 
-/// The authorities that this system trusts, without those that cannot be read.
+/// The CAs that this system trusts, without those that cannot be read.
 fn system_authorities() -> Vec<CertificateDer<'static>> {
     let mut found = rustls_native_certs::load_native_certs().certs;
     found.retain(|certificate| RootCertStore::empty().add(certificate.clone()).is_ok());

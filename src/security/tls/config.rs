@@ -1,4 +1,4 @@
-//! Builds the configurations of the TLS library from key stores, trust stores and settings.
+//! Builds rustls configurations from key stores, trust stores and settings.
 
 use std::sync::Arc;
 
@@ -14,16 +14,16 @@ use super::verifier::CertificateVerifier;
 use super::{Purpose, TlsError};
 use crate::config::{ClientAuth, TlsSettings, TlsVersion};
 
-/// What handshakes are made with. Replaced as a whole when the files have changed.
+/// The configurations for handshakes. Replaced as a whole when the files change.
 #[derive(Clone, Debug)]
 pub(super) struct Configs {
-    /// For connections that others make.
+    /// For incoming connections.
     pub(super) accept: Arc<ServerConfig>,
-    /// For connections that this process makes, if it makes any with these keys.
+    /// For outgoing connections, if these keys are used for any.
     pub(super) connect: Option<Arc<ClientConfig>>,
     /// Verifies the other side's certificate. `None` if no certificate is asked for.
     pub(super) verifier: Option<Arc<CertificateVerifier>>,
-    /// When the certificate expires that is shown to others, in seconds since 1970.
+    /// When this side's certificate expires, in seconds since 1970.
     pub(super) expiry_s: Option<i64>,
 }
 
@@ -34,7 +34,7 @@ impl Configs {
     /// See [`TlsError`].
     pub(super) fn load(settings: &TlsSettings, purpose: Purpose) -> Result<Self, TlsError> {
         let connects = matches!(purpose, Purpose::Servers | Purpose::LocalClient);
-        // A local client without a key store shows no certificate.
+        // A local client without a key store presents no certificate.
         let has_no_keys = purpose == Purpose::LocalClient && settings.key_store.location.is_none();
         let key_file = if has_no_keys { &settings.trust_store.location } else { &settings.key_store.location };
         let key_file = key_file.as_ref().ok_or(TlsError::Missing)?;
@@ -44,7 +44,7 @@ impl Configs {
         let versions = versions(&settings.versions(matches!(purpose, Purpose::Servers | Purpose::Http)));
         let asks_for_certificates = settings.client_auth != ClientAuth::None;
         let verifier = if asks_for_certificates || connects {
-            // A local client also trusts the certificate in its key store: the server may show the same one.
+            // A local client also trusts the certificate in its key store: the server may present the same one.
             let own = identities.iter().filter(|_| purpose == Purpose::LocalClient);
             let own: Vec<_> = own.flat_map(|(_, chain)| chain).cloned().collect();
             let (trust_file, mut certificates) = match settings.trust_store.location.as_ref() {
@@ -76,7 +76,7 @@ impl Configs {
             None => server.with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new())),
         };
         if purpose == Purpose::Servers {
-            // Servers connect rarely. Without session resumption, each connection shows and checks the certificates.
+            // Servers connect rarely. Without session resumption, each connection presents and checks the certificates.
             accept.session_storage = Arc::new(NoServerSessionStorage {});
             accept.send_tls13_tickets = 0;
         }

@@ -41,7 +41,7 @@ pub(crate) fn explain_for_client(error: &io::Error) -> String {
     format!("{explanation} ({error})")
 }
 
-/// Whether the other side has refused this server's certificate.
+/// Whether the other side has rejected this server's certificate.
 pub(crate) fn is_refusal(error: &io::Error) -> bool {
     use AlertDescription::{
         AccessDenied, BadCertificate, CertificateExpired, CertificateRequired, CertificateRevoked, CertificateUnknown,

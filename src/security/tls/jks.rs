@@ -1,5 +1,5 @@
-//! Reads JKS, Java's own format of key stores, which `keytool -storetype JKS` writes: entries with keys or certificates, then a
-//! hash of the password and all entries.
+//! Reads JKS, Java's key store format, which `keytool -storetype JKS` writes: entries with keys or certificates, then a hash of
+//! the password and all entries.
 
 use sha1::{Digest, Sha1};
 

@@ -1,5 +1,5 @@
-//! Selects the key of a key store for a handshake. As Java's `X509KeyManagerImpl`, zkd prefers a certificate that the other
-//! side can check, that is signed by an authority the other side knows, and that is valid and made for this use.
+//! Selects a key from a key store for a handshake. Like Java's `X509KeyManagerImpl`, zkd prefers a certificate that the other
+//! side can verify, that is signed by a CA the other side knows, and that is valid and issued for this purpose.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -71,8 +71,7 @@ impl StoredKeys {
         self.0.iter().map(|candidate| *candidate.facts.valid.end()).max()
     }
 
-    /// `issuers`: the authorities that the other side knows; empty if it does not say. `schemes`: the signatures that it
-    /// can check.
+    /// `issuers`: the CAs that the other side knows; empty if it does not say. `schemes`: the signatures that it can check.
     fn choose(&self, by: ShownBy, issuers: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let now = i64::try_from(UnixTime::now().as_secs()).unwrap_or(i64::MAX);
         let usable = self.0.iter().filter(|candidate| candidate.certified.key.choose_scheme(schemes).is_some());
@@ -187,7 +186,7 @@ mod tests {
     use super::*;
     use crate::config::{ConfiguredFile, Secret, SettingSource, StoreConfig};
 
-    /// The keys of a fixture: an expired one, one for clients, a good one, and one of another authority.
+    /// The keys of a fixture: an expired one, one for clients, a good one, and one of another CA.
     fn keys(name: &str) -> StoredKeys {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls").join(name);
         let location =

@@ -25,7 +25,7 @@ pub(super) struct Store {
 pub(super) struct KeyEntry {
     /// The key, in one of the formats that [`PrivateKeyDer`] knows.
     pub(super) key: Vec<u8>,
-    /// Its certificate, then those of its authorities.
+    /// Its certificate, then those of its CAs.
     pub(super) chain: Vec<Vec<u8>>,
 }
 
@@ -61,7 +61,7 @@ pub(super) fn read_key_store(config: &StoreConfig) -> Result<Vec<KeyWithChain>, 
     }
 }
 
-/// Reads the key of a certificate from the file beside it. The key store has only the certificates `chain`.
+/// Reads a certificate's key from the file next to it. The key store contains only the certificates in `chain`.
 fn read_key_beside(config: &StoreConfig, chain: &[Vec<u8>]) -> Result<Vec<KeyEntry>, TlsError> {
     let Some(key_file) = config.key_file_beside().filter(|file| file.path.exists()) else { return Ok(Vec::new()) };
     let key_store = StoreConfig { location: Some(key_file), kind: Some(StoreType::Pem), ..config.clone() };
@@ -102,7 +102,7 @@ fn read(config: &StoreConfig) -> Result<(&ConfiguredFile, Store), TlsError> {
     store.map(|store| (location, store)).map_err(fail)
 }
 
-/// The password in a file, without line ends after it.
+/// The password in a file, without trailing newlines.
 fn read_password(path: &Path) -> Result<String, String> {
     let text = fs::read_to_string(path).map_err(|error| format!("cannot be read: {error}"))?;
     Ok(text.trim_end_matches(['\n', '\r']).to_owned())

@@ -56,10 +56,10 @@ pub enum TlsError {
         /// Why not.
         reason: String,
     },
-    /// No setting names a store. Checking the configuration finds this before.
+    /// No store is configured. Configuration validation normally catches this earlier.
     #[error("no key store or trust store is set")]
     Missing,
-    /// There is no trust store, and this system trusts no authority either.
+    /// There is no trust store, and this system trusts no CA either.
     #[error("no trust store is set, and this system has no certificates of authorities; set ssl.trustStore.location")]
     NoAuthorities,
 }
@@ -82,7 +82,7 @@ pub struct Tls {
     revocation: Option<RevocationChecks>,
 }
 
-/// Whose connections these are.
+/// Which connections the keys are used for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Purpose {
     /// Connections of clients.
@@ -91,14 +91,13 @@ enum Purpose {
     Servers,
     /// Connections to the admin server, or to the port for metrics.
     Http,
-    /// Connections from this host to the server's own port for clients.
+    /// Connections from this host to the server's own client port.
     LocalClient,
 }
 
 impl Purpose {
-    /// How certificates are checked for revocation, if they are. As in Apache, `ssl.quorum.crl` does not count for the HTTP
-    /// ports.
-    fn revocation_rules(self, settings: &TlsSettings) -> Option<RevocationConfig> {
+    /// How certificates are checked for revocation, if at all. As in Apache, `ssl.quorum.crl` does not apply to the HTTP ports.
+    fn revocation_config(self, settings: &TlsSettings) -> Option<RevocationConfig> {
         let off_switch = match self {
             Self::Clients => "ssl.crl=false and ssl.ocsp=false",
             Self::Servers => "ssl.quorum.crl=false and ssl.quorum.ocsp=false",
@@ -129,7 +128,7 @@ impl Tls {
         Self::load(settings, Purpose::Servers)
     }
 
-    /// For the admin server: `ssl.quorum.*`. `needs_certificates`: callers must show a certificate.
+    /// For the admin server: `ssl.quorum.*`. `needs_certificates`: callers must present a certificate.
     ///
     /// # Errors
     /// See [`TlsError`].
@@ -146,8 +145,8 @@ impl Tls {
         Self::load(settings, Purpose::Http)
     }
 
-    /// For a command on the server's host that connects to the server's port for clients: `ssl.*`. It shows the server's own
-    /// certificate, if there is a key store, and also trusts that certificate itself, since the server may show the same one.
+    /// For a command on the server's host that connects to the server's client port: `ssl.*`. It presents the server's own
+    /// certificate, if there is a key store, and also trusts that certificate itself, since the server may present the same one.
     ///
     /// # Errors
     /// See [`TlsError`].
@@ -158,13 +157,13 @@ impl Tls {
     fn load(settings: &TlsSettings, purpose: Purpose) -> Result<Self, TlsError> {
         let seen = Mutex::new(file_states(settings));
         let current = Configs::load(settings, purpose)?;
-        let rules = purpose.revocation_rules(settings);
-        let revocation = rules.zip(current.verifier.as_ref());
-        let revocation = revocation.map(|(rules, verifier)| RevocationChecks::new(rules, verifier.algorithms()));
+        let config = purpose.revocation_config(settings);
+        let revocation = config.zip(current.verifier.as_ref());
+        let revocation = revocation.map(|(config, verifier)| RevocationChecks::new(config, verifier.algorithms()));
         Ok(Self { settings: settings.clone(), purpose, current: RwLock::new(current), seen, revocation })
     }
 
-    /// When the certificate expires that is shown in handshakes, in seconds since 1970.
+    /// When this side's certificate expires, in seconds since 1970.
     #[must_use]
     pub fn expiry_s(&self) -> Option<i64> {
         self.current.read().expiry_s
@@ -214,8 +213,8 @@ impl Tls {
         thread::Builder::new().name("certificates".to_owned()).spawn(work).map(drop)
     }
 
-    /// The subject of the certificate that the other side has shown, if these settings trust it. The handshake may have
-    /// been made with other settings.
+    /// The subject of the certificate that the other side has presented, if these settings trust it. The handshake may have been
+    /// made with other settings.
     pub async fn trusted_subject(&self, stream: &Stream) -> Option<String> {
         let certificate = stream.certificate()?;
         if let Err(reason) = self.check_path(stream, ShownBy::Client).await {
@@ -225,13 +224,13 @@ impl Tls {
         certificate_names::subject(certificate)
     }
 
-    /// Checks that the other side's certificates are trusted, and that their authorities have not revoked them.
+    /// Checks that the other side's certificates are trusted, and that their CAs have not revoked them.
     async fn check_path(&self, stream: &Stream, shown_by: ShownBy) -> io::Result<()> {
         let verifier = self.current.read().verifier.clone();
         check_path(verifier.as_deref(), self.revocation.as_ref(), stream, shown_by).await
     }
 
-    /// Refuses a connection whose certificate was revoked, if the settings ask for this check.
+    /// Rejects a connection whose certificate was revoked, if revocation checks are enabled.
     async fn unless_revoked(&self, stream: Stream, shown_by: ShownBy) -> io::Result<Stream> {
         if self.revocation.is_some() && stream.certificate().is_some() {
             self.check_path(&stream, shown_by).await?;
@@ -239,7 +238,7 @@ impl Tls {
         Ok(stream)
     }
 
-    /// Makes the handshake on a connection that was accepted.
+    /// Performs the handshake on an incoming connection.
     async fn accept(&self, socket: TcpStream) -> io::Result<Stream> {
         let config = Arc::clone(&self.current.read().accept);
         match TlsAcceptor::from(config).accept(socket).into_fallible().await {
@@ -253,23 +252,22 @@ impl Tls {
         }
     }
 
-    /// Makes the handshake on a connection that this process has made.
+    /// Performs the handshake on an outgoing connection.
     ///
     /// # Errors
     /// When the handshake fails, or these settings are not for outgoing connections.
     pub async fn connect(&self, socket: TcpStream) -> io::Result<Stream> {
         let config = self.current.read().connect.clone();
         let config = config.ok_or_else(|| io::Error::other("these keys are not for outgoing connections"))?;
-        // The verifier ignores this name. Host names are checked after the handshake: a server may have several, and its
-        // address counts as well.
+        // The verifier ignores this name. Host names are checked after the handshake: a server may have several, and its IP
+        // address is accepted as well.
         let name = ServerName::IpAddress(socket.peer_addr()?.ip().into());
         let stream = TlsConnector::from(config).connect(name, socket).await?;
         self.unless_revoked(Stream::Tls(Box::new(stream.into())), ShownBy::Server).await
     }
 }
 
-/// Checks that the other side's certificates are trusted, and that their authorities have not revoked them, if `revocation` is
-/// there.
+/// Checks that the other side's certificates are trusted and, if `revocation` is given, not revoked.
 async fn check_path(
     verifier: Option<&CertificateVerifier>,
     revocation: Option<&RevocationChecks>,

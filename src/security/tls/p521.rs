@@ -1,5 +1,5 @@
-//! Key exchange on the curve P-521, which rustls supports only for signatures. Apache's servers use TLS 1.2 between them.
-//! There a server shows a P-521 certificate only if the other side offers this curve for the key exchange, too.
+//! Key exchange on the curve P-521, which rustls supports only for signatures. Apache's servers use TLS 1.2 between them, where a
+//! server presents a P-521 certificate only if the other side also offers this curve for the key exchange.
 
 use aws_lc_rs::agreement::{ECDH_P521, EphemeralPrivateKey, PublicKey, UnparsedPublicKey, agree_ephemeral};
 use aws_lc_rs::rand::SystemRandom;

@@ -1,4 +1,4 @@
-//! TLS between servers, and whose certificate a server accepts.
+//! Mutual TLS between servers (quorum TLS), including hostname verification.
 
 use std::io;
 use std::net::IpAddr;
@@ -15,9 +15,9 @@ use crate::config::ClientAuth;
 /// TLS between servers. The default is plaintext.
 #[derive(Clone, Debug, Default)]
 pub struct QuorumTls {
-    /// For connections that other servers make.
+    /// For incoming connections.
     accept: TlsMode,
-    /// For connections that this server makes; `None` is plaintext.
+    /// For outgoing connections; `None` is plaintext.
     connect: Option<Arc<Tls>>,
     /// Whether the certificate of a server that this one connects to must be for that server's host.
     checks_host: bool,
@@ -26,8 +26,8 @@ pub struct QuorumTls {
 }
 
 impl QuorumTls {
-    /// `connects`: `sslQuorum`; `port_unification`: `portUnification`; `fips`: `fips-mode`, which switches off the check of
-    /// host names (SC-13).
+    /// `connects`: `sslQuorum`; `port_unification`: `portUnification`; `fips`: `fips-mode`, which disables the check of host
+    /// names (SC-13).
     #[must_use]
     pub fn new(tls: Arc<Tls>, connects: bool, port_unification: bool, fips: bool) -> Self {
         let checks_host = tls.settings.verify_hosts && !fips;
@@ -37,12 +37,12 @@ impl QuorumTls {
         Self { accept, connect, checks_host, checks_client_host }
     }
 
-    /// Whether every server that connects must show a trusted certificate.
+    /// Whether every server that connects must present a trusted certificate.
     pub(crate) fn needs_certificates(&self) -> bool {
         matches!(&self.accept, TlsMode::Secure(tls) if tls.settings.client_auth == ClientAuth::Need)
     }
 
-    /// Opens a connection that another server has made. Its certificate must be for the address that it connects from, or for a
+    /// Opens an incoming connection from another server. Its certificate must be for the address that it connects from, or for a
     /// host of the ensemble that has this address.
     ///
     /// # Errors
@@ -70,9 +70,8 @@ impl QuorumTls {
         })
     }
 
-    /// Makes the TLS handshake with a server that this one has connected to. `addresses`, `host:port` each, are the
-    /// configured ones of that server: the certificate must be for one of their hosts, or for the address of the
-    /// connection.
+    /// Performs the TLS handshake with a server that this one has connected to. `addresses`, `host:port` each, are the configured
+    /// ones of that server: the certificate must be for one of their hosts, or for the address of the connection.
     ///
     /// # Errors
     /// When the handshake fails or takes too long, or the certificate is for another host.

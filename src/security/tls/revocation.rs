@@ -1,8 +1,8 @@
-//! Finds out whether the authorities of a certificate have revoked it (SC-09): `ssl.crl` and `ssl.ocsp`.
+//! Checks whether a certificate was revoked, using CRLs and OCSP (SC-09): `ssl.crl` and `ssl.ocsp`.
 //!
-//! As in Java, every certificate of a path is checked except the trusted one at its end, and a certificate is refused if its
-//! status cannot be determined. The checks run after the handshake and before the connection is used: the addresses to ask
-//! come from certificates that a trusted authority has signed, and other connections do not wait.
+//! As in Java, every certificate of a path is checked except the trust anchor, and a certificate is rejected if its status cannot
+//! be determined. The checks run after the handshake and before the connection is used, so the URLs come from certificates that a
+//! trusted CA has signed, and other connections do not wait.
 
 mod answer_cache;
 mod http_fetch;
@@ -27,26 +27,26 @@ use self::ocsp::{CertificateStatus, StatusQuestion};
 use super::certificate_names;
 use crate::config::TlsSettings;
 
-/// By how much the clocks of an authority and of this server may differ. Java has the same limit.
+/// The allowed clock skew between a CA and this server. Java has the same limit.
 const CLOCK_SKEW_S: i64 = 900;
 const LIST_BYTES_MAX: usize = 16 << 20;
 const STATUS_BYTES_MAX: usize = 64 << 10;
-/// An answer or a failure is used for this time before the address is asked again, as Java does with revocation lists. A valid
-/// older answer still counts if the address then fails.
+/// A response or a failure is cached for this long before the URL is fetched again, as Java does with CRLs. If that fetch fails,
+/// an older response is used as long as it is valid.
 const ASK_AGAIN: Duration = Duration::from_secs(30);
-/// How many lists and how many statuses are remembered.
+/// How many CRLs and how many OCSP statuses are cached.
 const LISTS_MAX: usize = 100;
 const STATUSES_MAX: usize = 10_000;
-/// Addresses of one certificate that are asked.
+/// The maximum number of CRL URLs that are tried for one certificate.
 const ADDRESSES_MAX: usize = 4;
 
 /// Why a certificate is refused.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RevocationError {
-    /// Its authority has revoked it.
+    /// Its CA has revoked it.
     #[error("the certificate {certificate} was revoked at {when}, according to {address}")]
     Revoked { certificate: String, when: String, address: String },
-    /// Nobody has said whether it was revoked.
+    /// Its revocation status could not be determined.
     #[error(
         "cannot find out whether the certificate {certificate} was revoked: {reasons}. Correct this, or switch these checks \
          off with {setting}"
@@ -54,12 +54,12 @@ pub(super) enum RevocationError {
     Undetermined { certificate: String, reasons: String, setting: &'static str },
 }
 
-/// How to switch the checks off, and which ones are on.
+/// Which checks are enabled, and how to disable them.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RevocationConfig {
-    /// Whether to ask OCSP responders first. If they do not know, lists are used.
+    /// Whether to query OCSP responders first. If that gives no status, CRLs are used.
     asks_responders: bool,
-    /// The settings that switch the checks off, for messages.
+    /// The settings that disable the checks, for messages.
     off_switch: &'static str,
 }
 
@@ -70,9 +70,9 @@ impl RevocationConfig {
     }
 }
 
-/// Checks certificates, and remembers the answers.
+/// Checks certificates, and caches the responses.
 pub(super) struct RevocationChecks {
-    rules: RevocationConfig,
+    config: RevocationConfig,
     algorithms: WebPkiSupportedAlgorithms,
     lists: AnswerCache<RevocationList>,
     statuses: AnswerCache<CertificateStatus>,
@@ -80,17 +80,17 @@ pub(super) struct RevocationChecks {
 
 impl fmt::Debug for RevocationChecks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RevocationChecks").field("rules", &self.rules).finish_non_exhaustive()
+        f.debug_struct("RevocationChecks").field("config", &self.config).finish_non_exhaustive()
     }
 }
 
-/// A certificate that was not revoked, or when it was, in seconds since 1970, and who has said so.
+/// `None` if the certificate was not revoked. Otherwise the time, in seconds since 1970, and the URL that reported it.
 type RevocationStatus = Option<(i64, String)>;
 
 impl RevocationChecks {
-    pub(super) fn new(rules: RevocationConfig, algorithms: WebPkiSupportedAlgorithms) -> Self {
+    pub(super) fn new(config: RevocationConfig, algorithms: WebPkiSupportedAlgorithms) -> Self {
         let (lists, statuses) = (AnswerCache::new(LISTS_MAX, ASK_AGAIN), AnswerCache::new(STATUSES_MAX, ASK_AGAIN));
-        Self { rules, algorithms, lists, statuses }
+        Self { config, algorithms, lists, statuses }
     }
 
     /// Checks a verified path: each certificate is signed by the next one, and the last one is trusted.
@@ -98,7 +98,7 @@ impl RevocationChecks {
     /// # Errors
     /// When a certificate was revoked, or its status cannot be determined.
     pub(super) async fn check(&self, path: &[CertificateDer<'static>]) -> Result<(), RevocationError> {
-        // As in Java, the trusted authority's own list comes first.
+        // As in Java, the trusted CA's own list comes first.
         for (at, pair) in path.windows(2).enumerate().rev() {
             let [certificate, issuer] = pair else { continue };
             let signs_lists = at + 2 == path.len() || may_sign_lists(issuer);
@@ -109,7 +109,7 @@ impl RevocationChecks {
                 }
                 Ok(_) => {}
                 Err(reasons) => {
-                    let setting = self.rules.off_switch;
+                    let setting = self.config.off_switch;
                     let reasons = reasons.join("; ");
                     return Err(RevocationError::Undetermined { certificate: name(), reasons, setting });
                 }
@@ -128,7 +128,7 @@ impl RevocationChecks {
             return Err(vec!["it is invalid".to_owned()]);
         };
         let mut reasons = Vec::new();
-        if self.rules.asks_responders {
+        if self.config.asks_responders {
             match self.ask_responder(&certificate, issuer).await {
                 Ok(status) => return Ok(status),
                 Err(reason) => reasons.push(reason),
@@ -161,7 +161,7 @@ impl RevocationChecks {
         Ok(status.revocation_s.map(|when| (when, address.to_owned())))
     }
 
-    /// Looks into the lists that the certificate names, until one is for it. Adds to `reasons` why the others are not used.
+    /// Tries the CRLs that the certificate names until one covers it. Adds to `reasons` why the others are not used.
     async fn search_lists(
         &self,
         certificate: &X509Certificate<'_>,
@@ -188,7 +188,7 @@ impl RevocationChecks {
             let unless = old.as_ref().and_then(|old| old.modified.clone());
             match (fetch(&asked, FetchRequest::File { unless }, LIST_BYTES_MAX).await?, old) {
                 (FetchResponse::New { body, modified }, _) => {
-                    // Reading a large list takes long, and this thread serves clients.
+                    // Parsing a large CRL is slow, and this thread serves clients.
                     let read = move || RevocationList::read(&body, &signer, &algorithms, now_s(), modified);
                     let read = tokio::task::spawn_blocking(read).await;
                     read.map_err(|error| error.to_string())?.map(Arc::new)
@@ -207,7 +207,7 @@ fn distribution_points<'c>(certificate: &'c X509Certificate<'_>) -> Vec<(&'c str
         ParsedExtension::CRLDistributionPoints(points) => Some(&points.points),
         _ => None,
     });
-    // Lists of other issuers, and those for some reasons only, do not count.
+    // Indirect CRLs, and those limited to some revocation reasons, are ignored.
     let points = points.into_iter().flatten().filter(|point| point.reasons.is_none() && point.crl_issuer.is_none());
     let names = points.filter_map(|point| match &point.distribution_point {
         Some(name @ DistributionPointName::FullName(names)) => Some(names.iter().map(move |one| (one, name))),

@@ -47,7 +47,7 @@ impl Stream {
         matches!(self, Self::Tls(_))
     }
 
-    /// The other side's certificate, if it has shown one, and then those of its authorities. The handshake has verified them.
+    /// The other side's certificate, if it has presented one, and then those of its CAs. The handshake has verified them.
     pub(super) fn certificates(&self) -> &[CertificateDer<'static>] {
         match self {
             Self::Plain(_) => &[],
@@ -87,8 +87,8 @@ impl Stream {
         }
     }
 
-    /// Tells the other side that nothing more follows. On a plaintext connection, closing the socket does that.
-    pub(crate) fn poll_goodbye(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    /// Sends TLS's close_notify alert. On a plaintext connection, closing the socket is enough.
+    pub(crate) fn poll_close_notify(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Plain(_) => Poll::Ready(Ok(())),
             Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
@@ -109,7 +109,7 @@ impl AsyncRead for Stream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_read(cx, buffer),
-            // The other side has closed the socket without TLS's closing message: that is an end like any other.
+            // The other side has closed the socket without close_notify. Treat that as a normal end of stream.
             Self::Tls(stream) => match Pin::new(&mut *stream).poll_read(cx, buffer) {
                 Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
                 Poll::Ready(Err(error)) => {

@@ -70,7 +70,7 @@ fn servers_show_each_other_their_certificates() {
 fn certificates_of_unknown_authorities_are_refused() {
     run(async {
         let known = QuorumTls::new(servers(&settings("server.pem", "ca.pem")), true, false, false);
-        // Both show the same certificate, and `stranger` does not trust its authority.
+        // Both present the same certificate, and `stranger` does not trust its CA.
         let stranger = QuorumTls::new(servers(&settings("server.pem", "odd.pem")), true, false, false);
         let (accepted, _) = handshake(&stranger, &known, &["localhost"]).await;
         assert!(accepted.unwrap_err().to_string().contains("UnknownIssuer"));
@@ -106,9 +106,9 @@ fn certificates_that_java_refuses_are_refused() {
     run(async {
         for (keys, trust, reason) in [
             ("v1.pem", "ca.pem", "UnknownIssuer"),
-            // It is signed with a certificate that is not an authority's.
+            // It is signed with a certificate that is not a CA's.
             ("forged.pem", "v1-ca.pem", "InvalidPurpose"),
-            // Its authority requires a policy.
+            // Its CA requires a policy.
             ("no-policy.pem", "ca.pem", "InvalidPurpose"),
         ] {
             let honest = QuorumTls::new(servers(&settings("server.pem", trust)), true, false, true);

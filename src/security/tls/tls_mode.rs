@@ -1,4 +1,4 @@
-//! Whether a port takes plaintext, TLS or both, and how an accepted connection is opened accordingly.
+//! Whether a port accepts plaintext, TLS or both (port unification), and how an incoming connection is opened accordingly.
 
 use std::future::Future;
 use std::io;
@@ -30,8 +30,8 @@ pub enum TlsMode {
 }
 
 impl TlsMode {
-    /// Opens a connection that was accepted. On a unified port, a connection that sends nothing for a while counts as
-    /// plaintext, as in Apache.
+    /// Opens an incoming connection. On a unified port, a connection that sends nothing for a while is treated as plaintext, as
+    /// in Apache.
     ///
     /// # Errors
     /// When the handshake fails or takes too long.
@@ -55,9 +55,8 @@ impl TlsMode {
         }
     }
 
-    /// Opens a connection at a port for clients. If `ssl.clientHostnameVerification` is set, a client's certificate must be
-    /// for the client's address (SC-08). On a unified port, clients may wait with their first byte for as long as a
-    /// handshake may take.
+    /// Opens a connection on a client port. If `ssl.clientHostnameVerification` is set, a client's certificate must be for the
+    /// client's address (SC-08). On a unified port, clients may delay their first byte for as long as a handshake may take.
     ///
     /// # Errors
     /// When the handshake fails or takes too long, or the certificate is for another host.

@@ -20,7 +20,7 @@ use webpki::{EndEntityCert, KeyUsage};
 
 use super::certificate_path::{self, ShownBy};
 
-/// Verifies certificates by those of a trust store.
+/// Verifies certificates against a trust store.
 #[derive(Debug)]
 pub(super) struct CertificateVerifier {
     /// The trusted certificates, for webpki.
@@ -33,7 +33,7 @@ pub(super) struct CertificateVerifier {
 }
 
 impl CertificateVerifier {
-    /// `mandatory`: a client must show a certificate.
+    /// `mandatory`: a client must present a certificate.
     ///
     /// # Errors
     /// When an entry is not a valid certificate.
@@ -76,8 +76,8 @@ impl CertificateVerifier {
             .map_err(Error::from)
     }
 
-    /// The path by which certificates of the other side are trusted: first its own one, and each is signed by the next one. The
-    /// last one is in the trust store. `None` if they are not trusted.
+    /// The trust path of the other side's certificates: it begins with the end-entity certificate, each is signed by the next,
+    /// and the last is in the trust store. `None` if they are not trusted.
     pub(super) fn path(
         &self,
         certificates: &[CertificateDer<'_>],

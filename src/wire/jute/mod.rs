@@ -1,4 +1,4 @@
-//! Jute, ZooKeeper's serialisation (client-protocol.md 1): big-endian integers and bytes after their length, without tags.
+//! Jute, ZooKeeper's serialisation format (client-protocol.md 1): big-endian integers and length-prefixed bytes, without tags.
 //!
 //! Decoders are nom parsers over a whole frame. Their values borrow from it, and no memory is reserved for a length that exceeds the
 //! frame. Encoders append to any [`bytes::BufMut`]. Null (length -1) and empty (length 0) are different values.

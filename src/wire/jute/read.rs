@@ -14,7 +14,7 @@ pub enum JuteError {
     /// A length is negative (except -1, which is null), or exceeds the input.
     #[error("unreasonable length {0}")]
     Length(i32),
-    /// A field is null that must have a value.
+    /// A required field is null.
     #[error("a required field is null")]
     Null,
     /// A value is invalid for its field.

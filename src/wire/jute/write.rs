@@ -1,4 +1,4 @@
-//! Encoders, which append to any buffer.
+//! Jute encoders, which append to any buffer.
 
 use bytes::BufMut;
 
@@ -19,7 +19,7 @@ pub trait JuteWrite: BufMut {
         self.put_u8(u8::from(value));
     }
 
-    /// Appends bytes after their length; `None` is null.
+    /// Appends length-prefixed bytes; `None` is null.
     fn buffer(&mut self, value: Option<&[u8]>) {
         match value {
             Some(bytes) => {

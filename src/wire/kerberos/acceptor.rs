@@ -1,5 +1,5 @@
-//! The service's side of a login. The client sends a ticket, which only the key of the service opens, and an authenticator, which
-//! proves that the client knows the key inside of the ticket.
+//! The service's side of Kerberos authentication. The client sends a ticket, which only the service's key decrypts, and an
+//! authenticator, which proves that the client knows the session key in the ticket.
 //!
 //! ```text
 //! client                                                              service
@@ -41,16 +41,16 @@ pub struct Acceptor {
 /// A login that has succeeded.
 #[derive(Debug)]
 pub struct AcceptedLogin {
-    /// Who has logged in.
+    /// The authenticated client.
     pub client: Principal,
-    /// The token for the client, if it wants a proof that this is the service.
+    /// The token for the client, if it requested mutual authentication.
     pub reply: Option<Vec<u8>>,
     /// For the messages after the login.
     pub context: SecurityContext,
 }
 
 impl Acceptor {
-    /// Accepts logins at `service`, or if it is `None`, at each principal of the keytab. `clock_skew` is how much the clocks of
+    /// Accepts logins to `service`, or to any principal of the keytab if it is `None`. `clock_skew` is how much the clocks of
     /// client and server may differ.
     #[must_use]
     pub const fn new(keytab: Arc<Keytab>, service: Option<Principal>, clock_skew: Duration) -> Self {

@@ -1,4 +1,4 @@
-//! Reads numbers and texts of keytabs, credential caches and tokens. All numbers are big-endian.
+//! Reads the numbers and strings in keytabs, credential caches and tokens. All numbers are big-endian.
 
 /// Bytes that are read from front to back. After `None` the position is undefined: the reader gives up.
 #[derive(Clone, Copy)]
@@ -41,7 +41,7 @@ impl<'a> Bytes<'a> {
         self.array().map(u32::from_be_bytes)
     }
 
-    /// A text after its length in 16 bits.
+    /// A string with a 16-bit length prefix.
     pub(super) fn text16(&mut self) -> Option<String> {
         let length = self.u16()?;
         self.take(length.into()).and_then(text)

@@ -1,5 +1,5 @@
-//! What both sides share after a login: a key, and a sequence number for each direction. Messages are wrapped with it (RFC 4121,
-//! 4.2). SASL needs one in each direction.
+//! The GSS-API security context that both sides share after authentication: a key, and a sequence number for each direction. It
+//! wraps messages (RFC 4121, 4.2). SASL needs one wrapped message in each direction.
 //!
 //! ```text
 //! 05 04  flags  ff  u16 extra count (EC)  u16 rotation (RRC)  u64 sequence number
@@ -23,7 +23,7 @@ const ACCEPTOR_SUBKEY: u8 = 4;
 /// How a message is protected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Protection {
-    /// Everybody can read it, and nobody can change it.
+    /// Integrity only: anyone can read it, but nobody can change it.
     Signed,
     /// Only the other side can read it.
     Encrypted,

@@ -10,7 +10,7 @@
 //! name:    u32 type, u32 count of components, realm, components
 //! ```
 //!
-//! Names, keys and tickets stand after their length in 32 bits.
+//! Names, keys and tickets have a 32-bit length prefix.
 
 use super::bytes::{Bytes, text};
 use super::encryption::{EncryptionKey, EncryptionType};
@@ -64,7 +64,7 @@ impl CredentialCache {
         Ok(Self { client, tickets })
     }
 
-    /// The ticket with which the client gets others. Of several, the one that is valid for the longest time.
+    /// The ticket-granting ticket (TGT). If there are several, the one that expires last.
     #[must_use]
     pub fn login(&self) -> Option<&ServiceTicket> {
         let service = Principal::ticket_granting(self.client.realm(), self.client.realm());

@@ -1,4 +1,4 @@
-//! ASN.1 types that Kerberos has of its own, for the crate `der`.
+//! ASN.1 types that are specific to Kerberos, for the `der` crate.
 
 use der::{Decode, Encode};
 use der::{

@@ -1,6 +1,6 @@
-//! Keys and the four encryption types with AES: 17 and 18 with HMAC-SHA1 (RFC 3961 and 3962), 19 and 20 with HMAC-SHA2
-//! (RFC 8009). From a key and a number that says what for ([`KeyUsage`]), other keys are derived: one encrypts, one signs what is
-//! encrypted, and one signs plain messages.
+//! Keys and the four AES encryption types: 17 and 18 with HMAC-SHA1 (RFC 3961 and 3962), 19 and 20 with HMAC-SHA2 (RFC 8009).
+//! Three keys are derived from a base key and a [`KeyUsage`] number: one for encryption, one for the integrity of encrypted
+//! messages, and one for checksums of plaintext messages.
 
 use std::fmt;
 
@@ -156,7 +156,7 @@ impl fmt::Debug for EncryptionKey {
 }
 
 impl EncryptionKey {
-    /// `None` if the length does not fit the type.
+    /// `None` if the length does not match the type.
     #[must_use]
     pub fn new(encryption_type: EncryptionType, bytes: &[u8]) -> Option<Self> {
         (bytes.len() == encryption_type.key_length()).then(|| Self { encryption_type, bytes: bytes.into() })
@@ -167,7 +167,7 @@ impl EncryptionKey {
         Self { encryption_type, bytes: random.next::<32>()[..encryption_type.key_length()].into() }
     }
 
-    /// What it encrypts with.
+    /// The key's encryption type.
     #[must_use]
     pub const fn encryption_type(&self) -> EncryptionType {
         self.encryption_type
@@ -266,8 +266,8 @@ impl EncryptionKey {
     }
 }
 
-/// `n-fold` of RFC 3961, 5.1, to one block. The input is repeated, each time turned by 13 bits more to the right, until its length is
-/// a multiple of the block. The blocks are added in ones' complement.
+/// `n-fold` of RFC 3961, 5.1, to one block. The input is repeated, each time rotated right by another 13 bits, until its length
+/// is a multiple of the block size. The blocks are added in ones' complement.
 fn fold(input: &[u8]) -> [u8; BLOCK] {
     let bits = input.len() * 8;
     let turned_byte = |position: usize| {
@@ -325,8 +325,8 @@ impl Aes {
         }
     }
 
-    /// CBC with ciphertext stealing and the initial vector 0. `text` has at least one block. One block alone is encrypted as it is,
-    /// which the crate `cts` does otherwise.
+    /// CBC with ciphertext stealing and a zero IV. `text` has at least one block. A single block is encrypted directly, because
+    /// the `cts` crate treats that case differently.
     fn encrypt(&self, text: &mut [u8]) {
         if let Ok(block) = text.try_into() {
             return self.encrypt_block(block);

@@ -1,4 +1,4 @@
-//! Why a login with Kerberos is refused.
+//! The reasons why Kerberos authentication fails.
 
 use super::encryption::EncryptionType;
 use super::principal::{Principal, PrincipalError};
@@ -18,7 +18,7 @@ pub enum KerberosError {
     /// A name in a ticket is not supported.
     #[error("the ticket has a name that is not supported: {0}")]
     Name(#[from] PrincipalError),
-    /// The ticket is for a service that this server is not.
+    /// The ticket is for a different service than this server.
     #[error("the ticket is for {asked}, but this server is {own}")]
     Service {
         /// The service in the ticket.
@@ -107,7 +107,7 @@ pub enum KerberosError {
     /// The service has sent no proof that it can read the ticket.
     #[error("the service does not prove its identity")]
     NoProof,
-    /// The service's proof repeats another time than the client's.
+    /// The timestamp in the service's response differs from the one that the client sent.
     #[error("the service has answered another login")]
     OtherLogin,
     /// The service refuses the login.

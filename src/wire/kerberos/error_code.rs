@@ -1,9 +1,9 @@
-//! The error numbers of Kerberos (RFC 4120, 7.5.9) in words.
+//! Descriptions of the Kerberos error codes (RFC 4120, 7.5.9).
 
 use super::messages::KrbErrorFields;
 
 impl KrbErrorFields {
-    /// What went wrong, for messages to people.
+    /// What went wrong, for error messages.
     pub(super) fn reason(&self) -> String {
         let reason = match self.code {
             1 => "the client's key has expired",

@@ -1,4 +1,4 @@
-//! The client's side of a login at a service (see `acceptor.rs` for the messages).
+//! The client's side of Kerberos authentication to a service (see `acceptor.rs` for the messages).
 
 use der::asn1::GeneralizedTime;
 
@@ -20,11 +20,11 @@ use super::token::{self, ContextFlags};
 pub enum Proof {
     /// Only the client. Java's clients ask for this unless told otherwise. The service sends no token back.
     Client,
-    /// The service too: it answers with a token.
+    /// The service too (mutual authentication): it responds with a token.
     Mutual,
 }
 
-/// A login that waits for the service's answer.
+/// A login that waits for the service's response.
 #[derive(Clone, Debug)]
 pub struct Initiator {
     proof: Proof,
@@ -82,7 +82,7 @@ impl Initiator {
         (token, Self { proof, session_key: ticket.session_key.clone(), time, microseconds, context })
     }
 
-    /// Ends the login. `reply` is the service's answer, and `None` if there is none, which is right for [`Proof::Client`].
+    /// Ends the login. `reply` is the service's response, and `None` if there is none, which is right for [`Proof::Client`].
     ///
     /// # Errors
     /// The service refuses the login, or does not prove that it can read the ticket.

@@ -36,18 +36,18 @@ const PA_ETYPE_INFO2: i32 = 19;
 const PREAUTH_REQUIRED: i32 = 25;
 const RESPONSE_TOO_BIG: i32 = 52;
 
-/// The KDC may answer with a ticket for another realm, where the service is.
+/// The KDC may respond with a referral to the service's realm.
 const CANONICALIZE: u32 = 1 << 16;
 const RENEWABLE_OK: u32 = 1 << 4;
 const RENEW: u32 = 1 << 1;
 
-/// Why a KDC gives no ticket.
+/// Why a KDC issues no ticket.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum KdcError {
     /// The KDC refuses the request.
     #[error("{0}")]
     Refused(String),
-    /// The answer is too long for UDP: ask again over TCP.
+    /// The response is too long for UDP: ask again over TCP.
     #[error("the answer is too long for UDP")]
     TooLongForUdp,
     /// The keytab has no key of the client.
@@ -61,13 +61,13 @@ pub enum KdcError {
     /// The keytab has no key of a type that the KDC knows for this client.
     #[error("the keytab has no key of {0} with an encryption type that the KDC has for it: export the keytab again")]
     KeyTypes(Principal),
-    /// The answer is encrypted with another key than the client's.
+    /// The response is encrypted with another key than the client's.
     #[error("the key of {0} in the keytab is not the one of the KDC: export the keytab again")]
     WrongKey(Principal),
-    /// The answer is malformed, or belongs to another request.
+    /// The response is malformed, or belongs to another request.
     #[error("the KDC's answer makes no sense: {0}")]
     Answer(KerberosError),
-    /// The answer is for another request.
+    /// The response is for another request.
     #[error("the KDC has answered another request")]
     OtherRequest,
 }
@@ -78,7 +78,7 @@ impl From<KerberosError> for KdcError {
     }
 }
 
-/// What to do after an answer of the KDC.
+/// What to do after a response of the KDC.
 #[derive(Debug)]
 pub enum KdcStep {
     /// Send this request, which proves that the client knows its key.
@@ -158,7 +158,7 @@ impl KeytabLogin {
         encode(&Application::<10, _>(KdcRequest { version: VERSION, message_type: AS_REQ, pre_authentication, body }))
     }
 
-    /// Takes an answer of the KDC.
+    /// Handles a response from the KDC.
     ///
     /// # Errors
     /// See [`KdcError`].
@@ -218,7 +218,7 @@ pub struct TicketRequest {
 pub enum Wanted<'a> {
     /// A ticket for this service.
     Service(&'a Principal),
-    /// The same ticket with a later end.
+    /// The same ticket, renewed.
     Renewal,
 }
 
@@ -286,8 +286,8 @@ impl TicketRequest {
         (encode(&request), Self { client, service, session_key, nonce, wall_ms })
     }
 
-    /// Takes the KDC's answer. The ticket is for the wanted service, or for the ticket-granting service of another realm, which has to
-    /// be asked next.
+    /// Handles the KDC's response. The ticket is for the requested service, or is a referral: a ticket for the ticket-granting
+    /// service of another realm, which has to be asked next.
     ///
     /// # Errors
     /// See [`KdcError`].
@@ -307,11 +307,11 @@ impl TicketRequest {
 }
 
 fn nonce(random: &mut RandomBytes) -> Unsigned {
-    // Some KDCs take it as a signed number.
+    // Some KDCs read it as a signed number.
     Unsigned(u32::from_be_bytes(random.next()) >> 1)
 }
 
-/// The answer, or the error that the KDC sent instead.
+/// The response, or the error that the KDC sent instead.
 fn answer_or_error<'a, T: der::Decode<'a>>(answer: &'a [u8]) -> Result<Result<T, KrbErrorFields>, KdcError> {
     match decode::<KrbError>("answer", answer) {
         Ok(Application(error)) if error.code == RESPONSE_TOO_BIG => Err(KdcError::TooLongForUdp),

@@ -68,7 +68,7 @@ impl Keytab {
             let length = input.u32().ok_or_else(|| damaged.clone())?.cast_signed();
             let entry = input.take(length.unsigned_abs() as usize).ok_or_else(|| damaged.clone())?;
             if length == 0 {
-                // MIT's programs end the list so.
+                // MIT Kerberos ends the list this way.
                 break;
             }
             if length > 0 {

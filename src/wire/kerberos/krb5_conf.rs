@@ -1,5 +1,5 @@
-//! `krb5.conf`: the realms with their KDCs, and settings for all programs that use Kerberos. MIT, Java and Heimdal read the same
-//! file, so unknown settings are skipped, and of a setting that appears twice the first one counts.
+//! Parses `krb5.conf`: the realms with their KDCs, and settings for all programs that use Kerberos. MIT, Java and Heimdal read
+//! the same file, so unknown settings are skipped. If a setting appears twice, the first occurrence takes precedence.
 //!
 //! ```text
 //! [libdefaults]
@@ -28,13 +28,13 @@ const KDC_PORT: &str = "88";
 pub struct Krb5Conf {
     default_realm: Option<String>,
     kdcs: BTreeMap<String, Vec<KdcAddress>>,
-    /// From host names, and from domains with and without a dot in front.
+    /// Maps host names, and domains with or without a leading dot, to realms.
     host_realms: BTreeMap<String, String>,
     /// How much clocks may differ.
     pub clock_skew: Duration,
     /// Requests with more bytes are sent over TCP at once.
     pub udp_preference_limit: usize,
-    /// For how long a login asks to be valid.
+    /// The lifetime to request for a ticket-granting ticket.
     pub ticket_lifetime: Duration,
     /// The encryption types for the login, the preferred one first.
     pub login_types: Vec<EncryptionType>,

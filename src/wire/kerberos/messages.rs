@@ -1,4 +1,4 @@
-//! The messages of Kerberos 5, field by field as in RFC 4120, 5 (its appendix A has them on few pages).
+//! The messages of Kerberos 5, field by field as in RFC 4120, 5 (summarised in its appendix A).
 
 use der::asn1::{Any, GeneralizedTime};
 use der::{Decode, Encode, Sequence};

@@ -1,5 +1,5 @@
-//! Kerberos 5 without a C library, as far as servers and clients of ZooKeeper need it: logins at a service with GSS-API
-//! (RFC 4121), and the messages to a KDC (RFC 4120). Here are only values: `net::kerberos` asks the KDC and reads files.
+//! Kerberos 5 without a C library, as far as ZooKeeper servers and clients need it: authentication to a service with GSS-API (RFC
+//! 4121), and the messages exchanged with a KDC (RFC 4120). No I/O: `security::kerberos` contacts the KDC and reads files.
 //!
 //! ```text
 //! client: KDC ─► ServiceTicket ─► Initiator ── token ──► Acceptor ◄─ Keytab :service

@@ -1,4 +1,4 @@
-//! Names of users and services: `zookeeper/host.example.com@EXAMPLE.COM`.
+//! Principals, the names of users and services: `zookeeper/host.example.com@EXAMPLE.COM`.
 
 use std::fmt;
 
@@ -6,10 +6,10 @@ use std::fmt;
 const COMPONENTS_MAX: usize = 16;
 const BYTES_MAX: usize = 1024;
 
-/// A user or a service of a realm. Two are equal if their components and realms are: the type of a name does not count.
+/// A user or a service of a realm. Two are equal if their components and realms are: the name type is ignored.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub struct Principal {
-    /// What stands before the `@`, without the `/` between the components. There is at least one.
+    /// The part before the `@`, split at each `/`. There is at least one component.
     components: Vec<String>,
     realm: String,
 }
@@ -92,13 +92,13 @@ impl Principal {
         }
     }
 
-    /// What stands before the `@`. There is at least one component.
+    /// The components before the `@`. There is at least one.
     #[must_use]
     pub fn components(&self) -> &[String] {
         &self.components
     }
 
-    /// What stands after the `@`.
+    /// The part after the `@`.
     #[must_use]
     pub fn realm(&self) -> &str {
         &self.realm

@@ -2,7 +2,7 @@
 
 use sha2::{Digest, Sha256};
 
-/// Makes keys, sequence numbers and confounders that only who knows the seed can tell.
+/// Generates keys, sequence numbers and confounders that are unpredictable without the seed.
 #[derive(Clone)]
 pub(super) struct RandomBytes {
     seed: [u8; 32],

@@ -1,4 +1,4 @@
-//! Logins of the last minutes. Somebody who reads the network could send a token again, so each is accepted once.
+//! The replay cache. An eavesdropper could resend a token, so each token is accepted only once.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ pub(super) type TokenTag = [u8; 16];
 /// Remembers tokens until their time is outside of the allowed clock difference. All acceptors of a service share one.
 #[derive(Debug, Default)]
 pub struct ReplayCache {
-    /// When a token is refused for its time, milliseconds since the Unix epoch; and its tag.
+    /// Each token's expiry, in milliseconds since the Unix epoch, and its tag.
     tokens: Mutex<BTreeSet<(i64, TokenTag)>>,
 }
 

@@ -55,7 +55,7 @@ impl Service {
         entry.extend(self.key.bytes());
         entry.extend(self.version.to_be_bytes());
         let length = u32::try_from(entry.len()).unwrap().to_be_bytes();
-        // A deleted entry stands in front.
+        // A deleted entry comes first.
         [&[5, 2, 0xff, 0xff, 0xff, 0xfd, 9, 9, 9][..], &length, &entry].concat()
     }
 

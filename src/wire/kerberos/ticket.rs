@@ -11,7 +11,7 @@ pub struct ServiceTicket {
     pub client: Principal,
     /// What it is for.
     pub service: Principal,
-    /// From when it is valid, milliseconds since the Unix epoch. Not later than it was made.
+    /// The start of its validity, in milliseconds since the Unix epoch. Never later than the time it was issued.
     pub starts_ms: i64,
     /// Until when it is valid, milliseconds since the Unix epoch.
     pub expires_ms: i64,
@@ -22,7 +22,7 @@ pub struct ServiceTicket {
 }
 
 impl ServiceTicket {
-    /// Whether 80 % of its lifetime are over, so that it is time for a new one. Java's clients have the same limit.
+    /// Whether 80% of its lifetime has passed, so that it is due for renewal. Java's clients have the same threshold.
     #[must_use]
     pub const fn is_old(&self, wall_ms: i64) -> bool {
         let lifetime_ms = self.expires_ms.saturating_sub(self.starts_ms);

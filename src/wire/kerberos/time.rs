@@ -1,4 +1,4 @@
-//! Times in messages have two fields: seconds as text, and microseconds as a number.
+//! Converts the timestamps in Kerberos messages, which have two fields: seconds as text, and microseconds as a number.
 
 use std::time::Duration;
 

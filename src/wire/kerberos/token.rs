@@ -1,4 +1,4 @@
-//! The frame of the tokens that start a login with GSS-API (RFC 2743, 3.1; RFC 4121, 4.1), and what the initiator's checksum says.
+//! Framing of the initial GSS-API tokens (RFC 2743, 3.1; RFC 4121, 4.1), and the flags in the initiator's checksum.
 //!
 //! ```text
 //! 60 length  06 09 2a 86 48 86 f7 12 01 02 02   the mechanism Kerberos 5
@@ -59,7 +59,7 @@ impl ContextFlags {
         Checksum { checksum_type: Self::CHECKSUM_TYPE, checksum: Octets(contents) }
     }
 
-    /// `None` if it is no checksum of GSS-API.
+    /// `None` if it is not a GSS-API checksum.
     pub(super) fn from_checksum(checksum: &Checksum) -> Option<Self> {
         let mut contents = Bytes::new(&checksum.checksum.0);
         let length = contents.u32()?.swap_bytes();

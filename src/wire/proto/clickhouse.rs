@@ -1,7 +1,6 @@
-//! What ClickHouse adds to the client protocol for its own server, ClickHouse Keeper: which features a server has, and the
-//! records of the additional requests.
+//! ClickHouse Keeper's extensions to the client protocol: the feature flags, and the records of the additional requests.
 //!
-//! A client finds the features by reading two znodes. They are not in the tree: see `pipeline::read`.
+//! A client discovers the features by reading two znodes. They are not in the tree: see `database::pipeline::read`.
 
 use std::borrow::Cow;
 
@@ -19,7 +18,7 @@ pub const API_VERSION_PATH: &str = "/keeper/api_version";
 /// The longest request that the server accepts, bytes.
 pub const MAX_REQUEST_SIZE_PATH: &str = "/keeper/max_request_size";
 
-/// Filtered lists and multiRead. ClickHouse Keeper tells this version as well.
+/// Filtered lists and multiRead. ClickHouse Keeper reports the same version.
 pub const API_VERSION: &str = "2";
 
 /// The only form of the record of listWithOptions so far.
@@ -56,14 +55,14 @@ pub enum Feature {
     CreateTtl = 12,
     /// `createContainer`, as in Apache.
     CreateContainer = 13,
-    /// The server tells the longest request that it accepts.
+    /// The server reports the longest request that it accepts.
     MaxRequestSize = 14,
     /// `listWithOptions`.
     ListWithOptions = 15,
 }
 
 impl Feature {
-    /// The features for which any leader will do.
+    /// The features that work with any leader.
     pub const READS: [Self; 10] = [
         Self::FilteredList,
         Self::MultiRead,
@@ -95,7 +94,7 @@ pub enum Condition {
     Exists,
     /// It does not exist, or has another version.
     NotExists,
-    /// It exists, and its Stat has these values. -1 stands for any value.
+    /// It exists, and its Stat has these values. -1 matches any value.
     Stat(Box<Stat>),
 }
 
@@ -196,7 +195,7 @@ pub enum ChildFilter {
 pub struct ListSelection {
     /// Whether to list everything below the parent, and not only its children.
     pub recursive: bool,
-    /// The most znodes in the answer; 0 stands for any number.
+    /// The maximum number of znodes in the response; 0 is no limit.
     pub znodes_max: u32,
     /// Whether to choose the znodes at random.
     pub shuffle: bool,
@@ -213,9 +212,9 @@ pub struct List<'a> {
     pub watch: bool,
     /// Which children.
     pub filter: ChildFilter,
-    /// Whether the answer has the Stat of each child.
+    /// Whether the response has the Stat of each child.
     pub with_stat: bool,
-    /// Whether the answer has the data of each child.
+    /// Whether the response has the data of each child.
     pub with_data: bool,
     /// Which of them.
     pub selection: ListSelection,
@@ -267,7 +266,7 @@ impl ListSelection {
 pub struct ListRecursive<'a> {
     /// The path of the znode.
     pub path: Cow<'a, str>,
-    /// The most paths in the answer.
+    /// The maximum number of paths in the response.
     pub paths_max: u32,
 }
 

@@ -36,7 +36,7 @@ impl<'a> ConnectRequest<'a> {
         let (input, timeout_ms) = int(input)?;
         let (input, session) = long(input)?;
         let (input, password) = buffer(input)?;
-        // Clients that are older than read-only mode do not send this byte. The response must not have it either then.
+        // Clients that predate read-only mode do not send this byte. The response must then omit it as well.
         let (input, read_only) = match boolean(input) {
             Ok((input, flag)) => (input, Some(flag)),
             Err(_) => (input, None),
@@ -65,7 +65,7 @@ impl<'a> ConnectRequest<'a> {
     }
 }
 
-/// The answer of the server.
+/// The server's response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ConnectResponse {
     /// The session timeout that the server has granted, in ms; 0 if it refuses the session.

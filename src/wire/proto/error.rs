@@ -1,4 +1,4 @@
-//! Error codes of the client protocol. They are normal answers to a client, not failures of the server.
+//! Error codes of the client protocol. They are normal responses to a client, not failures of the server.
 
 use std::fmt;
 

@@ -1,6 +1,6 @@
 //! The client protocol: opcodes, error codes and the records of all operations (client-protocol.md).
 //!
-//! This module only encodes and decodes. `pipeline` and `tree` carry the operations out.
+//! This module only encodes and decodes. `database::pipeline` and `database::tree` execute the operations.
 
 mod acl;
 mod clickhouse;

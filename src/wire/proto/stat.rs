@@ -68,7 +68,7 @@ impl Stat {
 
     /// Encodes the record.
     pub fn encode(&self, out: &mut impl BufMut) {
-        // So the room in `out` is checked once, and not for each field.
+        // This way the capacity of `out` is checked once, and not for each field.
         let mut bytes = [0; ENCODED_BYTES];
         let mut rest = &mut bytes[..];
         rest.long(self.czxid);

@@ -1,4 +1,4 @@
-//! One record for each kind of txn. It has what changed, not what the client requested.
+//! The record of each kind of transaction. It describes what changed, not what the client requested.
 
 use std::borrow::Cow;
 

@@ -1,5 +1,4 @@
-//! Remembers the answers of revocation lists and OCSP responders. Each address is asked by one task at a time, and the
-//! handshakes that need the same answer wait for it.
+//! Caches CRLs and OCSP responses. Each is fetched by one task at a time, and the handshakes that need it wait for that task.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -11,23 +10,23 @@ use tokio::time::timeout;
 
 use super::now_s;
 
-/// How long a handshake waits for an answer.
+/// How long a handshake waits for a response.
 const TIMEOUT: Duration = Duration::from_secs(4);
-/// How long an answer may take. It is used by later handshakes if the first one does not wait long enough.
+/// How long a fetch may take. If the first handshake times out, later ones still use the result.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
-/// An answer that is valid for a limited time.
+/// A response that is valid for a limited time.
 pub(super) trait Expires: Send + Sync + 'static {
     /// Whether it is valid at this time, in seconds since 1970.
     fn is_valid_at(&self, now_s: i64) -> bool;
 }
 
-/// Answers by the question, which includes the address.
+/// Cached responses, keyed by URL and request.
 pub(super) struct AnswerCache<T> {
     slots: Mutex<HashMap<Vec<u8>, Arc<Slot<T>>>>,
-    /// If it has so many answers, it forgets all that no handshake waits for.
+    /// At this size, all entries that no handshake is waiting for are evicted.
     answers_max: usize,
-    /// How long an answer or a failure is used before the address is asked again.
+    /// How long a response or a failure is cached before the URL is fetched again.
     ask_again: Duration,
 }
 
@@ -44,10 +43,10 @@ impl<T: Expires> AnswerCache<T> {
         Self { slots: Mutex::default(), answers_max, ask_again }
     }
 
-    /// The valid answer to this question. `ask` gets the old answer, if there is one, and returns the new one.
+    /// A valid response to this request. `ask` receives the previous response, if any, and returns the new one.
     ///
     /// # Errors
-    /// Why there is no valid answer.
+    /// Why there is no valid response.
     pub(super) async fn get<F>(
         &self,
         address: &str,
@@ -59,7 +58,7 @@ impl<T: Expires> AnswerCache<T> {
     {
         let slot = self.slot([address.as_bytes(), b"\n", question].concat());
         let (address, ask_again) = (address.to_owned(), self.ask_again);
-        // A task of its own: a large list arrives whole even if the handshake that wants it has ended.
+        // A separate task, so that a large CRL is downloaded completely even if the handshake that needs it has ended.
         let answered = tokio::spawn(async move {
             let mut last = slot.lock().await;
             if last.asked.is_none_or(|asked| asked.elapsed() >= ask_again) {

@@ -20,10 +20,10 @@ pub(super) struct RevocationList {
     valid_until_s: i64,
     /// The distribution points that it is for; `None` is all of its issuer's.
     names: Option<Vec<String>>,
-    /// Whether it has the certificates of authorities, and the others.
+    /// Whether it covers CA certificates, and whether it covers end-entity certificates.
     has_authorities: bool,
     has_others: bool,
-    /// When the file was modified, as its server has said.
+    /// The `Last-Modified` header of the response.
     pub(super) modified: Option<HeaderValue>,
 }
 

@@ -1,4 +1,4 @@
-//! The Online Certificate Status Protocol (RFC 6960): a question about one certificate, and the signed answer.
+//! The Online Certificate Status Protocol (OCSP, RFC 6960): the request for one certificate's status, and the signed response.
 
 use der::asn1::{Any, BitString, GeneralizedTime, Null, ObjectIdentifier, OctetString};
 use der::{Choice, Decode, Encode, Enumerated, Sequence, Tag};
@@ -12,7 +12,7 @@ use crate::security::tls::certificate_path::{has_issued, has_signed};
 
 const SHA_1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.14.3.2.26");
 const BASIC_RESPONSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.48.1.1");
-/// Certificates in an answer that may be the responder's.
+/// The maximum number of certificates in a response that are tried as the responder's.
 const SIGNERS_MAX: usize = 8;
 
 /// What a responder has said about one certificate.
@@ -28,11 +28,11 @@ impl Expires for CertificateStatus {
     }
 }
 
-/// A question about a certificate.
+/// A request for the status of a certificate.
 #[derive(Clone)]
 pub(super) struct StatusQuestion {
     id: CertificateId,
-    /// The certificate of the authority that has issued it.
+    /// The certificate of the CA that has issued it.
     issuer: Vec<u8>,
 }
 
@@ -55,10 +55,10 @@ impl StatusQuestion {
         OcspRequest { unsigned: UnsignedRequest { questions: vec![OcspQuery { id: self.id.clone() }] } }.to_der().ok()
     }
 
-    /// Reads the answer of a responder, and checks who has signed it and that it is recent.
+    /// Reads the response of a responder, and checks who has signed it and that it is recent.
     ///
     /// # Errors
-    /// Why it does not answer the question.
+    /// Why the response cannot be used.
     pub(super) fn read_answer(
         &self,
         bytes: &[u8],
@@ -112,7 +112,7 @@ impl StatusQuestion {
         Ok(CertificateStatus { revocation_s, valid_until_s })
     }
 
-    /// Whether the issuer has allowed the holder of this certificate to answer.
+    /// Whether the issuer has authorized the holder of this certificate to sign OCSP responses.
     fn may_answer(&self, certificate: &[u8], algorithms: &WebPkiSupportedAlgorithms, now_s: i64) -> bool {
         let Ok((_, signer)) = X509Certificate::from_der(certificate) else { return false };
         let purposes = signer.extended_key_usage().ok().flatten();

@@ -52,7 +52,7 @@ fn lists_that_prove_nothing_are_refused() {
     assert!(reason("good.pem", "ca.pem").contains("not a revocation list"));
 }
 
-/// What the answer in this file says about a certificate.
+/// What the response in this file says about a certificate.
 fn status(name: &str, answer: &[u8]) -> Result<Option<i64>, String> {
     let der = certificate(&format!("{name}.pem"));
     let (_, parts) = X509Certificate::from_der(&der).expect("valid");

@@ -38,7 +38,7 @@ fn wants_proof(types: &[i32]) -> Vec<u8> {
     error(PREAUTH_REQUIRED, Some(encode(&vec![method])))
 }
 
-/// An answer with a ticket for `service`.
+/// A response with a ticket for `service`.
 fn reply<const PART: u32>(
     client: &Principal,
     service: &Principal,
