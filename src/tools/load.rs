@@ -2,7 +2,7 @@
 
 use anyhow::bail;
 
-use super::offline::FoundMoment;
+use super::offline::LogPosition;
 use super::values::show_time;
 use crate::database::auth::AuthConfig;
 use crate::database::pipeline::Database;
@@ -15,20 +15,20 @@ use crate::terminal::report_error;
 use crate::wire::ids::Zxid;
 
 /// Loads the database as it was at a moment.
-pub(super) fn load_database(disk: &dyn Disk, moment: &FoundMoment) -> anyhow::Result<(Database, ReadDatabase)> {
+pub(super) fn load_database(disk: &dyn Disk, position: &LogPosition) -> anyhow::Result<(Database, ReadDatabase)> {
     let mut loader = DatabaseLoader::new(TreeOptions::default(), 0);
-    let Some(read) = load_database_until(disk, moment.until, &mut loader)? else {
+    let Some(read) = load_database_until(disk, position.until, &mut loader)? else {
         bail!("there is no snapshot that is old enough: the oldest one is newer than this moment")
     };
     for note in &read.notes {
         report_error(&anyhow::anyhow!("{note}"));
     }
-    if let Some(end_ms) = moment.end_ms {
+    if let Some(end_ms) = position.end_ms {
         let end = show_time(end_ms);
         report_error(&anyhow::anyhow!("the last transaction of this source is of {end}; it has no later changes"));
     }
-    if let Some(until) = moment.until.filter(|until| *until > read.last_zxid)
-        && moment.next.is_none()
+    if let Some(until) = position.until.filter(|until| *until > read.last_zxid)
+        && position.next.is_none()
     {
         refuse_missing(disk, until, &read)?;
     }

@@ -21,7 +21,7 @@ use crate::server::node::read_committed_zxid;
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::print_text;
-use crate::tools::offline::{FoundMoment, zxid_after_restore};
+use crate::tools::offline::{LogPosition, zxid_after_restore};
 use crate::wire::ids::{Epoch, Zxid};
 
 /// Use this only if a majority of the disks is lost for good; otherwise start the members, and they recover by themselves. Stop
@@ -122,7 +122,7 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     }
     let disk = ReadOnlyDisk::open(&newest.target.directories)?;
     let watched = watch_disk(&disk, "reading", &interrupt);
-    let (mut database, _) = load_database(&watched, &FoundMoment::LATEST)?;
+    let (mut database, _) = load_database(&watched, &LogPosition::LATEST)?;
     drop(watched);
     let epoch =
         survivors.iter().map(|survivor| survivor.newest_epoch.max(survivor.history.0)).max().unwrap_or_default();

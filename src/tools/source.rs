@@ -41,8 +41,8 @@ impl SourceArgs {
     ///
     /// # Errors
     /// If there is no database that is old enough.
-    pub(super) fn open_at(&self, moment: &Moment) -> anyhow::Result<Box<dyn Disk>> {
-        self.open_with(|location| location.disk_for(moment))
+    pub(super) fn open_at(&self, point: &Moment) -> anyhow::Result<Box<dyn Disk>> {
+        self.open_with(|location| location.disk_for(point))
     }
 
     fn open_with(

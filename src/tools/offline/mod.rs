@@ -3,10 +3,10 @@
 //!
 //! Everything here reads through [`crate::database::storage::Disk`], so that a data directory and a backup look the same.
 
-mod moment;
 mod new_database;
+mod point_in_time;
 mod replacement;
 
-pub use moment::{FoundMoment, Moment, MomentError, PAUSE_MAX_MS, find_moment};
 pub use new_database::{write_new_database, zxid_after_restore};
+pub use point_in_time::{LogPosition, Moment, PAUSE_MAX_MS, PointInTimeError, find_position};
 pub use replacement::Replacement;

@@ -10,7 +10,7 @@ use clap::Args;
 pub(crate) use target::{Existing, RestoreTarget, TargetArgs, read_history, refuse_existing, write_to_all};
 
 use super::load::load_database;
-use super::moment_args::MomentArgs;
+use super::point_in_time_args::PointInTimeArgs;
 use super::source::SourceArgs;
 use super::values::show_time;
 use super::watched_disk::watch_disk;
@@ -21,7 +21,7 @@ use crate::replication::zab::EnsembleRecord;
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::print_text;
-use crate::tools::offline::{FoundMoment, Moment, find_moment, zxid_after_restore};
+use crate::tools::offline::{LogPosition, Moment, find_position, zxid_after_restore};
 use crate::wire::ids::Zxid;
 
 /// Stop the servers first. All members of an ensemble need the same database: name all their configuration files, or run the
@@ -31,7 +31,7 @@ pub(crate) struct RestoreArgs {
     #[command(flatten)]
     source: SourceArgs,
     #[command(flatten)]
-    moment: MomentArgs,
+    point: PointInTimeArgs,
     #[command(flatten)]
     target: TargetArgs,
     /// Replace a database that is in the directories. Its files are kept.
@@ -52,13 +52,13 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     if !args.force && !args.dry_run {
         refuse_existing(&targets)?;
     }
-    let moment = args.moment.moment();
-    let source = args.source.open_at(&moment)?;
+    let point = args.point.point();
+    let source = args.source.open_at(&point)?;
     let disk = watch_disk(&*source, "reading", &interrupt);
-    let found = find_moment(&disk, &moment)?;
+    let found = find_position(&disk, &point)?;
     let (mut database, read) = load_database(&disk, &found)?;
     drop(disk);
-    print_text(&describe(&moment, &found, &database, &read));
+    print_text(&describe(&point, &found, &database, &read));
     // Clients may have seen everything that the whole source or the directories have.
     let epochs = targets.iter().map(|(_, existing)| existing.epoch);
     let epoch =
@@ -81,9 +81,9 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn describe(moment: &Moment, found: &FoundMoment, database: &Database, read: &ReadDatabase) -> String {
+fn describe(point: &Moment, found: &LogPosition, database: &Database, read: &ReadDatabase) -> String {
     let last = read.last_zxid;
-    let before = match (moment, &found.next) {
+    let before = match (point, &found.next) {
         (Moment::BeforeDelete(path), Some(next)) => format!(
             ", before session {:#x} began at {} to delete {path} and what was below it ({} znodes)",
             next.session.0,

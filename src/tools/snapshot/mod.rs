@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use self::usage::{RankedZnode, Subtree, SubtreeUsage, usage};
-use super::moment_args::MomentArgs;
+use super::point_in_time_args::PointInTimeArgs;
 use super::source::SourceArgs;
 use super::values::{path, show_time};
 use crate::database::auth::AuthConfig;
@@ -26,7 +26,7 @@ use crate::disk::load_database_until;
 use crate::replication::peer::DatabaseLoader;
 use crate::terminal::safe_text::{Safe, json_line};
 use crate::terminal::{align, print_error_line};
-use crate::tools::offline::find_moment;
+use crate::tools::offline::find_position;
 use crate::wire::ids::Zxid;
 use crate::wire::txn::TxnHeader;
 
@@ -35,7 +35,7 @@ pub(crate) struct SnapshotArgs {
     #[command(flatten)]
     source: SourceArgs,
     #[command(flatten)]
-    moment: MomentArgs,
+    point: PointInTimeArgs,
     /// Count only this znode and those below it.
     #[arg(long, value_name = "PATH", value_parser = path, default_value = "/")]
     path: String,
@@ -68,8 +68,8 @@ struct SnapshotReport<'a> {
 }
 
 pub(crate) fn run(args: &SnapshotArgs) -> anyhow::Result<ExitCode> {
-    let moment = args.moment.moment();
-    let disk = args.source.open_at(&moment)?;
+    let point = args.point.point();
+    let disk = args.source.open_at(&point)?;
     let source = &args.source.source;
     let ignored_files: Vec<_> = misnamed_files(&*disk)
         .with_context(|| format!("read {source}"))?
@@ -79,7 +79,8 @@ pub(crate) fn run(args: &SnapshotArgs) -> anyhow::Result<ExitCode> {
     for file in &ignored_files {
         print_error_line(format!("zkd: {file}"));
     }
-    let until = find_moment(&*disk, &moment).with_context(|| format!("find this moment in the log in {source}"))?.until;
+    let until =
+        find_position(&*disk, &point).with_context(|| format!("find this moment in the log in {source}"))?.until;
     let options = TreeOptions { ttl_encoding: TtlEncoding::TopByte, digest: false, ..TreeOptions::default() };
     // The last txn is kept for its time.
     let mut loader = DatabaseLoader::new(options, 1);

@@ -22,8 +22,8 @@ use crate::terminal::interrupt::{Interrupt, is_interrupted};
 use crate::terminal::print_error_line;
 use crate::terminal::progress::{Progress, Unit};
 use crate::tools::client_args::ClientArgs;
-use crate::tools::moment_args::MomentArgs;
 use crate::tools::offline::Moment;
+use crate::tools::point_in_time_args::PointInTimeArgs;
 use crate::tools::source::SourceArgs;
 use crate::wire::proto::{Acl, ErrorCode, OPEN_ACL, Perms};
 
@@ -59,7 +59,7 @@ pub(crate) struct ExportArgs {
     #[arg(long, value_name = "DIR")]
     data_log_dir: Option<PathBuf>,
     #[command(flatten)]
-    moment: MomentArgs,
+    point: PointInTimeArgs,
 }
 
 /// Reads a path of the command line.
@@ -91,7 +91,7 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
     let Ok(servers) = args.source.parse::<ConnectString>() else {
         bail!("{} does not exist, and is no HOST:PORT[,...][/CHROOT] of running servers", args.source);
     };
-    if args.moment.moment() != Moment::Latest {
+    if args.point.point() != Moment::Latest {
         bail!("a running server has only its latest state; an earlier one needs a data directory or a backup");
     }
     let client = connect(&servers, &args.client, &args.auth.identities()?, &interrupt)?;
@@ -102,9 +102,9 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
 
 fn export_database(args: &ExportArgs, interrupt: Interrupt) -> anyhow::Result<()> {
     let source = SourceArgs { source: args.source.clone(), data_log_dir: args.data_log_dir.clone() };
-    let moment = args.moment.moment();
-    let disk = source.open_at(&moment)?;
-    let (database, zxid) = database_tree::load(&*disk, &moment, &interrupt)?;
+    let point = args.point.point();
+    let disk = source.open_at(&point)?;
+    let (database, zxid) = database_tree::load(&*disk, &point, &interrupt)?;
     let tree = database.tree();
     let Some(root) = tree.find(&args.path) else {
         bail!("{} does not exist in {} at this moment", args.path, args.source);

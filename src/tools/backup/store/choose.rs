@@ -5,15 +5,15 @@ use jiff::Timestamp;
 use super::backup::Backup;
 use super::backup_disk::BackupDisk;
 use super::location::{BackupError, Location};
-use crate::tools::offline::{FoundMoment, Moment, MomentError, PAUSE_MAX_MS, find_moment};
+use crate::tools::offline::{LogPosition, Moment, PAUSE_MAX_MS, PointInTimeError, find_position};
 
 impl Location {
     /// The backup from which the database is restored as it was at a moment.
     ///
     /// # Errors
     /// If no backup is old enough, or a file that must be searched is damaged.
-    pub fn backup_for(&self, moment: &Moment) -> Result<Backup, BackupError> {
-        let mut backups = self.backups_for(moment)?;
+    pub fn backup_for(&self, point: &Moment) -> Result<Backup, BackupError> {
+        let mut backups = self.backups_for(point)?;
         backups.pop().ok_or_else(|| BackupError::Empty(self.address().to_owned()))
     }
 
@@ -22,8 +22,8 @@ impl Location {
     ///
     /// # Errors
     /// As [`backup_for`](Self::backup_for).
-    pub fn disk_for(&self, moment: &Moment) -> Result<BackupDisk, BackupError> {
-        Ok(BackupDisk::new(&self.objects, &self.backups_for(moment)?))
+    pub fn disk_for(&self, point: &Moment) -> Result<BackupDisk, BackupError> {
+        Ok(BackupDisk::new(&self.objects, &self.backups_for(point)?))
     }
 
     /// A disk with the whole history: the snapshots and logs of all backups.
@@ -39,7 +39,7 @@ impl Location {
     }
 
     /// The backups whose txns are needed, the newest first. The last one has the snapshot.
-    fn backups_for(&self, moment: &Moment) -> Result<Vec<Backup>, BackupError> {
+    fn backups_for(&self, point: &Moment) -> Result<Vec<Backup>, BackupError> {
         let backups = self.backups()?;
         let Some(oldest) = backups.last() else { return Err(BackupError::Empty(self.address().to_owned())) };
         let too_early = || BackupError::TooEarly { first_zxid: oldest.first_zxid(), time: oldest.first_time() };
@@ -50,24 +50,24 @@ impl Location {
                 .map(|backup| vec![backup.clone()])
                 .ok_or_else(too_early)
         };
-        match moment {
+        match point {
             Moment::Latest => newest(&|_| true),
             Moment::After(zxid) => newest(&|backup| backup.first_zxid() <= *zxid),
             Moment::Before(zxid) => newest(&|backup| backup.first_zxid() < *zxid),
             Moment::Time(time_ms) => {
                 newest(&|backup| Timestamp::from_millisecond(*time_ms).is_ok_and(|time| backup.first_time() <= time))
             }
-            Moment::BeforeDelete(_) => self.backups_with_deletion(&backups, moment),
+            Moment::BeforeDelete(_) => self.backups_with_deletion(&backups, point),
         }
     }
 
     /// Searches the newest backup first. If the deletion may have begun before its snapshot, the log of the one before is searched
     /// together with it.
-    fn backups_with_deletion(&self, backups: &[Backup], moment: &Moment) -> Result<Vec<Backup>, BackupError> {
+    fn backups_with_deletion(&self, backups: &[Backup], point: &Moment) -> Result<Vec<Backup>, BackupError> {
         let mut not_found = None;
         for newest in 0..backups.len() {
-            let mut found = match self.find(&backups[newest..=newest], moment) {
-                Err(error @ MomentError::NotDeleted(_)) => {
+            let mut found = match self.find(&backups[newest..=newest], point) {
+                Err(error @ PointInTimeError::NotDeleted(_)) => {
                     not_found = Some(error);
                     continue;
                 }
@@ -78,7 +78,7 @@ impl Location {
                 && let Some(before) = backups.get(oldest + 1)
                 && before.first_zxid() < backups[oldest].first_zxid()
             {
-                found = self.find(&backups[newest..=oldest + 1], moment)?;
+                found = self.find(&backups[newest..=oldest + 1], point)?;
                 if found.until >= Some(backups[oldest].first_zxid()) {
                     break;
                 }
@@ -89,13 +89,13 @@ impl Location {
         Err(not_found.map_or_else(|| BackupError::Empty(self.address().to_owned()), BackupError::from))
     }
 
-    fn find(&self, backups: &[Backup], moment: &Moment) -> Result<FoundMoment, MomentError> {
-        find_moment(&BackupDisk::new(&self.objects, backups), moment)
+    fn find(&self, backups: &[Backup], point: &Moment) -> Result<LogPosition, PointInTimeError> {
+        find_position(&BackupDisk::new(&self.objects, backups), point)
     }
 }
 
 /// Whether a deletion that was found in the log of a backup can have begun before its snapshot.
-fn may_begin_before(found: &FoundMoment, backup: &Backup) -> bool {
+fn may_begin_before(found: &LogPosition, backup: &Backup) -> bool {
     let snapshot_ms = backup.first_time().as_millisecond();
     found.next.is_some_and(|first| first.time_ms <= snapshot_ms.saturating_add(PAUSE_MAX_MS))
 }

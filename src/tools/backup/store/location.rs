@@ -9,7 +9,7 @@ use super::backup_disk::BackupDisk;
 use super::manifest::{MANIFEST, MANIFEST_BYTES_MAX, Manifest, ManifestError};
 use super::objects::Objects;
 use super::part::check_part;
-use crate::tools::offline::MomentError;
+use crate::tools::offline::PointInTimeError;
 use crate::wire::ids::Zxid;
 
 /// A directory or a bucket with backups.
@@ -54,7 +54,7 @@ pub enum BackupError {
     },
     /// The moment cannot be found in the log.
     #[error(transparent)]
-    Moment(#[from] MomentError),
+    PointInTime(#[from] PointInTimeError),
 }
 
 impl Location {

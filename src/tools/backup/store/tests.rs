@@ -18,7 +18,7 @@ use crate::database::storage::snapshot_body::{put_count, put_terminator, put_zno
 use crate::database::storage::txn_log::{put_header, put_record};
 use crate::database::storage::{Dir, Disk};
 use crate::database::tree::StoredStat;
-use crate::tools::offline::{Moment, find_moment};
+use crate::tools::offline::{Moment, find_position};
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::{AclBytes, OPEN_ACL, OpCode};
 use crate::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnHeader};
@@ -276,7 +276,7 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 #[test]
 fn the_newest_backup_before_a_moment_is_chosen() {
     let (_directory, location) = two_backups();
-    let chosen = |moment| location.backup_for(&moment).ok().map(|backup| backup.first_zxid().0);
+    let chosen = |point| location.backup_for(&point).ok().map(|backup| backup.first_zxid().0);
     assert_eq!(chosen(Moment::Latest), Some(10));
     assert_eq!(
         [4, 5, 9, 10, 99].map(|zxid| chosen(Moment::After(Zxid(zxid)))),
@@ -293,10 +293,10 @@ fn the_newest_backup_before_a_moment_is_chosen() {
 fn a_deletion_is_found_in_older_backups_and_across_two() {
     let (_directory, location) = two_backups();
     let find = |path: &str| {
-        let moment = Moment::BeforeDelete(path.to_owned());
-        let disk = location.disk_for(&moment).map_err(|error| error.to_string())?;
-        let found = find_moment(&disk, &moment).map_err(|error| error.to_string())?;
-        let snapshot = location.backup_for(&moment).expect("found before").first_zxid().0;
+        let point = Moment::BeforeDelete(path.to_owned());
+        let disk = location.disk_for(&point).map_err(|error| error.to_string())?;
+        let found = find_position(&disk, &point).map_err(|error| error.to_string())?;
+        let snapshot = location.backup_for(&point).expect("found before").first_zxid().0;
         Ok::<_, String>((snapshot, found.until.map(|zxid| zxid.0), found.deleted))
     };
     assert_eq!(find("/x"), Ok((5, Some(9), 3)), "it began before the second snapshot");

@@ -30,7 +30,7 @@ pub enum Moment {
 
 /// Where a moment is in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct FoundMoment {
+pub struct LogPosition {
     /// No txn after this one belongs to the database at that moment. `None`: all do.
     pub until: Option<Zxid>,
     /// The first txn that does not belong to it, if the log was searched for it.
@@ -41,7 +41,7 @@ pub struct FoundMoment {
     pub end_ms: Option<i64>,
 }
 
-impl FoundMoment {
+impl LogPosition {
     /// [`Moment::Latest`].
     pub const LATEST: Self = Self::after(None);
 
@@ -52,7 +52,7 @@ impl FoundMoment {
 
 /// Why a moment was not found.
 #[derive(Debug, thiserror::Error)]
-pub enum MomentError {
+pub enum PointInTimeError {
     /// The log is damaged.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -67,17 +67,17 @@ pub enum MomentError {
 /// Finds the last txn before a moment.
 ///
 /// # Errors
-/// See [`MomentError`].
-pub fn find_moment(disk: &dyn Disk, moment: &Moment) -> Result<FoundMoment, MomentError> {
-    let before = |next: TxnHeader, deleted| FoundMoment {
+/// See [`PointInTimeError`].
+pub fn find_position(disk: &dyn Disk, point: &Moment) -> Result<LogPosition, PointInTimeError> {
+    let before = |next: TxnHeader, deleted| LogPosition {
         next: Some(next),
         deleted,
-        ..FoundMoment::after(Some(just_before(next.zxid)))
+        ..LogPosition::after(Some(just_before(next.zxid)))
     };
-    match moment {
-        Moment::Latest => Ok(FoundMoment::LATEST),
-        Moment::After(zxid) => Ok(FoundMoment::after(Some(*zxid))),
-        Moment::Before(zxid) => Ok(FoundMoment::after(Some(just_before(*zxid)))),
+    match point {
+        Moment::Latest => Ok(LogPosition::LATEST),
+        Moment::After(zxid) => Ok(LogPosition::after(Some(*zxid))),
+        Moment::Before(zxid) => Ok(LogPosition::after(Some(just_before(*zxid)))),
         Moment::Time(time_ms) => {
             let (mut later, mut end_ms) = (None, None);
             each_txn(disk, Zxid::ZERO, |entry| {
@@ -88,7 +88,7 @@ pub fn find_moment(disk: &dyn Disk, moment: &Moment) -> Result<FoundMoment, Mome
                 later = Some(entry.header);
                 ControlFlow::Break(())
             })?;
-            Ok(later.map_or(FoundMoment { end_ms, ..FoundMoment::LATEST }, |next| before(next, 0)))
+            Ok(later.map_or(LogPosition { end_ms, ..LogPosition::LATEST }, |next| before(next, 0)))
         }
         Moment::BeforeDelete(path) => {
             let mut search = DeletionSearch::new(path);
@@ -96,7 +96,7 @@ pub fn find_moment(disk: &dyn Disk, moment: &Moment) -> Result<FoundMoment, Mome
                 search.next(entry);
                 ControlFlow::Continue(())
             })?;
-            let found = search.found.ok_or_else(|| MomentError::NotDeleted(path.clone()))?;
+            let found = search.found.ok_or_else(|| PointInTimeError::NotDeleted(path.clone()))?;
             Ok(before(found.first, found.znodes))
         }
     }
@@ -197,8 +197,8 @@ mod tests {
         disk.put(Dir::Logs, &format!("log.{:x}", txns[0].0), log);
     }
 
-    fn find(disk: &MemoryDisk, moment: Moment) -> Option<(Option<i64>, u64)> {
-        let found = find_moment(disk, &moment).ok()?;
+    fn find(disk: &MemoryDisk, point: Moment) -> Option<(Option<i64>, u64)> {
+        let found = find_position(disk, &point).ok()?;
         Some((found.until.map(|zxid| zxid.0), found.deleted))
     }
 

@@ -9,7 +9,7 @@ use crate::wire::ids::Zxid;
 /// The moment that a user asks for; without an option, the latest.
 #[derive(Debug, Default, Args)]
 #[group(multiple = false)]
-pub(super) struct MomentArgs {
+pub(super) struct PointInTimeArgs {
     /// At this time: 2026-12-20T10:15:00Z, or 2026-12-20 10:15 in the time zone of this machine.
     #[arg(long, value_name = "TIME", value_parser = time)]
     time: Option<i64>,
@@ -24,9 +24,9 @@ pub(super) struct MomentArgs {
     before_delete: Option<String>,
 }
 
-impl MomentArgs {
+impl PointInTimeArgs {
     /// The moment.
-    pub(super) fn moment(&self) -> Moment {
+    pub(super) fn point(&self) -> Moment {
         match self {
             Self { time: Some(time_ms), .. } => Moment::Time(*time_ms),
             Self { zxid: Some(zxid), .. } => Moment::After(*zxid),
