@@ -1,6 +1,8 @@
 //! The command line: the server by default, tools as subcommands. This module only parses and dispatches.
 
 mod manual;
+#[cfg(test)]
+mod reference;
 mod serve;
 
 use std::process::ExitCode;
@@ -17,6 +19,7 @@ use crate::tools::{backup, bench, log, probe, recover, restore, snapshot, status
 #[command(
     name = "zkd",
     version,
+    max_term_width = 100,
     args_conflicts_with_subcommands = true,
     after_help = "Exit codes of the server: 0 it was asked to stop; 1 it has failed, for example because the data are damaged or \
                   the client port is in use; 2 the command line or the configuration is invalid; 3 the data directories \

@@ -39,8 +39,10 @@ fn push_command(page: &mut String, definition: &Command, name: &str) {
     let usage = command.render_usage().to_string();
     let usage: Vec<_> = usage.trim_start_matches("Usage:").lines().map(str::trim).collect();
     page.push_str(&format!("```text\n{}\n```\n\n", usage.join("\n")));
-    let is_listed = |arg: &&Arg| !arg.is_hide_set() && !matches!(arg.get_action(), ArgAction::Help | ArgAction::Version);
-    let (arguments, options): (Vec<_>, Vec<_>) = command.get_arguments().filter(is_listed).partition(|arg| arg.is_positional());
+    let is_listed =
+        |arg: &&Arg| !arg.is_hide_set() && !matches!(arg.get_action(), ArgAction::Help | ArgAction::Version);
+    let (arguments, options): (Vec<_>, Vec<_>) =
+        command.get_arguments().filter(is_listed).partition(|arg| arg.is_positional());
     push_list(page, "Arguments", arguments.into_iter().map(argument_item).collect());
     push_list(page, "Options", options.into_iter().map(argument_item).collect());
     let subcommands: Vec<_> = definition.get_subcommands().filter(|command| !command.is_hide_set()).collect();
