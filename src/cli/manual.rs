@@ -11,7 +11,7 @@ use super::Cli;
 
 #[derive(Debug, Args)]
 pub(super) struct ManualArgs {
-    /// The directory for the files. It gets the subdirectories man and completions.
+    /// The output directory. The subdirectories man and completions are created in it.
     directory: PathBuf,
 }
 

@@ -21,10 +21,15 @@ use crate::tools::{backup, bench, log, probe, recover, restore, snapshot, status
     version,
     max_term_width = 100,
     args_conflicts_with_subcommands = true,
-    after_help = "Exit codes of the server: 0 it was asked to stop; 1 it has failed, for example because the data are damaged or \
-                  the client port is in use; 2 the command line or the configuration is invalid; 3 the data directories \
-                  cannot be used; 4 the port of the admin server cannot be opened; 10 the first snapshot cannot be written; \
-                  14 the election port cannot be opened."
+    after_help = "\
+        Exit status of the server:\n  \
+        0   It was asked to stop.\n  \
+        1   It failed, for example because the data is damaged or the client port is in use.\n  \
+        2   The command line or the configuration is invalid.\n  \
+        3   The data directories cannot be used.\n  \
+        4   The admin server's port cannot be opened.\n  \
+        10  The first snapshot cannot be written.\n  \
+        14  The election port cannot be opened."
 )]
 struct Cli {
     #[command(subcommand)]
@@ -35,31 +40,31 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Tool {
-    /// Show all members of an ensemble, and say how it stands.
+    /// Show the ensemble's members and health.
     Status(status::StatusArgs),
-    /// Show the clients, paths and znodes that cost a server most, and its slow requests.
+    /// Show a server's busiest clients and paths, largest znodes and slow requests.
     Top(top::TopArgs),
-    /// Tell Kubernetes or Docker whether a server lives, or is ready for clients.
+    /// Run a liveness or readiness probe, for Kubernetes or Docker.
     Probe(probe::ProbeArgs),
     /// Run commands on a server, like zkCli.sh.
     Cli(shell::ShellArgs),
-    /// Copy a running ensemble into a directory or an S3 bucket, once or continuously.
+    /// Back up a running ensemble to a directory or an S3 bucket, once or continuously.
     Backup(Box<backup::BackupArgs>),
-    /// Write the database of an earlier moment into the data directories of servers that do not run.
+    /// Restore the data directories of stopped servers, optionally to a point in time.
     Restore(restore::RestoreArgs),
-    /// Continue with the newest surviving data when a majority of an ensemble's disks is lost for good.
+    /// Recover from the newest surviving data after permanently losing a majority of the disks.
     Recover(recover::RecoverArgs),
-    /// Write a znode and everything below it to a file that people can read and edit.
+    /// Export a subtree as JSON Lines that you can read and edit.
     Export(Box<transfer::ExportArgs>),
-    /// Write the znodes of an exported file into a running server.
+    /// Import an exported subtree into a running ensemble.
     Import(Box<transfer::ImportArgs>),
-    /// Show who changed what, when, and from which session, without a server.
+    /// Inspect the transaction log offline: what changed, when, and in which session.
     Log(log::LogArgs),
-    /// Show what takes the space in a database, now or at an earlier moment, without a server.
+    /// Inspect a database offline: what uses the space, now or at a point in time.
     Snapshot(snapshot::SnapshotArgs),
     /// Start, stop or query a server on this machine, like zkServer.sh.
     Server(ServerArgs),
-    /// Write zoo.cfg and myid from environment variables, then run a command, like the entry point of Apache's image.
+    /// Generate zoo.cfg and myid from environment variables and run a command, like the entry point of Apache's image.
     Container(container::ContainerArgs),
     /// Prepare a migration from Apache ZooKeeper.
     Migrate(migrate::MigrateArgs),
@@ -72,12 +77,13 @@ enum Tool {
 
 #[derive(Debug, clap::Args)]
 struct ServerArgs {
-    /// [--config DIR] start|start-foreground|stop|version|restart|status|print-cmd [CFG], like the arguments of zkServer.sh.
+    /// The arguments of zkServer.sh: `[--config DIR] ACTION [CFG]`. ACTION is start, start-foreground, stop, version, restart,
+    /// status or print-cmd.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ACTION")]
     words: Vec<String>,
 }
 
-/// Runs the command line. Under the name of one of Apache's scripts, the binary does what that script does.
+/// Runs the command line. When invoked under the name of one of Apache's scripts, the binary behaves like that script.
 #[must_use]
 pub fn main() -> ExitCode {
     hidden_settings::hide_secrets_of_command_line();

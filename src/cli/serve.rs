@@ -12,15 +12,18 @@ use crate::server::process;
 
 #[derive(Debug, Args)]
 pub(super) struct ServeArgs {
-    /// Configuration file: a zoo.cfg, or the same settings as TOML if its name ends in .toml. Without a file, the server uses
-    /// port 2181 and keeps its data in ./zkd-data.
+    /// Configuration file: a zoo.cfg, or TOML if its name ends in .toml.
+    ///
+    /// Without a file, the server listens on port 2181 and keeps its data in ./zkd-data.
     #[arg(long, short, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Override a setting of the file; may be repeated. Other users can see command lines, so put passwords into the environment
-    /// variable ZKD_SETTINGS instead, one KEY=VALUE on each line.
+    /// Override a setting in the configuration file; may be repeated.
+    ///
+    /// Other users can see command lines, so put passwords in the environment variable ZKD_SETTINGS instead, one KEY=VALUE per
+    /// line.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_value)]
     overrides: Vec<(String, String)>,
-    /// The arguments of Apache ZooKeeper: a configuration file, or PORT DATADIR [TICKTIME] [MAXCNXNS].
+    /// Arguments as for Apache ZooKeeper: a configuration file, or `PORT DATADIR [TICKTIME] [MAXCNXNS]`.
     #[arg(value_name = "CONFIG | PORT DATADIR", num_args = 0..=4)]
     positional: Vec<String>,
     /// Runs as a daemon, in a session of its own: `zkd server start` sets it.

@@ -18,8 +18,10 @@ pub(crate) const FLAGS: [&str; 2] = ["CLIENT_JVMFLAGS", "JVMFLAGS"];
 /// Options of tools that connect to the client port of servers.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct ClientArgs {
-    /// Read the settings for TLS and SASL from this file. It has the keys of Apache's clients, such as zookeeper.client.secure=true, as for
-    /// zkCli.sh -client-configuration. They can also be in the environment variable CLIENT_JVMFLAGS, each as -Dkey=value.
+    /// Read the client's TLS and SASL settings from this file.
+    ///
+    /// The file uses the properties of Apache's clients, such as zookeeper.client.secure=true, as with `zkCli.sh
+    /// -client-configuration`. You can also set them in the environment variable CLIENT_JVMFLAGS, each as -Dkey=value.
     #[arg(long, value_name = "FILE")]
     client_configuration: Option<PathBuf>,
     #[arg(skip)]

@@ -10,16 +10,16 @@ use crate::wire::ids::Zxid;
 #[derive(Debug, Default, Args)]
 #[group(multiple = false)]
 pub(super) struct PointInTimeArgs {
-    /// At this time: 2026-12-20T10:15:00Z, or 2026-12-20 10:15 in the time zone of this machine.
+    /// Use the state at this time: 2026-12-20T10:15:00Z, or "2026-12-20 10:15" in the local time zone.
     #[arg(long, value_name = "TIME", value_parser = time)]
     time: Option<i64>,
-    /// Right after this transaction.
+    /// Use the state immediately after this transaction.
     #[arg(long, value_name = "ZXID", value_parser = zxid)]
     zxid: Option<Zxid>,
-    /// Right before this transaction.
+    /// Use the state immediately before this transaction.
     #[arg(long, value_name = "ZXID", value_parser = zxid)]
     before: Option<Zxid>,
-    /// Before this znode, and what was below it, was deleted for the last time.
+    /// Use the state before the most recent deletion of this znode and its subtree.
     #[arg(long, value_name = "PATH", value_parser = path)]
     before_delete: Option<String>,
 }

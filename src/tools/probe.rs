@@ -12,10 +12,10 @@ use crate::terminal::print_text;
 
 #[derive(Debug, Args)]
 pub(crate) struct ProbeArgs {
-    /// live: should the server be restarted? ready: should it get clients?
+    /// The probe: live fails if the server should be restarted, ready fails if it should not receive clients.
     #[arg(value_enum)]
     kind: Kind,
-    /// The server's configuration file, for its ports.
+    /// Read the server's ports from this configuration file.
     #[arg(long, short, value_name = "FILE", conflicts_with = "admin")]
     config: Option<PathBuf>,
     /// The address of the admin server.

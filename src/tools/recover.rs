@@ -24,17 +24,20 @@ use crate::terminal::print_text;
 use crate::tools::offline::{LogPosition, zxid_after_restore};
 use crate::wire::ids::{Epoch, Zxid};
 
-/// Use this only if a majority of the disks is lost for good; otherwise start the members, and they recover by themselves. Stop
-/// all members first, and name the directories of all survivors, copied to this machine if need be. Each of them gets the newest
-/// of their databases; the old files are kept in version-2.before-DATE.
+/// Arguments of `zkd recover`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+    Use this command only if a majority of the disks is permanently lost. Otherwise, start the members, and they recover on \
+    their own.\n\n\
+    Stop all members first, and specify the directories of all survivors, copied to this machine if necessary. The newest of \
+    their databases is written to each of them. The old files are kept in version-2.before-DATE.")]
 pub(crate) struct RecoverArgs {
     #[command(flatten)]
     survivors: TargetArgs,
-    /// Only say which database is the newest, and what may be missing.
+    /// Only report which database is the newest and what may be missing.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before anything is written.
+    /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
 }

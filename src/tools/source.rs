@@ -19,10 +19,10 @@ use crate::tools::offline::Moment;
 /// What the user names as the source of a database.
 #[derive(Debug, Args)]
 pub(super) struct SourceArgs {
-    /// A data directory (dataDir), the configuration file of a server, or a backup: a directory, or s3://BUCKET/PREFIX.
+    /// A data directory (dataDir), a server's configuration file, or a backup location (a directory or s3://BUCKET/PREFIX).
     #[arg(value_name = "SOURCE")]
     pub(super) source: String,
-    /// The directory of the transaction logs, if SOURCE is a data directory and the logs are not there.
+    /// The transaction log directory (dataLogDir), if SOURCE is a data directory that does not contain the logs.
     #[arg(long, value_name = "DIR")]
     pub(super) data_log_dir: Option<PathBuf>,
 }

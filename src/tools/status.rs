@@ -16,24 +16,35 @@ use crate::server::config_files::load;
 use crate::terminal::print_text;
 
 #[derive(Debug, Args)]
+#[command(after_help = "\
+    With --config, with --server or without arguments, the exit status only tells whether that one server is serving clients.\n\n\
+    Exit status for an ensemble:\n  \
+    0  Healthy.\n  \
+    1  Writes are not possible.\n  \
+    3  Writable, but degraded.\n  \
+    4  Writable, but one more failure would stop writes.")]
 pub(crate) struct StatusArgs {
-    /// Members of the ensemble, HOST:PORT, or their configuration files. One is enough: the others are found. Default: localhost:2181. Exit codes: 0 all is
-    /// healthy, 1 writes are not possible, 3 something is wrong, 4 one more failure stops writes.
+    /// Members of the ensemble, as HOST:PORT or as configuration files.
+    ///
+    /// One member is enough: the others are discovered. Default: localhost:2181.
     #[arg(value_name = "TARGET", conflicts_with_all = ["config", "server"])]
     targets: Vec<String>,
     /// Print JSON.
     #[arg(long, conflicts_with_all = ["config", "server"])]
     json: bool,
-    /// Ask again every two seconds.
+    /// Refresh every two seconds.
     #[arg(long, conflicts_with_all = ["config", "server", "wait"])]
     watch: bool,
-    /// Wait so many seconds at most until all is healthy.
+    /// Wait up to SECONDS for the ensemble to become healthy.
     #[arg(long, value_name = "SECONDS", conflicts_with_all = ["config", "server"])]
     wait: Option<u64>,
-    /// Print only the mode of the server with this configuration file, and end with 0 if it serves. If it only has a port for TLS, its own key store and trust store are used.
+    /// Print only the mode of the server with this configuration file.
+    ///
+    /// Exits with status 0 if the server is serving clients. If it has only a TLS port, its own key store and trust store are
+    /// used.
     #[arg(long, short, value_name = "FILE", conflicts_with = "server")]
     config: Option<PathBuf>,
-    /// Override a setting of the configuration file, as for the server; may be repeated.
+    /// Override a setting in the configuration file, as for the server; may be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_value, requires = "config")]
     overrides: Vec<(String, String)>,
     /// Print only the mode of the server at this address.

@@ -19,19 +19,19 @@ const STEP: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(crate) struct TopArgs {
-    /// The server's configuration file, for the port of its admin server.
+    /// Read the address of the admin server from this configuration file.
     #[arg(long, short, value_name = "FILE", conflicts_with = "admin")]
     config: Option<PathBuf>,
     /// The address of the admin server.
     #[arg(long, value_name = "HOST:PORT", default_value = "localhost:8080")]
     admin: String,
-    /// Print once. Without it, the lists are refreshed every two seconds if the output is a terminal.
+    /// Print once and exit. By default, the lists refresh every two seconds on a terminal.
     #[arg(long)]
     once: bool,
     /// Print the admin server's JSON.
     #[arg(long)]
     json: bool,
-    /// Rows of each list.
+    /// Number of rows in each list.
     #[arg(long, value_name = "COUNT", default_value_t = 5)]
     rows: usize,
 }

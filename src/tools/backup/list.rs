@@ -15,7 +15,7 @@ use crate::tools::values::show_time;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Where the backups are: a directory, or s3://BUCKET/PREFIX.
+    /// The backup location: a directory or s3://BUCKET/PREFIX.
     #[arg(value_name = "LOCATION")]
     location: String,
     /// Print JSON.
@@ -27,7 +27,7 @@ pub(super) struct ListArgs {
 pub(super) struct VerifyArgs {
     #[command(flatten)]
     list: ListArgs,
-    /// Read only this backup, as `zkd backup list` names it.
+    /// Verify only this backup, named as in `zkd backup list`.
     #[arg(value_name = "BACKUP")]
     name: Option<String>,
 }

@@ -41,29 +41,31 @@ const SNAPSHOT_EVERY_DEFAULT: Duration = Duration::from_secs(24 * 3600);
 pub(crate) struct BackupArgs {
     #[command(subcommand)]
     other: Option<Other>,
-    /// Where backups are kept: a directory, or s3://BUCKET/PREFIX with credentials in the usual variables AWS_*.
+    /// The backup location: a directory or s3://BUCKET/PREFIX. S3 credentials come from the usual AWS_* environment variables.
     #[arg(value_name = "LOCATION", required = true)]
     location: Option<String>,
-    /// The address of an admin server; give it several times to name other members, which are asked if the first one is away.
+    /// The address of an admin server. Repeat it to fail over to other members.
     #[arg(long = "server", value_name = "HOST:PORT", default_value = "localhost:8080")]
     servers: Vec<String>,
     /// Trust only the certificates in this PEM file, for https:// addresses.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// Scheme and credentials of somebody who has all permissions on /. Other users can see command lines: prefer
-    /// --auth-file or the environment variable ZKD_BACKUP_AUTH. [default: ip]
+    /// Scheme and credentials of an identity that has all permissions on the root znode. [default: ip]
+    ///
+    /// Other users can see command lines, so prefer --auth-file or the environment variable ZKD_BACKUP_AUTH.
     #[arg(long, value_name = "SCHEME CREDENTIALS", conflicts_with = "auth_file")]
     auth: Option<String>,
-    /// A file with the text for --auth.
+    /// Read the value of --auth from this file.
     #[arg(long, value_name = "FILE")]
     auth_file: Option<PathBuf>,
-    /// Go on until a signal comes: copy the log while it grows, and a snapshot from time to time.
+    /// Run until stopped by a signal: copy the transaction log as it grows, and take snapshots periodically.
     #[arg(long)]
     continuous: bool,
-    /// Begin a new backup with a snapshot if the last one is older than this. [default: 24h with --continuous, otherwise always]
+    /// Start a new backup with a snapshot if the last snapshot is older than this. [default: 24h with --continuous, otherwise
+    /// always]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     snapshot_every: Option<Duration>,
-    /// Collect txns for this time before they are written, with --continuous.
+    /// With --continuous, how long to collect transactions before writing them to the backup.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "3s")]
     log_every: Duration,
     #[command(flatten)]
@@ -74,9 +76,9 @@ pub(crate) struct BackupArgs {
 
 #[derive(Debug, Subcommand)]
 enum Other {
-    /// Show the backups in a location.
+    /// List the backups in a location.
     List(ListArgs),
-    /// Read backups as a whole, and report missing and damaged files.
+    /// Verify the checksums of backups, and report missing and damaged files.
     Verify(VerifyArgs),
 }
 

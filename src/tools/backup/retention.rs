@@ -11,10 +11,12 @@ use crate::tools::values::duration;
 /// Without an option, all backups stay. With both, a backup goes if neither keeps it.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct RetentionConfig {
-    /// Keep the newest COUNT backups, and remove older ones after a new one is complete.
+    /// Keep the newest COUNT backups, and remove older ones once a new one is complete.
     #[arg(long = "keep", value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     count: Option<u32>,
-    /// Keep backups that are needed to restore any moment of this last time, and remove older ones.
+    /// Keep the backups needed to restore to any point in this period, such as 30d, and remove older ones.
+    ///
+    /// With both --keep and --keep-for, a backup is removed only if neither keeps it. With neither, all backups are kept.
     #[arg(long = "keep-for", value_name = "TIME", value_parser = duration)]
     time: Option<Duration>,
 }

@@ -16,9 +16,9 @@ use crate::tools::client_args::ClientArgs;
 /// What `zkd bench` does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Workload {
-    /// Measure throughput and latency: every connection always has requests in flight, for a time or a number of operations.
+    /// Measure throughput and latency under constant load, for --seconds or for --count operations.
     Load,
-    /// The same with one connection and one request in flight: the latency without load.
+    /// Measure unloaded latency, with one connection and one request in flight.
     Latency,
     /// Create --znodes znodes of --size bytes below --root, and leave them there.
     Fill,
@@ -26,14 +26,14 @@ pub enum Workload {
     Clean,
     /// Open --connections sessions that only ping, and keep them for --seconds.
     Idle,
-    /// Let --connections clients watch --znodes znodes each, write each znode once, and wait for the last event; repeat that
-    /// --count times.
+    /// Have --connections clients watch --znodes znodes each, write each znode once, and wait for the last event; repeat --count
+    /// times.
     Watch,
-    /// Let --connections clients send as many requests as they can, and read only --read-rate bytes a second of the replies.
+    /// Have --connections clients send requests as fast as they can, but read responses at only --read-rate bytes per second.
     Slow,
-    /// Wait until the server answers a read of --root, at most for --seconds.
+    /// Wait up to --seconds for the server to respond to a read of --root.
     Wait,
-    /// Run a server that only pretends to work. It shows how fast a server could be at best on this machine.
+    /// Run a stub server that stores nothing, to measure the best performance possible on this machine.
     Floor,
 }
 
@@ -41,7 +41,7 @@ pub enum Workload {
 /// watchers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum WatchRole {
-    /// Everything: there is only this process.
+    /// Do everything in this process.
     All,
     /// Create the znodes, write each of them once for every line on standard input, and delete them at the end.
     Write,
@@ -55,53 +55,58 @@ pub struct BenchArgs {
     /// What to measure or do.
     #[arg(value_enum, default_value = "load")]
     pub mode: Workload,
-    /// Servers, separated by commas. Connections are distributed to them in turn.
+    /// Comma-separated servers. Connections are distributed round-robin.
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:2181", value_name = "HOST:PORT")]
     pub server: Vec<String>,
-    /// Local addresses to connect from, separated by commas and used in turn. One address has ports for 28,000 connections to one
-    /// server.
+    /// Comma-separated local addresses to connect from, used round-robin.
+    ///
+    /// One address has enough ports for 28,000 connections to one server.
     #[arg(long, value_delimiter = ',', value_name = "ADDRESS")]
     pub source: Vec<IpAddr>,
-    /// Operations and their shares, such as get=70,set=30. Operations are get, set, exists, create, delete, children, multi10,
-    /// multi100, ping, connect and ephemeral.
+    /// Operations and their weights, such as get=70,set=30.
+    ///
+    /// The operations are get, set, exists, create, delete, children, multi10, multi100, ping, connect and ephemeral.
     #[arg(long, default_value = "get=70,set=30")]
     pub ops: Mix,
     /// Bytes of data in each znode.
     #[arg(long, default_value_t = 1024)]
     pub size: usize,
-    /// Number of connections, each with its own session. Servers accept 60 from one address, unless maxClientCnxns says otherwise.
+    /// Number of connections, each with its own session.
+    ///
+    /// By default, servers accept 60 connections from one address (maxClientCnxns).
     #[arg(long, default_value_t = 64)]
     pub connections: usize,
     /// Requests in flight on each connection.
     #[arg(long, default_value_t = 1)]
     pub depth: usize,
-    /// Operations a second over all connections, instead of as many as possible. If an operation has to wait because the one
-    /// before it was not answered in time, the wait counts as latency. Needs --depth 1.
+    /// Total operations per second, instead of as many as possible. Requires --depth 1.
+    ///
+    /// If an operation is delayed because the previous response was late, the delay is included in its latency.
     #[arg(long)]
     pub rate: Option<f64>,
-    /// Seconds to measure.
+    /// Duration of the measurement, in seconds.
     #[arg(long, default_value_t = 10.0)]
     pub seconds: f64,
-    /// Measure until so many operations were answered, instead of --seconds. For watch: the number of cycles.
+    /// Measure until COUNT operations have completed, instead of for --seconds. For watch: the number of cycles.
     #[arg(long)]
     pub count: Option<u64>,
-    /// Seconds of the same load before the measurement begins.
+    /// Duration of the warm-up before the measurement, in seconds.
     #[arg(long, default_value_t = 2.0)]
     pub warmup: f64,
-    /// Threads that generate load. Connections are distributed to them in turn.
+    /// Number of threads that generate load. Connections are distributed round-robin.
     #[arg(long, default_value_t = 1)]
     pub threads: usize,
-    /// Number of znodes that get and set choose from; for fill: to create; for watch: to watch.
+    /// Number of znodes that get and set choose from, that fill creates, or that watch watches.
     #[arg(long, default_value_t = 1000)]
     pub znodes: u64,
-    /// Number of znodes that the operation children lists (default: 10), and number of children of each parent that fill creates
-    /// (default: 1000).
+    /// Number of children that the children operation lists (default: 10), or that fill creates under each parent (default:
+    /// 1000).
     #[arg(long)]
     pub children: Option<u64>,
     /// load: use the znodes that fill has created with the same --root, --znodes, --children and --size.
     #[arg(long)]
     pub filled: bool,
-    /// load: number of znodes that are created for each connection in advance, for the operation delete.
+    /// load: number of znodes to create in advance for each connection, for the delete operation.
     #[arg(long, default_value_t = 0)]
     pub stock: u64,
     /// fill: shape of the tree.
@@ -110,29 +115,31 @@ pub struct BenchArgs {
     /// load: also report each second separately, and print a line to standard error when the measurement begins.
     #[arg(long)]
     pub per_second: bool,
-    /// load: also report how many operations had each latency, so that several runs can be added up.
+    /// load: also report the latency histogram, so that several runs can be merged.
     #[arg(long)]
     pub histogram: bool,
-    /// idle and watch: number of sessions that are opened at the same time. Apache accepts up to 50.
+    /// idle and watch: number of sessions to open concurrently. Apache accepts up to 50.
     #[arg(long, default_value_t = 32)]
     pub opening: usize,
     /// watch: seconds to wait after all watches are registered, before the first write.
     #[arg(long, default_value_t = 0.0)]
     pub hold: f64,
-    /// watch: the part of this process if several share the work. It then does one step for each line on standard input, until
-    /// that is closed, and reports each step on standard error.
+    /// watch: the role of this process if several share the work.
+    ///
+    /// With write or watch, the process performs one step for each line on standard input until end of file, and reports each
+    /// step on standard error.
     #[arg(long, value_enum, default_value = "all")]
     pub part: WatchRole,
-    /// slow: bytes that each client reads in a second.
+    /// slow: bytes per second that each client reads.
     #[arg(long, default_value_t = 0)]
     pub read_rate: u64,
-    /// Path of the znode below which everything is created. load creates and deletes it, so it must not exist.
+    /// The znode under which everything is created. The load mode creates and deletes it, so it must not exist.
     #[arg(long, default_value = "/bench")]
     pub root: String,
-    /// Process ids of the servers on this machine, separated by commas, to report their CPU time and memory.
+    /// Comma-separated process ids of local servers, to report their CPU time and memory use.
     #[arg(long, value_delimiter = ',', value_name = "PID")]
     pub server_pid: Vec<u32>,
-    /// Session timeout to ask for, in ms.
+    /// Session timeout to request, in milliseconds.
     #[arg(long, default_value_t = 30_000)]
     pub timeout_ms: i32,
     /// Print the report as one JSON object.
@@ -143,7 +150,7 @@ pub struct BenchArgs {
     /// floor: address to listen on.
     #[arg(long, default_value = "127.0.0.1:2181")]
     pub listen: SocketAddr,
-    /// floor: append writes to this file before they are answered, with one fdatasync for each batch.
+    /// floor: append writes to this file before responding, with one fdatasync per batch.
     #[arg(long, value_name = "FILE")]
     pub sync_file: Option<PathBuf>,
 }

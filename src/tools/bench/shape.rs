@@ -11,10 +11,10 @@ use crate::wire::jute::JuteWrite;
 /// The shape of a filled tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Shape {
-    /// Names of ten digits, --size bytes of data, --children znodes in each parent.
+    /// Ten-digit names, --size bytes of data, and --children znodes under each parent.
     Flat,
-    /// Like a large installation: on average, paths have 115 bytes, names 24, and data 47 (0 to 94); a tenth of all znodes are in
-    /// one parent, and --children in each other one; one in a thousand is ephemeral.
+    /// Modeled on a large installation: on average, paths are 115 bytes, names 24 and data 47 (0 to 94). A tenth of all znodes
+    /// are under one parent, the other parents have --children each, and one znode in a thousand is ephemeral.
     Real,
 }
 

@@ -25,25 +25,25 @@ use crate::wire::txn::{LogEntry, Txn, TxnHeader};
 pub(crate) struct LogArgs {
     #[command(flatten)]
     source: SourceArgs,
-    /// Show only changes of this znode and of those below it.
+    /// Show only changes to this znode and its subtree.
     #[arg(long, value_name = "PATH", value_parser = path)]
     path: Option<String>,
-    /// Show only what this session has changed.
+    /// Show only changes made by this session.
     #[arg(long, value_name = "SESSION", value_parser = session)]
     session: Option<SessionId>,
-    /// Begin at this time or zxid: 2026-12-20T10:15:00Z, "2026-12-20 10:15" in the time zone of this machine, or 0x100000003.
+    /// Start at this time or zxid: 2026-12-20T10:15:00Z, "2026-12-20 10:15" in the local time zone, or 0x100000003.
     #[arg(long, value_name = "TIME|ZXID", value_parser = time_or_zxid)]
     since: Option<TimeOrZxid>,
-    /// End with this time or zxid.
+    /// Stop after this time or zxid.
     #[arg(long, value_name = "TIME|ZXID", value_parser = time_or_zxid)]
     until: Option<TimeOrZxid>,
-    /// End after so many changes.
+    /// Stop after COUNT changes.
     #[arg(long, value_name = "COUNT")]
     limit: Option<u64>,
-    /// Show the data of znodes; in the table only the beginning.
+    /// Show znode data. The table shows only the beginning; JSON shows all of it.
     #[arg(long)]
     data: bool,
-    /// Print JSON, one object on each line.
+    /// Print JSON, one object per line.
     #[arg(long)]
     json: bool,
 }

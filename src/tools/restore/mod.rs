@@ -24,9 +24,12 @@ use crate::terminal::print_text;
 use crate::tools::offline::{LogPosition, Moment, find_position, zxid_after_restore};
 use crate::wire::ids::Zxid;
 
-/// Stop the servers first. All members of an ensemble need the same database: name all their configuration files, or run the
-/// same command on each host. The old files are kept in version-2.before-DATE.
+/// Arguments of `zkd restore`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+    Stop the servers first. All members of an ensemble need the same database: specify all their configuration files, or run \
+    the same command on each host. The old files are kept in version-2.before-DATE.\n\n\
+    Without --time, --zxid, --before or --before-delete, the latest state in SOURCE is restored.")]
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
     source: SourceArgs,
@@ -34,10 +37,10 @@ pub(crate) struct RestoreArgs {
     point: PointInTimeArgs,
     #[command(flatten)]
     target: TargetArgs,
-    /// Replace a database that is in the directories. Its files are kept.
+    /// Replace an existing database in the target directories. Its files are kept.
     #[arg(long)]
     force: bool,
-    /// Only say what would be restored.
+    /// Only report what would be restored.
     #[arg(long)]
     dry_run: bool,
 }

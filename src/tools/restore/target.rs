@@ -27,10 +27,10 @@ use crate::wire::path::CONFIG;
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 pub(crate) struct TargetArgs {
-    /// The configuration file of a server that gets the database, in its dataDir and dataLogDir. May be repeated.
+    /// Write the database to the dataDir and dataLogDir in this configuration file; may be repeated.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) config: Vec<PathBuf>,
-    /// The data directory of a server that gets the database. May be repeated.
+    /// Write the database to this data directory; may be repeated.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Vec<PathBuf>,
 }

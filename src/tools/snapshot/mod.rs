@@ -36,13 +36,13 @@ pub(crate) struct SnapshotArgs {
     source: SourceArgs,
     #[command(flatten)]
     point: PointInTimeArgs,
-    /// Count only this znode and those below it.
+    /// Count only this znode and its subtree.
     #[arg(long, value_name = "PATH", value_parser = path, default_value = "/")]
     path: String,
-    /// List subtrees down to so many levels below PATH.
+    /// List subtrees up to LEVELS levels below PATH.
     #[arg(long, value_name = "LEVELS", default_value_t = 1)]
     depth: usize,
-    /// Rows of each list.
+    /// Number of rows in each list.
     #[arg(long, value_name = "COUNT", default_value_t = 10)]
     top: usize,
     /// Print JSON.

@@ -22,11 +22,11 @@ use crate::wire::proto::{Acl, ErrorCode, Perms};
 /// What an import does if the server has a znode with other data or another ACL.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub(super) enum OnConflict {
-    /// Write nothing at all.
+    /// Fail without writing anything.
     Refuse,
     /// Keep the server's znode.
     Skip,
-    /// Replace its data and ACL by those of the file.
+    /// Replace its data and ACL with those in the file.
     Replace,
 }
 

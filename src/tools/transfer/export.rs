@@ -29,33 +29,33 @@ use crate::wire::proto::{Acl, ErrorCode, OPEN_ACL, Perms};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-An export from a data directory or a backup is the state of one moment. A running server goes on while it is read: every znode is as it \
-was when its turn came.\n\n\
-Only zkd tells which znodes are containers or have a TTL. In an export from another running server they are persistent znodes; an export \
-from a data directory or a backup keeps them.\n\n\
-Examples:\n  \
-zkd export zk1:2181,zk2:2181 /app > app.jsonl\n  \
-zkd export /var/lib/zookeeper /app --before-delete /app/config > app.jsonl\n  \
-zkd export zk1:2181 /app | zkd import --server other:2181")]
+    An export from a data directory or a backup is consistent as of one point in time. An export from a running server is not: \
+    each znode is exported as it was when it was read.\n\n\
+    Only zkd servers report which znodes are containers or have a TTL. From any other running server, these are exported as \
+    persistent znodes. An export from a data directory or a backup preserves their types.\n\n\
+    Examples:\n  \
+    zkd export zk1:2181,zk2:2181 /app > app.jsonl\n  \
+    zkd export /var/lib/zookeeper /app --before-delete /app/config > app.jsonl\n  \
+    zkd export zk1:2181 /app | zkd import --server other:2181")]
 pub(crate) struct ExportArgs {
-    /// Where to read: a running server or ensemble (HOST:PORT[,...][/CHROOT]), a data directory (dataDir), the configuration file of a
-    /// server, or a backup.
+    /// A running server or ensemble (HOST:PORT[,...][/CHROOT]), a data directory (dataDir), a server's configuration file, or a
+    /// backup location.
     #[arg(value_name = "SOURCE")]
     source: String,
-    /// The znode to export, with everything below it.
+    /// The root of the subtree to export.
     #[arg(value_name = "PATH", default_value = "/", value_parser = znode_path)]
     path: String,
     /// Also export ephemeral znodes. An import creates them as persistent ones.
     #[arg(long)]
     ephemerals: bool,
-    /// Leave out znodes that this client may not read, with everything below them, instead of stopping there.
+    /// Skip znodes that this client may not read, and their subtrees, instead of failing.
     #[arg(long)]
     skip_unreadable: bool,
     #[command(flatten)]
     auth: AuthArgs,
     #[command(flatten)]
     client: ClientArgs,
-    /// The directory of the transaction logs, if SOURCE is a data directory and the logs are not there.
+    /// The transaction log directory (dataLogDir), if SOURCE is a data directory that does not contain the logs.
     #[arg(long, value_name = "DIR")]
     data_log_dir: Option<PathBuf>,
     #[command(flatten)]

@@ -21,11 +21,12 @@ pub(super) const IMPORT_USER: &str = "zkd-import";
 /// Options that name identities.
 #[derive(Debug, Default, Args)]
 pub(super) struct AuthArgs {
-    /// Add an identity to the session, like addauth in the shell: digest:bob:secret. It can be repeated. Other users of this machine
-    /// can see the command line; --auth-file and the environment variable ZKD_AUTH hide the password from them.
+    /// Add an identity to the session, like addauth in the shell, for example digest:bob:secret; may be repeated.
+    ///
+    /// Other users can see command lines, so prefer --auth-file or the environment variable ZKD_AUTH for passwords.
     #[arg(long, value_name = "SCHEME:DATA")]
     auth: Vec<String>,
-    /// Read identities from this file, one SCHEME:DATA on each line. ZKD_AUTH has the same form.
+    /// Read identities from this file, one SCHEME:DATA per line. ZKD_AUTH has the same format.
     #[arg(long, value_name = "FILE")]
     auth_file: Option<PathBuf>,
 }

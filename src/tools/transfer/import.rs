@@ -29,35 +29,37 @@ use crate::wire::proto::ErrorCode;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
-If an import is interrupted, run it again: znodes that are already there with the same data and ACL are skipped, whatever \
---on-conflict says.\n\n\
-The whole file is checked before anything is written. ACLs that would keep the import from its work are set at the end; until then they \
-also have an entry for the user zkd-import, whose password only somebody with the file can know.\n\n\
-Existing znodes keep their kind: clients cannot see which are containers or have a TTL. If a zkd leads the ensemble, versions and \
-sequence numbers are raised to those of the file; --diff does not show that.\n\n\
-Exit codes: 0 done, or --diff has found no difference; 1 failed, or --diff has found differences; 2 the command line is invalid, or \
---diff has failed.\n\n\
-Examples:\n  \
-zkd import app.jsonl --server zk1:2181 --diff\n  \
-zkd import app.jsonl --server zk1:2181 --to /copy-of-app\n  \
-zkd export old:2181 /app | zkd import --server new:2181")]
+    If an import is interrupted, run it again: znodes that already exist with the same data and ACL are skipped, regardless of \
+    --on-conflict.\n\n\
+    The whole file is validated before anything is written. ACLs that would block the import are applied last. Until then, \
+    they have an extra entry for the user zkd-import, whose password is derived from the file's contents.\n\n\
+    Existing znodes keep their type, because clients cannot see which are containers or have a TTL. If the leader is a zkd \
+    server, versions and sequence numbers are raised to those in the file; --diff does not show this.\n\n\
+    Exit status:\n  \
+    0  The import succeeded, or --diff found no differences.\n  \
+    1  The import failed, or --diff found differences.\n  \
+    2  The command line is invalid, or --diff failed.\n\n\
+    Examples:\n  \
+    zkd import app.jsonl --server zk1:2181 --diff\n  \
+    zkd import app.jsonl --server zk1:2181 --to /copy-of-app\n  \
+    zkd export old:2181 /app | zkd import --server new:2181")]
 pub(crate) struct ImportArgs {
-    /// The file to import. Without it, or with -, standard input is read.
+    /// The file to import. If it is omitted or is -, standard input is read.
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
     /// The ensemble to write to: HOST:PORT[,...][/CHROOT].
     #[arg(long, value_name = "SERVERS")]
     server: ConnectString,
-    /// The path that the exported znode gets. By default it keeps its path.
+    /// Import the subtree at this path instead of its original path.
     #[arg(long, value_name = "PATH", value_parser = znode_path)]
     to: Option<String>,
-    /// Create missing znodes above the imported one, empty and open to everybody.
+    /// Create missing ancestors of the subtree, empty and with an open ACL.
     #[arg(long)]
     parents: bool,
-    /// What to do if the server has a znode with other data or another ACL.
+    /// What to do if a znode already exists with different data or a different ACL.
     #[arg(long, value_enum, default_value_t = OnConflict::Refuse)]
     on_conflict: OnConflict,
-    /// Also delete the znodes that the file does not have. Ephemeral znodes and their parents stay.
+    /// Also delete znodes in the subtree that are not in the file. Ephemeral znodes and their ancestors are kept.
     #[arg(long)]
     delete: bool,
     /// Write nothing, and show what --on-conflict replace would change.
