@@ -1,11 +1,11 @@
-//! Connect strings: `host:port,host:port/chroot`, as Apache's clients take them.
+//! Connect strings: `host:port,host:port/chroot`, in the format that Apache's clients accept.
 
 use std::borrow::Cow;
 use std::str::FromStr;
 
 use super::path::{InvalidPath, validate};
 
-/// The port of a server that a connect string names without one.
+/// The port that is used if the connect string gives none.
 pub const DEFAULT_PORT: u16 = 2181;
 
 /// Where a client connects: the servers of one ensemble, and the part of the tree that it sees.
@@ -23,7 +23,7 @@ pub enum InvalidConnectString {
     /// It names no server, or one in a form that is not understood.
     #[error("expected HOST:PORT[,...][/CHROOT], not \"{0}\"")]
     Servers(String),
-    /// The chroot is no path.
+    /// The chroot is not a valid path.
     #[error(transparent)]
     Chroot(#[from] InvalidPath),
 }
@@ -71,7 +71,7 @@ impl Chroot {
         Ok(Self { prefix: if path == "/" { String::new() } else { path.to_owned() } })
     }
 
-    /// The path that the server knows for a client's path.
+    /// Converts a client's path to the server's path.
     #[must_use]
     pub fn server_path<'a>(&self, path: &'a str) -> Cow<'a, str> {
         match (self.prefix.as_str(), path) {
@@ -81,7 +81,7 @@ impl Chroot {
         }
     }
 
-    /// The path that the client knows for a server's path. One outside of the chroot stays as it is.
+    /// Converts a server's path to the client's path. A path outside the chroot is unchanged.
     #[must_use]
     pub fn client_path<'a>(&self, path: &'a str) -> &'a str {
         match path.strip_prefix(self.prefix.as_str()) {

@@ -21,8 +21,8 @@ use crate::wire::proto::{
     start_frame,
 };
 
-/// A connection to one server, and the session on it. Dropping it closes the socket; the session then expires after its
-/// timeout, unless another connection goes on with it.
+/// A connection to one server, and the session on it. Dropping it closes the socket; the session then expires after its timeout,
+/// unless another connection resumes it.
 pub struct Connection {
     stream: Stream,
     /// Queued requests. The first `sent` bytes are sent already.
@@ -33,11 +33,11 @@ pub struct Connection {
     filled: Range<usize>,
 }
 
-/// The read buffer's first length. Most connections of a load generator never need more.
+/// The initial size of the read buffer. Most connections of a load generator never need more.
 const INPUT_BYTES_MIN: usize = 4 << 10;
-/// Up to this length the read buffer grows to save system calls. A longer frame still makes it as long as itself.
+/// Up to this length the read buffer grows to save system calls. It grows further only to fit a longer frame.
 const INPUT_BYTES_FAST: usize = 256 << 10;
-/// A longer reply is a mistake: `jute.maxbuffer`, the limit of servers, is 1 MB by default.
+/// A longer reply is a protocol error: `jute.maxbuffer`, the limit of servers, is 1 MB by default.
 pub(super) const REPLY_BYTES_MAX: usize = 64 << 20;
 
 /// The request for a new session, for [`Connection::open`].
@@ -230,7 +230,7 @@ impl Connection {
         self.call_each(count, depth, encode, |_, _| Ok(())).await
     }
 
-    /// The same, and `take` gets the number of each request with the record of its reply.
+    /// Like [`Self::call_all`], but `take` receives the number of each request with the record of its reply.
     ///
     /// # Errors
     /// Those of [`Self::call_all`], and those of `take`.
@@ -241,7 +241,7 @@ impl Connection {
         mut encode: impl FnMut(u64, i32, &mut Vec<u8>),
         mut take: impl FnMut(u64, &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
-        // Xids are above 0: below are those with a meaning of their own.
+        // Xids are positive, because negative ones are reserved.
         let xid = |number: u64| (number % 0x4000_0000) as i32 + 1;
         let (mut asked, mut answered) = (0, 0);
         while answered < count {
@@ -261,7 +261,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Ends the session and waits for the server's answer. Its ephemeral znodes are deleted then.
+    /// Ends the session and waits for the server's response. Its ephemeral znodes are deleted then.
     ///
     /// # Errors
     /// As [`Self::call`].

@@ -1,4 +1,4 @@
-//! Errors of a client: ZooKeeper's codes, and what keeps a connection from working.
+//! Errors of a client: ZooKeeper's codes, and connection failures.
 
 use std::io;
 
@@ -24,7 +24,7 @@ pub enum ClientError {
     /// The path cannot name a znode. Nothing was sent.
     #[error(transparent)]
     InvalidPath(#[from] InvalidPath),
-    /// The server's answer is not the record that belongs to the request.
+    /// The server's response is not the record that belongs to the request.
     #[error("cannot read the server's answer: {0}")]
     MalformedAnswer(JuteError),
 }
@@ -57,7 +57,7 @@ pub enum ConnectionError {
     /// The TLS handshake has failed, or the connection after it.
     #[error("TLS: {0}")]
     Tls(String),
-    /// There is no ticket of Kerberos for the server.
+    /// The client cannot get a Kerberos ticket for the server.
     #[error("there is no ticket of Kerberos for the server: {0}")]
     NoTicket(String),
     /// The server does not accept the client's login.
@@ -66,7 +66,7 @@ pub enum ConnectionError {
     /// The server has closed the connection.
     #[error("the server closed the connection")]
     Closed,
-    /// The server was silent for too long.
+    /// The server did not respond in time.
     #[error("the server takes too long")]
     Silent,
     /// The server does not open the session: it has expired, or its password is wrong.

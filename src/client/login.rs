@@ -1,4 +1,4 @@
-//! How a client logs in with SASL: with a password, or with a ticket of Kerberos.
+//! How a client logs in with SASL: with a password, or with a Kerberos ticket.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,22 +15,22 @@ use crate::wire::proto::{ErrorCode, OpCode, ReplyHeader};
 
 /// Logs in on connections.
 pub(super) struct ClientLogin {
-    shown: Shown,
+    mechanism: Mechanism,
     nonces: NonceGenerator,
-    /// The number of the next login. Its random parts come from it.
+    /// The number of the next login. Its nonces are derived from this number.
     next: AtomicU64,
 }
 
-/// What the client shows to servers.
-enum Shown {
+/// The credentials that the client presents to servers.
+enum Mechanism {
     Password(Credentials),
     Ticket(Box<TicketSource>),
 }
 
-/// Where tickets come from, and for whom they are.
+/// The source of tickets, and the service that they are for.
 struct TicketSource {
     login: KerberosLogin,
-    /// Knows the realms of hosts.
+    /// Maps hosts to realms.
     conf: Krb5Conf,
     /// The principal of the servers, with or without a host and a realm.
     service: String,
@@ -44,15 +44,15 @@ impl fmt::Debug for ClientLogin {
 
 impl ClientLogin {
     /// # Errors
-    /// When the configuration of Kerberos cannot be used, or the system has no random numbers.
+    /// When the Kerberos configuration cannot be used, or the system cannot provide random numbers.
     pub(super) fn new(own: OwnLogin, config: &ClientSaslConfig) -> Result<Self, SecurityError> {
         let mut secret = [0; 32];
         aws_lc_rs::rand::fill(&mut secret).map_err(|_| SecurityError::Random)?;
-        let shown = match own {
-            OwnLogin::Password(credentials) => Shown::Password(credentials),
-            OwnLogin::Kerberos(client) => Shown::Ticket(Box::new(TicketSource::new(&client, config)?)),
+        let mechanism = match own {
+            OwnLogin::Password(credentials) => Mechanism::Password(credentials),
+            OwnLogin::Kerberos(client) => Mechanism::Ticket(Box::new(TicketSource::new(&client, config)?)),
         };
-        Ok(Self { shown, nonces: NonceGenerator::new(secret), next: AtomicU64::new(0) })
+        Ok(Self { mechanism, nonces: NonceGenerator::new(secret), next: AtomicU64::new(0) })
     }
 
     /// Logs in at the server on this host.
@@ -61,8 +61,8 @@ impl ClientLogin {
     /// [`ConnectionError::LoginRefused`] if the server does not accept the login, or the client does not accept the server's proof.
     pub(super) async fn log_in(&self, connection: &mut Connection, host: &str) -> Result<(), ConnectionError> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        match &self.shown {
-            Shown::Password(credentials) => {
+        match &self.mechanism {
+            Mechanism::Password(credentials) => {
                 let challenge = exchange(connection, 1, b"", WRONG_PASSWORD).await?.ok_or_else(no_sasl)?;
                 let nonce = self.nonces.nonce(number);
                 let (response, proof) =
@@ -70,7 +70,7 @@ impl ClientLogin {
                 let token = exchange(connection, 2, &response, WRONG_PASSWORD).await?.ok_or_else(no_sasl)?;
                 proof.accept(&token).map_err(refused)
             }
-            Shown::Ticket(source) => {
+            Mechanism::Ticket(source) => {
                 let no_ticket = |reason: String| ConnectionError::NoTicket(reason);
                 let service = source.service_at(host).map_err(|error| no_ticket(error.to_string()))?;
                 let ticket =

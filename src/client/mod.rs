@@ -1,15 +1,15 @@
-//! A ZooKeeper client for the tools of the command line. It works with any server of the protocol.
+//! A ZooKeeper client for the command-line tools. It works with any server that speaks the ZooKeeper protocol.
 //!
 //! It has two layers, because its users have different needs:
 //!
-//! * [`Connection`] is one socket with one session, and uses tokio. The load generator runs thousands of them on one thread and reads
-//!   replies in place. It never connects again by itself.
-//! * [`Client`] is a session that survives lost connections, with typed operations, watches and a chroot. Its methods block, because
-//!   tools like the shell do one thing after the other. A [`Connection`] on a thread of its own keeps the session alive while the
+//! * [`Connection`] is one socket with one session, and uses tokio. The load generator runs thousands of them on one thread and
+//!   reads replies in place. It never reconnects by itself.
+//! * [`Client`] is a session that survives lost connections, with typed operations, watches and a chroot. Its methods block,
+//!   because tools like the shell work sequentially. A [`Connection`] on a dedicated thread keeps the session alive while the
 //!   tool waits for its user or a disk.
 //!
-//! Every operation of a [`Client`] returns a [`Pending`] answer at once. If the caller waits for each answer before the next request,
-//! one request is in flight. If it waits later, the requests form a pipeline:
+//! Every operation of a [`Client`] returns a [`Pending`] response at once. If the caller waits for each response before the next
+//! request, one request is in flight. If it waits later, the requests form a pipeline:
 //!
 //! ```no_run
 //! use zkd::client::{Client, CreateMode, Options, Watch};
@@ -75,11 +75,11 @@ pub struct Options {
     pub connect_string: ConnectString,
     /// The session timeout to ask for. A server may grant another one.
     pub session_timeout: Duration,
-    /// Whether the client may connect to a read-only server, which has no quorum and answers only reads. It then looks for another
-    /// server that takes writes, and changes to it.
+    /// Whether the client may connect to a read-only server, which has no quorum and answers only reads. It then looks for a
+    /// writable server and switches to it.
     pub read_only: bool,
-    /// How long the answer to a request may take. After that time the request fails with `REQUEST_TIMEOUT`, all others fail with
-    /// `CONNECTION_LOSS`, and the client connects again. With `None`, requests wait until the connection is lost.
+    /// How long the response to a request may take. After that time the request fails with `REQUEST_TIMEOUT`, all others fail
+    /// with `CONNECTION_LOSS`, and the client reconnects. With `None`, requests wait until the connection is lost.
     pub request_timeout: Option<Duration>,
     /// Whether the client sets its watches again after it has lost a connection.
     pub restores_watches: bool,
@@ -102,10 +102,10 @@ impl Options {
         }
     }
 
-    /// Takes over the settings of a client's configuration. They may add warnings to it.
+    /// Applies a client configuration. This may add warnings to `config`.
     ///
     /// # Errors
-    /// When a key store, a trust store or the login file cannot be used.
+    /// When a key store, a trust store or the JAAS configuration cannot be used.
     pub fn configure(&mut self, config: &mut ClientConfig) -> Result<(), SecurityError> {
         self.request_timeout = config.request_timeout_ms.map(|ms| Duration::from_millis(ms.into()));
         self.restores_watches = config.restores_watches;
@@ -136,7 +136,7 @@ impl SessionState {
         !matches!(self, Self::Closed | Self::AuthFailed)
     }
 
-    /// The error of a request that gets no answer in this state.
+    /// The error of a request that gets no response in this state.
     const fn error(self) -> ErrorCode {
         match self {
             Self::Connecting | Self::Connected | Self::ConnectedReadOnly => ErrorCode::CONNECTION_LOSS,
@@ -146,7 +146,7 @@ impl SessionState {
     }
 }
 
-/// A session with an ensemble. Its methods may be called from several threads, but not from tasks of tokio: they block.
+/// A session with an ensemble. Its methods may be called from several threads, but not from tokio tasks: they block.
 ///
 /// If it is dropped without [`Client::close`], the connection is closed, and the session expires after its timeout.
 pub struct Client {
@@ -162,7 +162,7 @@ impl Client {
     /// must not call this client.
     ///
     /// # Errors
-    /// When the system has no thread or no descriptors left.
+    /// When the system is out of threads or file descriptors.
     pub fn start(options: Options, on_event: impl FnMut(WatchedEvent) + Send + 'static) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
@@ -191,7 +191,7 @@ impl Client {
         self.wait_until_connected_at_most(self.options.session_timeout)
     }
 
-    /// The same with another limit than the session timeout.
+    /// Like [`Self::wait_until_connected`], but with the given timeout.
     #[must_use]
     pub fn wait_until_connected_at_most(&self, time: Duration) -> bool {
         self.state.wait_connected(time)

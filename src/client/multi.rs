@@ -55,7 +55,8 @@ pub enum Op<'a> {
         /// The version that it gets.
         version: i32,
     },
-    /// Creates an empty znode, after whose number the sequence numbers of its parent go on. Only zkd can do this.
+    /// Creates an empty znode, and makes its parent's sequence numbers continue after the number in its name. Only zkd can do
+    /// this.
     CreateWithSequenceNumber {
         /// Its path, which ends in ten digits.
         path: &'a str,

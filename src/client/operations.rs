@@ -24,17 +24,17 @@ use crate::wire::proto::{
 pub enum CreateMode {
     /// It stays until it is deleted.
     Persistent,
-    /// The same, with a number after its name.
+    /// The same, with a sequence number appended to its name.
     PersistentSequential,
     /// It is deleted when the session ends.
     Ephemeral,
-    /// The same, with a number after its name.
+    /// The same, with a sequence number appended to its name.
     EphemeralSequential,
     /// The server deletes it some time after its last child.
     Container,
-    /// The server deletes it if it has no children and was not changed for so many milliseconds.
+    /// The server deletes it if it has no children and has not been modified for this number of milliseconds.
     PersistentWithTtl(i64),
-    /// The same, with a number after its name.
+    /// The same, with a sequence number appended to its name.
     PersistentSequentialWithTtl(i64),
 }
 
@@ -63,9 +63,9 @@ impl CreateMode {
         }
     }
 
-    /// Checks a path that this mode may lengthen by a number.
+    /// Validates a path to which this mode may append a sequence number.
     pub(super) fn validate(self, path: &str) -> Result<(), ClientError> {
-        // `/a/` is no path, but `/a/0000000001` is one.
+        // `/a/` is not a valid path, but `/a/0000000001` is.
         Ok(if self.is_sequential() { validate(&format!("{path}1")) } else { validate(path) }?)
     }
 
@@ -93,12 +93,12 @@ pub enum Watch {
 type DataAndStat = (Option<Vec<u8>>, Stat);
 
 impl Client {
-    /// Creates a znode that everybody may change; the outcome is its path, which a sequential mode lengthens.
+    /// Creates a znode with the open ACL. The result is its path, including the sequence number in a sequential mode.
     pub fn create(&self, path: &str, data: Option<&[u8]>, mode: CreateMode) -> Pending<String> {
         self.create_encoded(path, data, OPEN_ACL, mode)
     }
 
-    /// Creates a znode with an ACL of its own.
+    /// Creates a znode with the given ACL.
     pub fn create_with_acl(
         &self,
         path: &str,
@@ -118,25 +118,25 @@ impl Client {
             return Pending::refused(error);
         }
         let chroot = self.options.connect_string.chroot.clone();
-        let answer = self.send(mode.op(), WatchChange::None, |out| {
+        let response = self.send(mode.op(), WatchChange::None, |out| {
             out.ustring(&self.server_path(path));
             mode.put_record(out, data, acl);
         });
-        Pending::new(answer, Some(path), move |record| Ok(chroot.client_path(&text(record)?.1).to_owned()))
+        Pending::new(response, Some(path), move |record| Ok(chroot.client_path(&text(record)?.1).to_owned()))
     }
 
     /// Deletes a znode without children. `version` is the expected version of its data, -1 for any.
     pub fn delete(&self, path: &str, version: i32) -> Pending<()> {
-        // The root goes to the server as it is, also if it stands for a chroot: no server deletes it.
+        // The root is sent unchanged, even under a chroot: no server deletes it.
         let server_path = if path == "/" { Cow::Borrowed(path) } else { self.server_path(path) };
         if let Err(error) = validate(path) {
             return Pending::refused(error.into());
         }
-        let answer = self.send(OpCode::DELETE, WatchChange::None, |out| {
+        let response = self.send(OpCode::DELETE, WatchChange::None, |out| {
             out.ustring(&server_path);
             out.int(version);
         });
-        Pending::new(answer, Some(path), |_| Ok(()))
+        Pending::new(response, Some(path), |_| Ok(()))
     }
 
     /// The Stat of a znode, `None` if it does not exist. A watch is left in both cases.
@@ -152,11 +152,11 @@ impl Client {
 
     /// The configuration of the ensemble. It is the same below every chroot.
     pub fn get_config(&self, watch: Watch) -> Pending<DataAndStat> {
-        let answer = self.send(OpCode::GET_DATA, leave_watch(watch, ClientWatchKind::Data, CONFIG), |out| {
+        let response = self.send(OpCode::GET_DATA, leave_watch(watch, ClientWatchKind::Data, CONFIG), |out| {
             out.ustring(CONFIG);
             out.boolean(watch == Watch::OneShot);
         });
-        Pending::new(answer, Some(CONFIG), data_and_stat)
+        Pending::new(response, Some(CONFIG), data_and_stat)
     }
 
     /// Replaces the data of a znode. `version` is the expected version of the old data, -1 for any.
@@ -185,8 +185,8 @@ impl Client {
 
     /// As [`Client::get_acl`], for a path of the server.
     pub fn get_acl_outside_chroot(&self, path: &str) -> Pending<(Vec<Acl<'static>>, Stat)> {
-        let answer = self.send(OpCode::GET_ACL, WatchChange::None, |out| out.ustring(path));
-        Pending::new(answer, Some(path), decode_acl_and_stat)
+        let response = self.send(OpCode::GET_ACL, WatchChange::None, |out| out.ustring(path));
+        Pending::new(response, Some(path), decode_acl_and_stat)
     }
 
     /// As [`Client::get_acl`], but the Stat has the owner as the server stores it. Only zkd knows this: see [`STORED_OWNER`].
@@ -195,8 +195,8 @@ impl Client {
             return Pending::refused(error.into());
         }
         let asked = [STORED_OWNER, self.server_path(path).trim_end_matches('/')].concat();
-        let answer = self.send(OpCode::GET_ACL, WatchChange::None, |out| out.ustring(&asked));
-        Pending::new(answer, Some(path), decode_acl_and_stat)
+        let response = self.send(OpCode::GET_ACL, WatchChange::None, |out| out.ustring(&asked));
+        Pending::new(response, Some(path), decode_acl_and_stat)
     }
 
     /// Replaces the ACL of a znode. `version` is the expected version of the old ACL, -1 for any.
@@ -212,17 +212,17 @@ impl Client {
         self.ask(OpCode::SET_ACL, WatchChange::None, path, body, |record| Ok(Stat::decode(record)?.1))
     }
 
-    /// Waits until the server has all that the leader had committed when it was asked.
+    /// Waits until the server has applied everything that the leader had committed at the time of the request.
     pub fn sync(&self, path: &str) -> Pending<()> {
         self.ask(OpCode::SYNC, WatchChange::None, path, |_| (), |_| Ok(()))
     }
 
-    /// Carries out all operations, or none. The error is that of the first operation that fails.
+    /// Applies all operations atomically. The error is that of the first operation that fails.
     pub fn multi(&self, ops: &[Op<'_>]) -> Pending<()> {
         if let Some(error) = ops.iter().find_map(|op| op.validate().err()) {
             return Pending::refused(error);
         }
-        let answer = self.send(OpCode::MULTI, WatchChange::None, |out| {
+        let response = self.send(OpCode::MULTI, WatchChange::None, |out| {
             for op in ops {
                 MultiHeader { op: op.code(), done: false, error: -1 }.encode(out);
                 out.ustring(&op.with_prefix(&self.server_path(op.path())));
@@ -231,7 +231,7 @@ impl Client {
             MultiHeader::END.encode(out);
         });
         let paths: Vec<_> = ops.iter().map(|op| op.with_prefix(op.path()).into_owned()).collect();
-        Pending::new(answer, None, move |record| decode_results(record, &paths))
+        Pending::new(response, None, move |record| decode_results(record, &paths))
     }
 
     /// How many znodes are below a path.
@@ -245,8 +245,8 @@ impl Client {
         if let Err(error) = validate(prefix) {
             return Pending::refused(error.into());
         }
-        let answer = self.send(OpCode::GET_EPHEMERALS, WatchChange::None, |out| out.ustring(prefix));
-        Pending::new(answer, None, |record| Ok(owned(vector(text)(record)?.1)))
+        let response = self.send(OpCode::GET_EPHEMERALS, WatchChange::None, |out| out.ustring(prefix));
+        Pending::new(response, None, |record| Ok(owned(vector(text)(record)?.1)))
     }
 
     /// Watches a znode, or all below it as well, until the watch is removed.
@@ -274,16 +274,16 @@ impl Client {
 
     /// The identities of this session.
     pub fn who_am_i(&self) -> Pending<Vec<ClientInfo<'static>>> {
-        let answer = self.send(OpCode::WHO_AM_I, WatchChange::None, |_| ());
-        Pending::new(answer, None, |record| {
+        let response = self.send(OpCode::WHO_AM_I, WatchChange::None, |_| ());
+        Pending::new(response, None, |record| {
             let infos = vector(ClientInfo::decode)(record)?.1.unwrap_or_default().into_iter();
             let own = |text: Cow<'_, str>| Cow::Owned(text.into_owned());
             Ok(infos.map(|info| ClientInfo { scheme: own(info.scheme), user: own(info.user) }).collect())
         })
     }
 
-    /// Changes the ensemble: adds and removes servers, or replaces the list of `members`. `version` is that of the
-    /// configuration which is to be changed, -1 for any. The outcome is the new configuration.
+    /// Changes the ensemble: adds and removes servers, or replaces the list of `members`. `version` is that of the configuration
+    /// which is to be changed, -1 for any. The result is the new configuration.
     pub fn reconfigure(
         &self,
         joining: Option<&str>,
@@ -291,13 +291,13 @@ impl Client {
         members: Option<&str>,
         version: i64,
     ) -> Pending<DataAndStat> {
-        let answer = self.send(OpCode::RECONFIG, WatchChange::None, |out| {
+        let response = self.send(OpCode::RECONFIG, WatchChange::None, |out| {
             out.ustring_or_null(joining);
             out.ustring_or_null(leaving);
             out.ustring_or_null(members);
             out.long(version);
         });
-        Pending::new(answer, Some(""), data_and_stat)
+        Pending::new(response, Some(""), data_and_stat)
     }
 
     /// A read of one path that may leave a watch.
@@ -325,34 +325,34 @@ impl Client {
         if let Err(error) = validate(path) {
             return Pending::refused(error.into());
         }
-        let answer = self.send(op, watch_change, |out| {
+        let response = self.send(op, watch_change, |out| {
             out.ustring(&self.server_path(path));
             body(out);
         });
-        Pending::new(answer, Some(path), decode)
+        Pending::new(response, Some(path), decode)
     }
 
-    /// Hands a request to the session's thread. If too many wait there, this waits as well.
+    /// Hands a request to the session's thread. Blocks while that thread's queue is full.
     fn send(&self, op: OpCode, watch_change: WatchChange, body: impl FnOnce(&mut Vec<u8>)) -> oneshot::Receiver<Reply> {
-        let (answer, receiver) = oneshot::channel();
+        let (response, receiver) = oneshot::channel();
         let mut frame = Vec::new();
         put_request(&mut frame, 0, op, body);
-        let refuse = |answer: oneshot::Sender<Reply>| {
-            let _ = answer.send(Reply { error: self.state().error(), record: Vec::new() });
+        let refuse = |response: oneshot::Sender<Reply>| {
+            let _ = response.send(Reply { error: self.state().error(), record: Vec::new() });
         };
         if frame.len() > REQUEST_BYTES_MAX {
-            refuse(answer);
+            refuse(response);
             return receiver;
         }
         let deadline = self.options.request_timeout.map(|time| Instant::now() + time);
-        let request = SessionCommand::Request(UnsentRequest { frame, watch_change, deadline, answer });
+        let request = SessionCommand::Request(UnsentRequest { frame, watch_change, deadline, response });
         if let Err(mpsc::error::SendError(SessionCommand::Request(request))) = self.commands.blocking_send(request) {
-            refuse(request.answer);
+            refuse(request.response);
         }
         receiver
     }
 
-    /// The path that the server knows for a path below the chroot.
+    /// Converts a path below the chroot to the server's path.
     #[must_use]
     pub fn server_path<'a>(&self, path: &'a str) -> Cow<'a, str> {
         self.options.connect_string.chroot.server_path(path)

@@ -1,4 +1,4 @@
-//! Answers that have not arrived yet.
+//! The handle with which a caller waits for the response to a request.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::error::ClientError;
 use super::session::Reply;
 use crate::wire::proto::ErrorCode;
 
-/// The future answer to a request. Answers arrive in the order of the requests.
+/// The future response to a request. Responses arrive in the order of the requests.
 ///
 /// Dropping it does not cancel the request.
 #[must_use = "`wait` returns whether the request has succeeded"]
@@ -28,62 +28,62 @@ impl<T> Pending<T> {
         Self(State::Refused(error))
     }
 
-    /// `path` is the one that an error names; `decode` reads the record of a successful answer.
+    /// `path` is the one that an error names; `decode` reads the record of a successful response.
     pub(super) fn new(
-        answer: oneshot::Receiver<Reply>,
+        response: oneshot::Receiver<Reply>,
         path: Option<&str>,
         decode: impl FnOnce(&[u8]) -> Result<T, ClientError> + Send + 'static,
     ) -> Self {
         let path = path.map(str::to_owned);
-        let decode = |answer: Reply| match answer.error {
-            ErrorCode::OK => decode(&answer.record),
+        let decode = |response: Reply| match response.error {
+            ErrorCode::OK => decode(&response.record),
             code => Err(ClientError::Code { code, path }),
         };
-        Self(State::Sent(answer, Box::new(decode)))
+        Self(State::Sent(response, Box::new(decode)))
     }
 
-    /// The same, but the outcome is `value` if the znode does not exist.
+    /// Makes the result `value` if the znode does not exist.
     pub(super) fn or_if_missing(self, value: T) -> Self
     where
         T: Send + 'static,
     {
-        let State::Sent(answer, decode) = self.0 else { return self };
-        let decode = |answer: Reply| if answer.error == ErrorCode::NO_NODE { Ok(value) } else { decode(answer) };
-        Self(State::Sent(answer, Box::new(decode)))
+        let State::Sent(response, decode) = self.0 else { return self };
+        let decode = |response: Reply| if response.error == ErrorCode::NO_NODE { Ok(value) } else { decode(response) };
+        Self(State::Sent(response, Box::new(decode)))
     }
 
-    /// Whether the answer is here, so that [`Self::wait`] returns at once.
+    /// Whether the response is here, so that [`Self::wait`] returns at once.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         match &self.0 {
             State::Refused(_) => true,
-            State::Sent(answer, _) => !answer.is_empty(),
+            State::Sent(response, _) => !response.is_empty(),
         }
     }
 
-    /// Waits for the answer, but not longer than `time`. Returns `None` if it has not come.
+    /// Waits for the response, but not longer than `time`. Returns `None` if it has not come.
     ///
-    /// This must not be called from a task of tokio.
+    /// This must not be called from a tokio task.
     pub fn wait_at_most(self, time: Duration) -> Option<Result<T, ClientError>> {
-        if let State::Sent(mut answer, decode) = self.0 {
+        if let State::Sent(mut response, decode) = self.0 {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().ok()?;
-            let answer = runtime.block_on(async { timeout(time, &mut answer).await.ok() })?;
-            return answer.ok().map(decode);
+            let response = runtime.block_on(async { timeout(time, &mut response).await.ok() })?;
+            return response.ok().map(decode);
         }
         Some(self.wait())
     }
 
-    /// Waits for the answer.
+    /// Waits for the response.
     ///
     /// # Errors
     /// When the server refuses the request, or it is lost with its connection or session.
     pub fn wait(self) -> Result<T, ClientError> {
         match self.0 {
             State::Refused(error) => Err(error),
-            State::Sent(answer, decode) => {
+            State::Sent(response, decode) => {
                 // The session's thread answers every request, unless it has panicked.
                 let lost = Reply { error: ErrorCode::CONNECTION_LOSS, record: Vec::new() };
-                decode(answer.blocking_recv().unwrap_or(lost))
+                decode(response.blocking_recv().unwrap_or(lost))
             }
         }
     }

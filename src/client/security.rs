@@ -25,10 +25,10 @@ pub enum SecurityError {
     /// A key store or trust store.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The login file is invalid.
+    /// The JAAS configuration is invalid.
     #[error(transparent)]
     Login(#[from] ConfigError),
-    /// The login file cannot be read.
+    /// The JAAS configuration cannot be read.
     #[error("java.security.auth.login.config: read {file}: {reason}")]
     LoginFile {
         /// The file.
@@ -36,17 +36,17 @@ pub enum SecurityError {
         /// The system's error.
         reason: String,
     },
-    /// The configuration of Kerberos cannot be used.
+    /// The Kerberos configuration cannot be used.
     #[error("Kerberos: {0}")]
     Kerberos(String),
-    /// The system has no random numbers for the login.
+    /// The system cannot provide random numbers for the login.
     #[error("the system has no random numbers")]
     Random,
 }
 
 impl Security {
-    /// Reads the stores and the login file that the settings name. A login file without the section is a warning, as for a server: the
-    /// file may be for other programs.
+    /// Reads the stores and the JAAS configuration that the settings name. A JAAS configuration without the section causes only a
+    /// warning, as for a server: the file may be for other programs.
     ///
     /// # Errors
     /// See [`SecurityError`].

@@ -1,8 +1,8 @@
-//! The thread of a session. It connects to a server, sends requests, passes on their answers, and pings.
+//! The thread of a session. It connects to a server, sends requests, passes on their responses, and pings.
 //!
-//! If the connection is lost, requests without an answer fail with `CONNECTION_LOSS`: the server may or may not have carried them
-//! out. Requests that were not sent yet wait for the next connection. They fail if no server can be reached. The next connection
-//! continues the session, with the identities of the client and its watches.
+//! If the connection is lost, requests without a response fail with `CONNECTION_LOSS`: the server may or may not have carried
+//! them out. Requests that were not sent yet wait for the next connection. They fail if no server can be reached. The next
+//! connection continues the session, with the identities of the client and its watches.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -39,19 +39,19 @@ pub(super) struct UnsentRequest {
     /// The whole frame. The session's thread writes the xid into it.
     pub(super) frame: Vec<u8>,
     pub(super) watch_change: WatchChange,
-    /// When the answer must be there, if the caller does not wait forever.
+    /// The deadline for the response, if there is a request timeout.
     pub(super) deadline: Option<Instant>,
-    pub(super) answer: oneshot::Sender<Reply>,
+    pub(super) response: oneshot::Sender<Reply>,
 }
 
-/// What the answer to a request changes about the watches. Paths are the client's.
+/// What the response to a request changes about the watches. Paths are the client's.
 pub(super) enum WatchChange {
     None,
     Add { kind: ClientWatchKind, path: String },
     Remove { which: WatcherType, local: bool, path: String },
 }
 
-/// The answer to a request: the server's, or an error without a record.
+/// The response to a request: the server's, or an error without a record.
 #[derive(Debug)]
 pub(super) struct Reply {
     pub(super) error: ErrorCode,
@@ -103,12 +103,12 @@ impl SharedState {
     }
 }
 
-/// A request that waits for its answer.
+/// A request that waits for its response.
 struct SentRequest {
     xid: i32,
     watch_change: WatchChange,
     deadline: Option<Instant>,
-    answer: oneshot::Sender<Reply>,
+    response: oneshot::Sender<Reply>,
 }
 
 /// The state of the session's thread.
@@ -123,7 +123,7 @@ pub(super) struct SessionThread {
     timeout: Duration,
     /// Whether the session was opened by a server with a quorum. A session of a read-only server is unknown to all others.
     is_known_to_quorum: bool,
-    /// The server to connect to next, which takes writes. The client was connected to a read-only one.
+    /// A writable server that was found while the client was connected to a read-only one. It is tried next.
     writable_server: Option<(String, u16)>,
     /// The newest zxid of any reply.
     last_zxid: Zxid,
@@ -142,19 +142,19 @@ pub(super) struct SessionThread {
     closing: Option<oneshot::Sender<()>>,
 }
 
-/// The most commands that wait for the session's thread. If there are so many, callers wait before they add another one.
+/// The capacity of the queue to the session's thread. Callers block while it is full.
 pub(super) const COMMANDS_MAX: usize = 1024;
-/// The most requests in flight, and the most requests that wait for a connection.
+/// The maximum number of requests in flight, and also of requests that wait for a connection.
 const REQUESTS_MAX: usize = 4096;
-/// The most bytes that are queued for the socket. While there are more, the thread takes no commands.
+/// The limit of bytes queued for the socket. Above it, the thread accepts no commands.
 const QUEUED_BYTES_MAX: usize = 4 << 20;
 
 const AUTH_XID: i32 = -4;
 const SET_WATCHES_XID: i32 = -8;
 /// The longest time between two pings of an idle client, also for long session timeouts.
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(10);
-/// The pause after every server was tried without success. After a lost connection, the client waits for a random part of it: so not
-/// all clients of a stopped server connect to the next one at the same time.
+/// The pause after every server was tried without success. After a lost connection, the client waits for a random fraction of it,
+/// so that the clients of a stopped server do not all reconnect at the same time.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 impl SessionThread {
@@ -192,7 +192,7 @@ impl SessionThread {
         if self.state.get().is_alive() {
             self.end(KeeperState::Closed);
         }
-        // From here on, new commands are refused at once. These ones were sent before.
+        // From here on, new commands are refused at once. Those in the queue were sent earlier.
         self.commands.close();
         while let Ok(command) = self.commands.try_recv() {
             if let SessionCommand::Request(request) = command {
@@ -209,7 +209,7 @@ impl SessionThread {
         let mut failures = 0;
         let mut in_turn = servers.iter().cycle();
         while let Some((host, port)) = self.writable_server.take().as_ref().or_else(|| in_turn.next()) {
-            // The session has expired on the servers after its timeout. They may need a third more time to notice that.
+            // The session has expired on the servers after its timeout. They may take a third longer to notice.
             if self.id != SessionId::NONE && self.last_received.elapsed() >= self.timeout * 4 / 3 {
                 return self.end(KeeperState::Expired);
             }
@@ -281,7 +281,7 @@ impl SessionThread {
                     }
                     None => return None,
                 },
-                () = sleep_until(deadline.unwrap_or_else(far_away)), if deadline.is_some() => self.time_out(),
+                () = sleep_until(deadline.unwrap_or_else(far_future)), if deadline.is_some() => self.time_out(),
             }
         }
     }
@@ -320,8 +320,8 @@ impl SessionThread {
         self.next_xid = xid.checked_add(1).unwrap_or(1);
         request.frame[FRAME_XID].copy_from_slice(&xid.to_be_bytes());
         connection.queue(|out| out.extend_from_slice(&request.frame));
-        let UnsentRequest { watch_change, deadline, answer, .. } = request;
-        self.sent.push_back(SentRequest { xid, watch_change, deadline, answer });
+        let UnsentRequest { watch_change, deadline, response, .. } = request;
+        self.sent.push_back(SentRequest { xid, watch_change, deadline, response });
     }
 
     /// Sends, receives and pings until the connection is lost or the session is closed.
@@ -396,8 +396,8 @@ impl SessionThread {
                 let mut frame = Vec::new();
                 put_request(&mut frame, 0, OpCode::CLOSE_SESSION, |_| ());
                 let deadline = self.options.request_timeout.map(|time| Instant::now() + time);
-                let (answer, _nobody_waits) = oneshot::channel();
-                self.send(connection, UnsentRequest { frame, watch_change: WatchChange::None, deadline, answer });
+                let (response, _nobody_waits) = oneshot::channel();
+                self.send(connection, UnsentRequest { frame, watch_change: WatchChange::None, deadline, response });
                 self.closing = Some(done);
             }
         }
@@ -424,7 +424,7 @@ impl SessionThread {
                 if header.zxid > Zxid::ZERO {
                     self.last_zxid = header.zxid;
                 }
-                self.answer(request.watch_change, request.answer, header.error, record.to_vec());
+                self.respond(request.watch_change, request.response, header.error, record.to_vec());
                 Ok(())
             }
         }
@@ -446,18 +446,18 @@ impl SessionThread {
         Ok(())
     }
 
-    /// Updates the watches, then passes the answer to the caller.
-    fn answer(&mut self, change: WatchChange, to: oneshot::Sender<Reply>, error: ErrorCode, record: Vec<u8>) {
+    /// Updates the watches, then passes the response to the caller.
+    fn respond(&mut self, change: WatchChange, to: oneshot::Sender<Reply>, error: ErrorCode, record: Vec<u8>) {
         let error = match change {
             WatchChange::None => error,
             WatchChange::Add { kind, path } => {
-                self.watches.add_after_answer(kind, &path, error);
+                self.watches.add_after_response(kind, &path, error);
                 error
             }
             WatchChange::Remove { which, local, path } => {
                 let is_lost = [ErrorCode::CONNECTION_LOSS, ErrorCode::SESSION_EXPIRED].contains(&error);
                 let state = if is_lost { KeeperState::Disconnected } else { KeeperState::SyncConnected };
-                match self.watches.remove_after_answer(&path, which, local, error) {
+                match self.watches.remove_after_response(&path, which, local, error) {
                     Ok(kinds) => {
                         for kind in kinds {
                             (self.on_event)(WatchedEvent { kind, state, path: Some(path.clone()), zxid: Zxid(-1) });
@@ -487,10 +487,10 @@ impl SessionThread {
     /// Fails all requests, because the oldest one has taken too long. A request that is still queued must not be carried out after its
     /// caller has given up.
     fn time_out(&mut self) {
-        let sent = self.sent.pop_front().map(|request| (request.watch_change, request.answer));
-        let oldest = sent.or_else(|| self.unsent.pop_front().map(|request| (request.watch_change, request.answer)));
-        if let Some((watch_change, answer)) = oldest {
-            self.answer(watch_change, answer, ErrorCode::REQUEST_TIMEOUT, Vec::new());
+        let sent = self.sent.pop_front().map(|request| (request.watch_change, request.response));
+        let oldest = sent.or_else(|| self.unsent.pop_front().map(|request| (request.watch_change, request.response)));
+        if let Some((watch_change, response)) = oldest {
+            self.respond(watch_change, response, ErrorCode::REQUEST_TIMEOUT, Vec::new());
         }
         self.fail_all();
     }
@@ -498,7 +498,7 @@ impl SessionThread {
     fn fail_sent(&mut self) {
         let error = self.state.get().error();
         for request in std::mem::take(&mut self.sent) {
-            self.answer(request.watch_change, request.answer, error, Vec::new());
+            self.respond(request.watch_change, request.response, error, Vec::new());
         }
     }
 
@@ -506,7 +506,7 @@ impl SessionThread {
         self.fail_sent();
         let error = self.state.get().error();
         for request in std::mem::take(&mut self.unsent) {
-            self.answer(request.watch_change, request.answer, error, Vec::new());
+            self.respond(request.watch_change, request.response, error, Vec::new());
         }
     }
 
@@ -582,7 +582,7 @@ fn put_auth(out: &mut Vec<u8>, credentials: &AuthInfo) {
     });
 }
 
-/// The time of a timer that is switched off.
-fn far_away() -> Instant {
+/// A deadline for a disabled timer.
+fn far_future() -> Instant {
     Instant::now() + Duration::from_secs(86_400)
 }

@@ -75,7 +75,7 @@ fn malformed_replies_break_the_connection_and_not_the_session() {
     let listener = listen();
     let (client, _) = start(options(&[&listener]));
     let malformed: [&[u8]; 5] = [
-        // A length that no answer has; one that is negative.
+        // A length that no response has; one that is negative.
         b"\x7f\xff\xff\xff",
         b"\xff\xff\xff\xff",
         // Too short for a header.

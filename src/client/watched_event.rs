@@ -1,4 +1,4 @@
-//! What a client hears about its session and the znodes that it watches, in the words of Apache's `WatchedEvent`.
+//! Events about a client's session and its watched znodes, with the names of Apache's `WatchedEvent`.
 
 use std::fmt;
 
@@ -42,7 +42,7 @@ pub enum EventKind {
 /// The state of a session. The variants have the names of Apache's `KeeperState`, and print as them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum KeeperState {
-    /// The connection is lost. The client connects again, and the session may go on.
+    /// The connection is lost. The client reconnects, and the session may survive.
     Disconnected,
     /// There is a connection to a server that serves.
     SyncConnected,

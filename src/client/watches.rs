@@ -1,4 +1,4 @@
-//! The watches of a session. The client keeps them to set them again on a new connection, and to hand on each event once.
+//! The watches of a session. The client tracks them to restore them after a reconnect, and to deliver each event once.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ const KINDS: [ClientWatchKind; 5] = [
     ClientWatchKind::PersistentRecursive,
 ];
 
-/// Which event tells that watches of which kinds were removed, in the order in which Apache's client reports them.
+/// The event that reports the removal of each kind of watch, in the order in which Apache's client reports them.
 const REMOVAL_EVENTS: [(EventKind, &[ClientWatchKind]); 3] = [
     (EventKind::ChildWatchRemoved, &[ClientWatchKind::Children]),
     (EventKind::DataWatchRemoved, &[ClientWatchKind::Data, ClientWatchKind::Exists]),
@@ -44,9 +44,9 @@ pub(super) struct Watches {
 }
 
 impl Watches {
-    /// Adds the watch that a request has left, by the error of its answer. A request that failed leaves none. `exists` leaves
-    /// a watch on the data if the znode exists, and one on its creation if not.
-    pub(super) fn add_after_answer(&mut self, kind: ClientWatchKind, path: &str, error: ErrorCode) {
+    /// Adds the watch that a request has left, depending on the error code of its response. A request that failed leaves none.
+    /// `exists` leaves a watch on the data if the znode exists, and one on its creation if not.
+    pub(super) fn add_after_response(&mut self, kind: ClientWatchKind, path: &str, error: ErrorCode) {
         let kind = match (kind, error) {
             (ClientWatchKind::Exists, ErrorCode::OK) => ClientWatchKind::Data,
             (ClientWatchKind::Exists, ErrorCode::NO_NODE) => ClientWatchKind::Exists,
@@ -56,7 +56,7 @@ impl Watches {
         self.paths[kind as usize].insert(path.to_owned());
     }
 
-    /// Whether an event meets a watch. One-shot watches end with it.
+    /// Whether an event triggers a watch. Triggered one-shot watches are removed.
     pub(super) fn trigger(&mut self, event: EventType, path: &str) -> bool {
         let one_shot: &[ClientWatchKind] = match event {
             EventType::Created | EventType::DataChanged => &[ClientWatchKind::Data, ClientWatchKind::Exists],
@@ -74,13 +74,13 @@ impl Watches {
                 && path_and_ancestors.any(|path| self.has(ClientWatchKind::PersistentRecursive, path))
     }
 
-    /// Removes watches, by the error of the answer to removeWatches. Returns the events that tell of it.
+    /// Removes watches, depending on the error code of the response to removeWatches. Returns the events that report the removal.
     ///
     /// `local` removes them here even if the server refuses, or there is no connection.
     ///
     /// # Errors
     /// When there was no such watch, or the server refuses.
-    pub(super) fn remove_after_answer(
+    pub(super) fn remove_after_response(
         &mut self,
         path: &str,
         which: WatcherType,
@@ -155,12 +155,12 @@ mod tests {
     #[test]
     fn one_shot_watches_trigger_once_and_persistent_ones_always() {
         let mut watches = Watches::default();
-        watches.add_after_answer(ClientWatchKind::Exists, "/a", ErrorCode::NO_NODE);
-        watches.add_after_answer(ClientWatchKind::Data, "/x", ErrorCode::NO_AUTH);
+        watches.add_after_response(ClientWatchKind::Exists, "/a", ErrorCode::NO_NODE);
+        watches.add_after_response(ClientWatchKind::Data, "/x", ErrorCode::NO_AUTH);
         assert!(watches.trigger(EventType::Created, "/a") && !watches.trigger(EventType::Created, "/a"));
         assert!(!watches.trigger(EventType::DataChanged, "/x"), "a refused read leaves no watch");
-        watches.add_after_answer(ClientWatchKind::PersistentRecursive, "/t", ErrorCode::OK);
-        watches.add_after_answer(ClientWatchKind::Persistent, "/p", ErrorCode::OK);
+        watches.add_after_response(ClientWatchKind::PersistentRecursive, "/t", ErrorCode::OK);
+        watches.add_after_response(ClientWatchKind::Persistent, "/p", ErrorCode::OK);
         for _ in 0..2 {
             assert!(watches.trigger(EventType::Created, "/t/b/c") && watches.trigger(EventType::Deleted, "/t"));
             assert!(watches.trigger(EventType::ChildrenChanged, "/p"));
@@ -173,9 +173,9 @@ mod tests {
     fn a_removal_reports_each_kind_of_watch_that_was_there() {
         let mut watches = Watches::default();
         for kind in KINDS {
-            watches.add_after_answer(kind, "/a", ErrorCode::OK);
+            watches.add_after_response(kind, "/a", ErrorCode::OK);
         }
-        let mut remove = |path, which, local, error| watches.remove_after_answer(path, which, local, error);
+        let mut remove = |path, which, local, error| watches.remove_after_response(path, which, local, error);
         assert_eq!(remove("/b", WatcherType::Any, false, ErrorCode::OK), Err(ErrorCode::NO_WATCHER));
         assert_eq!(remove("/a", WatcherType::Data, false, ErrorCode::NO_WATCHER), Err(ErrorCode::NO_WATCHER));
         let data = remove("/a", WatcherType::Data, true, ErrorCode::CONNECTION_LOSS);
@@ -189,8 +189,8 @@ mod tests {
     fn watches_are_set_again_in_requests_that_a_server_accepts() {
         let mut watches = Watches::default();
         let long = "x".repeat(REQUEST_BYTES);
-        watches.add_after_answer(ClientWatchKind::Data, &format!("/{long}"), ErrorCode::OK);
-        watches.add_after_answer(ClientWatchKind::PersistentRecursive, "/r", ErrorCode::OK);
+        watches.add_after_response(ClientWatchKind::Data, &format!("/{long}"), ErrorCode::OK);
+        watches.add_after_response(ClientWatchKind::PersistentRecursive, "/r", ErrorCode::OK);
         let ops: Vec<_> = watches.set_again(7, |path| format!("/root{path}")).into_iter().map(|(op, _)| op).collect();
         assert_eq!(ops, [OpCode::SET_WATCHES, OpCode::SET_WATCHES2]);
     }

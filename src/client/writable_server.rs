@@ -8,20 +8,19 @@ use tokio::time::{sleep, timeout};
 
 use super::Security;
 
-/// The pauses between two questions: the first one, and the longest. Each is twice as long as the one before. Apache's client has the
-/// same.
+/// The first and the longest pause between two polls. The pause doubles each time, as in Apache's client.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long a server may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Asks the servers in turn until one of them takes writes, and returns it.
+/// Asks the servers in turn until one of them is writable, and returns it.
 pub(super) async fn find_writable(servers: Vec<(String, u16)>, security: Security) -> (String, u16) {
     let mut pause = PAUSE_MIN;
     for (host, port) in servers.iter().cycle() {
         sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
-        if let Ok(Some(true)) = timeout(ANSWER_MAX, takes_writes(host, *port, &security)).await {
+        if let Ok(Some(true)) = timeout(RESPONSE_TIMEOUT, is_writable(host, *port, &security)).await {
             return (host.clone(), *port);
         }
     }
@@ -29,8 +28,8 @@ pub(super) async fn find_writable(servers: Vec<(String, u16)>, security: Securit
     std::future::pending().await
 }
 
-/// Sends the command `isro`, which only servers with a read-only mode answer. `None` if there is no answer.
-async fn takes_writes(host: &str, port: u16, security: &Security) -> Option<bool> {
+/// Sends the command `isro`, which only servers with a read-only mode answer. `None` if there is no response.
+async fn is_writable(host: &str, port: u16, security: &Security) -> Option<bool> {
     let socket = TcpStream::connect((host, port)).await.ok()?;
     let mut stream = security.secure(socket, host).await.ok()?;
     stream.write_all(b"isro").await.ok()?;

@@ -1,4 +1,4 @@
-//! Reads the files of a server's configuration. `config` parses them.
+//! Reads a server's configuration files. `config` parses them.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ pub(crate) fn load(file: Option<&Path>, overrides: &[(String, String)]) -> anyho
         Some(_) => Config::parse(&name, &config::decode(&bytes), overrides)?,
         None => Config::parse_embedded(overrides)?,
     };
-    // Before `myid` is missed: it is in the other directory, too.
+    // This must precede the check for `myid`, which would be in the other directory as well.
     misread_directories::check(&mut config, &name, &bytes, overrides)?;
     if let Some(dynamic) = config.dynamic_file.clone() {
         config.merge_dynamic(&dynamic.display().to_string(), &read(&dynamic)?)?;
@@ -32,7 +32,7 @@ pub(crate) fn load(file: Option<&Path>, overrides: &[(String, String)]) -> anyho
     }
     let my_id = my_id(&config)?;
     let original = format!("{name}.bak");
-    // Only a reconfiguration can add a server that its own lines do not name.
+    // Only a reconfiguration can add a server that is missing from its own `server.N` entries.
     if let Some(id) = my_id.filter(|id| config.reconfig && config.dynamic_file.is_some() && config.is_not_a_member(*id))
         && Path::new(&original).is_file()
     {

@@ -33,8 +33,8 @@ pub(crate) fn run(own_session: bool, configure: impl FnOnce() -> anyhow::Result<
         }
     };
     keep_files_private();
-    take_descriptors();
-    take_small_pages();
+    raise_descriptor_limit();
+    disable_huge_pages();
     match serve(&settings, early, hang_up) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -52,16 +52,16 @@ pub(crate) fn keep_files_private() {
 }
 
 /// Raises the limit of open files as far as the system allows, as Java does: each connection takes a descriptor.
-fn take_descriptors() {
+fn raise_descriptor_limit() {
     let limit = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
         tracing::debug!(%error, "cannot raise the limit of open files; it stays as it is");
     }
 }
 
-/// Switches huge pages off. The kernel clears and counts a huge page as a whole, even if little of it is used
+/// Disables transparent huge pages. The kernel clears and counts a huge page as a whole, even if little of it is used
 /// (docs/performance.md).
-fn take_small_pages() {
+fn disable_huge_pages() {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         tracing::debug!(%error, "cannot switch huge pages off");
     }

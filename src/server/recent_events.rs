@@ -47,7 +47,7 @@ pub fn is_kept(metadata: &Metadata<'_>) -> bool {
     *metadata.level() <= Level::INFO && SOURCES.into_iter().any(is_below)
 }
 
-/// Keeps events. [`is_kept`] is its filter.
+/// A tracing layer that records events. [`is_kept`] is its filter.
 #[derive(Clone, Copy, Debug)]
 pub struct RecentEvents;
 

@@ -1,4 +1,4 @@
-//! Asking one server how it is.
+//! Queries the state of one server with four-letter words.
 
 use std::time::Duration;
 
@@ -9,29 +9,29 @@ use tokio::time::timeout;
 use super::{Endpoint, MemberInfo};
 use crate::security::Stream;
 
-/// After this time a server counts as not answering.
+/// A server that does not respond within this time is reported as unreachable.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Longer answers are cut off: no ZooKeeper server sends them.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// Longer responses are truncated: no ZooKeeper server sends them.
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
-/// Why there is no answer.
+/// Why there is no response.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NoAnswer {
-    /// Nothing has come in time.
+    /// The request timed out.
     #[error("no answer within {} s", .0.as_secs())]
     Late(Duration),
-    /// The connection was lost before the answer. Apache's servers close it if they do not know the word.
+    /// The connection was lost before the response. Apache's servers close it if they do not know the word.
     #[error("{0}")]
     Lost(String),
-    /// Another reason, in words.
+    /// Any other failure, as a message.
     #[error("{0}")]
     Other(String),
 }
 
-/// Asks a server for its state. Apache's servers do not know the word `info`, so they are asked `srvr`, which tells less.
+/// Asks a server for its state. Apache's servers do not know the word `info`, so they are sent `srvr`, which reports less.
 ///
 /// # Errors
-/// Why there is no answer.
+/// Why there is no response.
 pub async fn ask(endpoint: &Endpoint) -> Result<MemberInfo, NoAnswer> {
     let answer = match four_letter_word(endpoint, b"info", TIMEOUT).await {
         Err(NoAnswer::Lost(_)) => String::new(),
@@ -45,10 +45,10 @@ pub async fn ask(endpoint: &Endpoint) -> Result<MemberInfo, NoAnswer> {
     info.ok_or_else(|| NoAnswer::Other("its answer is not that of a ZooKeeper server".to_owned()))
 }
 
-/// Sends a four-letter word and returns the answer. The whole exchange may take as long as `time_limit`.
+/// Sends a four-letter word and returns the response. The whole exchange may take as long as `time_limit`.
 ///
 /// # Errors
-/// Why there is no answer.
+/// Why there is no response.
 pub async fn four_letter_word(endpoint: &Endpoint, word: &[u8; 4], time_limit: Duration) -> Result<String, NoAnswer> {
     let exchange = async {
         let socket = TcpStream::connect((&*endpoint.host, endpoint.port)).await.map_err(other)?;
@@ -59,12 +59,12 @@ pub async fn four_letter_word(endpoint: &Endpoint, word: &[u8; 4], time_limit: D
         stream.write_all(word).await.map_err(lost)?;
         stream.flush().await.map_err(lost)?;
         let mut answer = Vec::new();
-        while answer.len() < ANSWER_BYTES_MAX {
+        while answer.len() < RESPONSE_BYTES_MAX {
             match stream.read_buf(&mut answer).await {
                 Ok(0) => break,
                 Ok(_) => {}
                 Err(error) if answer.is_empty() => return Err(lost(error)),
-                // Some servers reset the connection after the answer.
+                // Some servers reset the connection after the response.
                 Err(_) => break,
             }
         }

@@ -15,7 +15,7 @@ struct Asked {
     endpoint: Endpoint,
     /// The id of the member, if it is known.
     id: Option<u8>,
-    /// Its answer, or the reason why there is none.
+    /// Its response, or the reason why there is none.
     answer: Result<MemberInfo, String>,
 }
 
@@ -32,11 +32,11 @@ pub struct Configured {
 pub async fn collect(named: Vec<Endpoint>, configured: Configured) -> Overview {
     let first = named.first().cloned();
     let mut asked = ask_all(named).await;
-    // Prefer a server that serves: another one may have missed a change of the members.
+    // Prefer a server that is serving clients: any other may have missed a membership change.
     let knows = asked.iter().filter_map(|one| Some((one, one.answer.as_ref().ok()?)));
-    let teacher = knows.filter(|(_, info)| !info.members.is_empty()).max_by_key(|(_, info)| info.serves);
-    let known = teacher.map_or(configured.members, |(_, info)| info.members.clone());
-    let from = teacher.map(|(one, _)| (one.endpoint.clone(), one.id)).or_else(|| Some((first?, configured.own_id)));
+    let source = knows.filter(|(_, info)| !info.members.is_empty()).max_by_key(|(_, info)| info.serves);
+    let known = source.map_or(configured.members, |(_, info)| info.members.clone());
+    let from = source.map(|(one, _)| (one.endpoint.clone(), one.id)).or_else(|| Some((first?, configured.own_id)));
     for one in &mut asked {
         one.id = one.id.or_else(|| known.iter().find(|member| member.is_at(&one.endpoint)).map(|member| member.id));
     }
@@ -64,14 +64,14 @@ async fn ask_all(endpoints: Vec<Endpoint>) -> Vec<Asked> {
     .await
 }
 
-/// Asks a member that the server `from` has named. If its server line has no client port, two ports are tried: the one of
-/// `from`, and for ensembles on one host (2181, 2182, 2183) the one at the same distance as the ids. An answer counts only if it
-/// has the member's id.
+/// Queries a member that the server `from` has listed. If its `server.N` entry has no client port, two ports are tried: the port
+/// of `from`, and, for ensembles on one host (2181, 2182, 2183), that port plus the difference between the ids. A response with
+/// another member's id is ignored.
 async fn find(member: &KnownMember, from: &Endpoint, from_id: Option<u8>) -> Asked {
     let at = |host: &str, port| Endpoint { host: host.to_owned(), port, tls: from.tls.clone() };
     let stated = member.client_address.as_deref().and_then(Endpoint::parse);
     let stated = stated.map(|stated| {
-        // The server listens on all addresses, so the line does not say how to reach it.
+        // The server listens on all addresses, so its entry does not say how to reach it.
         at(if is_wildcard(&stated.host) { &member.host } else { &stated.host }, stated.port)
     });
     let beside = from_id.and_then(|id| from.port.checked_add_signed(i16::from(member.id) - i16::from(id)));
@@ -106,7 +106,7 @@ fn combine(asked: Vec<Asked>, known: &[KnownMember]) -> Vec<Member> {
             known.map_or_else(|| info.as_ref().is_some_and(|info| info.role != "observer"), |member| member.voter);
         let entry = Member { id, address: endpoint.to_string(), voter, error, behind: None, info };
         match id {
-            // The same member can have been asked twice. An answer replaces an error.
+            // The same member can have been asked twice. A response replaces an error.
             Some(id) if by_id.get(&id).is_none_or(|before: &Member| before.info.is_none()) => {
                 by_id.insert(id, entry);
             }

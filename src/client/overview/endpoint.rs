@@ -1,4 +1,4 @@
-//! Where clients connect to a server.
+//! The address and TLS settings of a server's client port.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ impl std::fmt::Display for Endpoint {
     }
 }
 
-/// Whether this stands for all addresses of a machine, however it is written: `0.0.0.0`, `::` or `0:0:0:0:0:0:0:0`.
+/// Whether this is the wildcard address, in any spelling: `0.0.0.0`, `::` or `0:0:0:0:0:0:0:0`.
 pub(super) fn is_wildcard(host: &str) -> bool {
     host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
 }

@@ -1,5 +1,5 @@
-//! The state of a whole ensemble, for `zkd status` and the web console. Every member is asked, and a verdict sums up the answers
-//! in one sentence.
+//! The state of a whole ensemble, for `zkd status` and the web console. Every member is asked, and a verdict sums up the
+//! responses in one sentence.
 
 mod ask;
 mod collect;
@@ -13,7 +13,7 @@ pub use collect::{Configured, collect};
 pub use endpoint::Endpoint;
 pub use verdict::{Level, Verdict};
 
-/// An ensemble, or a server that runs alone.
+/// The state of an ensemble or of a standalone server.
 #[derive(Clone, Debug, Serialize)]
 pub struct Overview {
     /// The state of the ensemble in one sentence.
@@ -32,7 +32,7 @@ impl Overview {
     }
 }
 
-/// One member: its own answer, or what other members know of it.
+/// One member: its own response, or what other members know of it.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Member {
     /// Its `myid`, if that is known.
@@ -43,14 +43,14 @@ pub struct Member {
     pub voter: bool,
     /// The reason why it has not answered.
     pub error: Option<String>,
-    /// The number of transactions that it lacks, compared with the member that has most.
+    /// The number of transactions that it lacks, compared with the most up-to-date member.
     pub behind: Option<u64>,
-    /// Its own answer.
+    /// Its own response.
     #[serde(flatten)]
     pub info: Option<MemberInfo>,
 }
 
-/// The answer to the four-letter word `info`.
+/// The response to the four-letter word `info`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemberInfo {
@@ -71,13 +71,13 @@ pub struct MemberInfo {
     pub latency_ms: f64,
     /// Mean time of a log flush in the last minute, ms.
     pub flush_ms: Option<f64>,
-    /// Requests that wait for an answer.
+    /// Requests that wait for a response.
     pub outstanding: i64,
     /// Free space of the disk with the transaction log.
     pub disk_free_bytes: Option<u64>,
     /// Size of that disk.
     pub disk_total_bytes: Option<u64>,
-    /// Whether writes wait for space.
+    /// Whether writes are blocked because the disk is full.
     pub disk_full: bool,
     /// How long the process has run.
     pub uptime_seconds: u64,
@@ -102,7 +102,7 @@ pub struct KnownMember {
     pub id: u8,
     /// Its first host.
     pub host: String,
-    /// Where clients connect, if its server line or the configuration says so.
+    /// Where clients connect, if its `server.N` entry or the configuration gives the address.
     pub client_address: Option<String>,
     /// Whether it votes.
     pub voter: bool,

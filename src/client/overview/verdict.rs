@@ -4,12 +4,13 @@ use serde::Serialize;
 
 use super::{Member, MemberInfo};
 
-/// A follower that lacks more transactions is reported. Some are normal, because the members are not asked in the same moment.
+/// A follower that lacks more transactions is reported. A small lag is normal, because the members are not queried at the same
+/// instant.
 const BEHIND_MAX: u64 = 10_000;
 /// Slower log flushes are reported, ms.
 const FLUSH_MS_MAX: f64 = 100.0;
-/// A disk is reported if less is free than both of these: a part in percent, and a number of bytes. On a large disk a few percent
-/// are enough.
+/// A disk is reported if its free space is below both of these limits: a percentage, and a number of bytes. On a large disk a few
+/// percent are enough.
 const DISK_FREE_MIN: (u64, u64) = (10, 10_000_000_000);
 
 /// How serious it is.
@@ -37,7 +38,7 @@ pub struct Verdict {
 
 pub(super) fn judge(members: &[Member]) -> Verdict {
     let infos = || members.iter().filter_map(|member| Some((member, member.info.as_ref()?)));
-    let troubles: Vec<_> = members.iter().flat_map(troubles).collect();
+    let problems: Vec<_> = members.iter().flat_map(problems).collect();
     let leader = infos().find(|(_, info)| info.role == "leader").map(|(_, info)| info);
     let alone = infos().any(|(_, info)| info.role == "standalone");
     let follows = infos().any(|(_, info)| ["follower", "observer"].contains(&&*info.role));
@@ -47,15 +48,15 @@ pub(super) fn judge(members: &[Member]) -> Verdict {
         }
         None if alone && members.len() == 1 => (Level::Healthy, "Healthy: this server runs alone."),
         None if !follows => (Level::Failed, "No quorum: writes are not possible."),
-        // Followers have a leader, which does not answer here.
+        // The followers have a leader, but it cannot be reached from here.
         None => (Level::AtRisk, "The leader does not answer here, although others follow it."),
         Some(leader) if !survives(leader, members) => (Level::AtRisk, "One more failure stops writes."),
-        Some(_) if troubles.is_empty() => (Level::Healthy, "Healthy: all members are there."),
+        Some(_) if problems.is_empty() => (Level::Healthy, "Healthy: all members are there."),
         Some(_) => (Level::Degraded, "Writes go on, also after one more failure."),
     };
-    let level = if level == Level::Healthy && !troubles.is_empty() { Level::Degraded } else { level };
+    let level = if level == Level::Healthy && !problems.is_empty() { Level::Degraded } else { level };
     let end = if level == Level::Degraded && alone { "" } else { end };
-    let mut text = troubles.join(" ");
+    let mut text = problems.join(" ");
     if !text.is_empty() && !end.is_empty() {
         text.push(' ');
     }
@@ -63,8 +64,8 @@ pub(super) fn judge(members: &[Member]) -> Verdict {
 }
 
 /// Whether writes continue after the failure of any one member. The leader reports it, because it knows weights and groups. But
-/// for some seconds it still counts a member that has stopped to answer, and Apache's leaders do not report it. In these two cases
-/// a majority of the voters decides.
+/// for some seconds it still counts a member that has stopped responding, and Apache's leaders do not report it. In these two
+/// cases a majority of the voters decides.
 fn survives(leader: &MemberInfo, members: &[Member]) -> bool {
     let answers = |member: &&Member| member.info.as_ref().is_some_and(|info| info.serves);
     let is_there = |id: &u8| members.iter().filter(answers).any(|member| member.id == Some(*id));
@@ -75,14 +76,14 @@ fn survives(leader: &MemberInfo, members: &[Member]) -> bool {
     voters().filter(answers).count() > voters().count() / 2 + 1
 }
 
-fn troubles(member: &Member) -> Vec<String> {
+fn problems(member: &Member) -> Vec<String> {
     let name = member.id.map_or_else(|| member.address.clone(), |id| format!("Server {id}"));
     let Some(info) = &member.info else {
         let why = member.error.as_deref().unwrap_or("unknown");
         return vec![format!("{name} does not answer ({why}).")];
     };
-    let mut troubles = Vec::new();
-    let mut say = |text: String| troubles.push(format!("{name} {text}."));
+    let mut problems = Vec::new();
+    let mut say = |text: String| problems.push(format!("{name} {text}."));
     if let Some(why) = &info.hangs {
         say(format!("hangs: {why}"));
     }
@@ -107,7 +108,7 @@ fn troubles(member: &Member) -> Vec<String> {
     {
         say(format!("has {} % of its disk left", free.saturating_mul(100) / total.max(1)));
     }
-    troubles
+    problems
 }
 
 #[cfg(test)]

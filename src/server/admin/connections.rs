@@ -7,7 +7,7 @@ use super::json::{Fields, Json, field};
 use super::view::ServerView;
 use crate::database::pipeline::{ClientPortKind, ConnectionInfo};
 
-/// The connections of the port that is asked, as in Apache. The same holds for `crst` and `stat`.
+/// Lists only the connections of the port that received the command, as in Apache. The same holds for `crst` and `stat`.
 pub(super) fn cons(view: &ServerView, port: ClientPortKind) -> String {
     let mut out = String::new();
     for connection in view.connections.at(port) {

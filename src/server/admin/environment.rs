@@ -7,7 +7,7 @@ use super::VERSION;
 use super::json::{Fields, field};
 use super::view::ServerView;
 
-/// The value of keys about Java.
+/// The value of Java-specific keys.
 const NOTHING: &str = "<NA>";
 
 pub(super) fn envi(_: &ServerView) -> String {
@@ -20,8 +20,8 @@ pub(super) fn fields(_: &ServerView) -> Fields {
     environment().into_iter().map(|(key, value)| field(key, value)).collect()
 }
 
-/// Java's system properties: those about the machine and the user that zkd can tell, and the settings that Apache keeps there.
-/// Secrets are hidden (SC-16).
+/// Java's system properties: those about the machine and the user that zkd can determine, and the settings that Apache keeps
+/// there. Secrets are hidden (SC-16).
 pub(super) fn system_properties(view: &ServerView) -> Fields {
     let same = |name: &str| {
         matches!(name, "java.io.tmpdir" | "os.name" | "os.arch" | "os.version") || name.starts_with("user.")

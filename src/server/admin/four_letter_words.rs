@@ -36,7 +36,7 @@ const WORDS: [(&[u8; 4], WordHandler); 18] = [
 /// The words that a server also answers while it does not serve clients (FL-02).
 const ALWAYS: [&[u8; 4]; 5] = [b"ruok", b"info", b"isro", b"envi", b"gtmk"];
 
-/// The answer to all other words while the server does not serve clients.
+/// The response to all other words while the server does not serve clients.
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 
 fn isro(view: &ServerView) -> String {
@@ -47,7 +47,7 @@ fn isro(view: &ServerView) -> String {
     }
 }
 
-/// The bytes that telnet sends when the user interrupts it. They get no answer.
+/// The bytes that telnet sends when the user interrupts it. They get no response.
 const TELNET_CLOSE: [u8; 4] = [0xff, 0xf4, 0xff, 0xfd];
 
 /// Replaces control characters, which a terminal could execute. Clients can put them into paths that they watch.
@@ -63,14 +63,14 @@ pub struct FourLetterCommands {
 }
 
 impl FourLetterCommands {
-    /// Answers with the data of `view`.
+    /// Creates a handler that reports the data of `view`.
     #[must_use]
     pub fn new(view: ServerView) -> Self {
         Self { view: Arc::new(view) }
     }
 
-    /// Whether `4lw.commands.whitelist` has a word; `srvr` is always allowed (FL-01), and so is `info`, which tells
-    /// little more.
+    /// Whether `4lw.commands.whitelist` has a word; `srvr` is always allowed (FL-01), and so is `info`, which reveals little
+    /// more.
     fn is_allowed(&self, word: &str) -> bool {
         ["srvr", "info"].contains(&word) || self.view.info.words.iter().any(|allowed| allowed == "*" || allowed == word)
     }

@@ -1,4 +1,4 @@
-//! Prints JSON as Apache does: keys in the given order, blanks around colons, arrays on one line.
+//! Prints JSON as Apache does: keys in the given order, spaces around colons, arrays on one line.
 
 use std::io::{self, Write};
 

@@ -36,7 +36,7 @@ impl MeasuredValues {
     pub(super) fn measure(view: &ServerView) -> Self {
         copy_counts(view);
         let role_status = Arc::clone(&view.role_status.read());
-        let report = view.owner.report();
+        let report = view.event_loop.report();
         let mut gauges = gauges(view, &report);
         gauges.extend(zkd_gauges(view));
         put_quorum(view, &role_status, &report, &mut gauges);

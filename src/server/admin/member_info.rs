@@ -13,18 +13,18 @@ use crate::wire::ids::Sid;
 
 pub(super) fn info(view: &ServerView) -> String {
     // Serialising cannot fail: all keys are strings.
-    serde_json::to_string(&Told::of(member_info(view))).unwrap_or_default() + "\n"
+    serde_json::to_string(&InfoResponse::of(member_info(view))).unwrap_or_default() + "\n"
 }
 
-/// The answer with the server's id, by which `zkd status` recognises members.
+/// The response with the server's id, by which `zkd status` recognises members.
 #[derive(serde::Serialize)]
-struct Told {
+struct InfoResponse {
     id: Option<u8>,
     #[serde(flatten)]
     info: MemberInfo,
 }
 
-impl Told {
+impl InfoResponse {
     const fn of(info: MemberInfo) -> Self {
         Self { id: info.id, info }
     }

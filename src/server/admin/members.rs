@@ -35,7 +35,7 @@ pub(super) fn voting_view(view: &ServerView) -> Fields {
 
 fn voter(view: &ServerView, server: &ServerSpec) -> Fields {
     let addresses = |port: fn(&ServerAddress) -> u16| {
-        server.addresses.iter().map(|address| place(&address.host, port(address)).into()).collect::<Json>()
+        server.addresses.iter().map(|address| host_port(&address.host, port(address)).into()).collect::<Json>()
     };
     let role = match server.role {
         ServerRole::Participant => "participant",
@@ -74,12 +74,12 @@ pub(super) fn zabstate(view: &ServerView) -> Fields {
 /// The fields of Apache's `MultipleAddresses`. zkd does not test whether an address can be reached.
 fn addresses(own: &ServerSpec, port: fn(&ServerAddress) -> u16) -> Fields {
     let list = |text: &dyn Fn(&ServerAddress) -> Json| own.addresses.iter().map(text).collect::<Json>();
-    let all = || list(&|address| place(&address.host, port(address)).into());
-    let one = || own.addresses.first().map_or(Json::Null, |address| place(&address.host, port(address)).into());
+    let all = || list(&|address| host_port(&address.host, port(address)).into());
+    let one = || own.addresses.first().map_or(Json::Null, |address| host_port(&address.host, port(address)).into());
     vec![
         field("empty", own.addresses.is_empty()),
         ("all_addresses".to_owned(), all()),
-        ("wildcard_addresses".to_owned(), list(&|address| place("0.0.0.0", port(address)).into())),
+        ("wildcard_addresses".to_owned(), list(&|address| host_port("0.0.0.0", port(address)).into())),
         ("all_ports".to_owned(), list(&|address| i64::from(port(address)).into())),
         ("all_host_strings".to_owned(), list(&|address| address.host.as_str().into())),
         ("reachable_address".to_owned(), one()),
@@ -97,21 +97,21 @@ fn members(role_status: &RoleStatus) -> Option<&Ensemble> {
     role_status.membership.as_ref().filter(|_| serves).map(Membership::committed)
 }
 
-/// The address for clients of a server: from its server line, or for this server from `clientPort`.
+/// The address for clients of a server: from its `server.N` entry, or for this server from `clientPort`.
 pub(super) fn client_address(view: &ServerView, server: &ServerSpec) -> Option<String> {
     let is_own = view.info.ensemble.as_ref().is_some_and(|ensemble| ensemble.me == Sid(server.id));
     let own = || view.info.client_address.as_ref().filter(|_| is_own);
-    server.client.as_ref().or_else(own).map(|address| place(&address.host, address.port))
+    server.client.as_ref().or_else(own).map(|address| host_port(&address.host, address.port))
 }
 
-fn place(host: &str, port: u16) -> String {
+fn host_port(host: &str, port: u16) -> String {
     match host.parse::<IpAddr>() {
         Ok(ip @ IpAddr::V6(_)) => super::connections::socket_address((ip, port).into()),
         Ok(IpAddr::V4(_)) | Err(_) => format!("{host}:{port}"),
     }
 }
 
-/// `observers`: the connections of the observers that learn from this server.
+/// `observers`: the connections of the observers that replicate from this server.
 pub(super) fn observers(view: &ServerView) -> Fields {
     let role_status = Arc::clone(&view.role_status.read());
     let synced = role_status.learners.iter().filter(|learner| learner.observer && learner.synced);
@@ -119,11 +119,11 @@ pub(super) fn observers(view: &ServerView) -> Fields {
     vec![field("synced_observers", observers.len()), field("observers", observers.into_iter().collect::<Json>())]
 }
 
-/// `orst`: forgets the packets of observers that were counted so far.
+/// `orst`: resets the packet counters of observers.
 pub(super) fn reset_observers(view: &ServerView) -> Fields {
     for (_, learner) in view.metrics.learners.all() {
         if let Some(observer) = &*learner.observer.lock() {
-            // What waits to be sent stays counted.
+            // Packets that are still queued stay in the count.
             observer.packets_queued.fetch_sub(observer.packets_sent.swap(0, Relaxed), Relaxed);
             observer.packets_received.store(0, Relaxed);
             observer.requests.store(0, Relaxed);
@@ -133,7 +133,7 @@ pub(super) fn reset_observers(view: &ServerView) -> Fields {
     Fields::new()
 }
 
-/// Without a valid id, an observer is -1, and nothing else is known.
+/// An observer without a valid id is reported with the id -1 and no other fields.
 fn observer(view: &ServerView, sid: Option<Sid>) -> Json {
     let connection = sid.and_then(|sid| view.metrics.learners.of(sid).observer.lock().clone());
     let sid = field("sid", sid.map_or(-1, |sid| i64::from(sid.0)));

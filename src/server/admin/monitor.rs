@@ -59,7 +59,7 @@ pub(super) fn monitor(view: &ServerView) -> Fields {
 
 pub(super) fn srst(view: &ServerView) -> String {
     reset(view);
-    view.owner.reset();
+    view.event_loop.reset();
     "Server stats reset.\n".to_owned()
 }
 

@@ -8,9 +8,10 @@ use super::history::{HistorySample, STEP, Times};
 use super::view::ServerView;
 use crate::metrics::{AdvancedSummary, BasicSummary};
 
-/// If this thread wakes up so much too late, the whole process has probably stood still, with its machine.
+/// If this thread wakes up at least this late, the whole process or its machine has probably been paused.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// After so many samples, quantiles for Prometheus forget the oldest two of ten minutes, as those of Apache do.
+/// After this number of samples, the quantiles for Prometheus drop the oldest two minutes of their ten-minute window, as in
+/// Apache.
 const SAMPLES_OF_A_PERIOD: usize = 12;
 
 /// Takes samples for as long as the process runs.

@@ -15,7 +15,7 @@ use crate::wire::ids::{Now, SessionId};
 pub(super) fn dump(view: &ServerView) -> String {
     let now = view.clock.now();
     let mut out = "SessionTracker dump:\n".to_owned();
-    let ExpirySets { tracked, local } = view.owner.expiry_sets();
+    let ExpirySets { tracked, local } = view.event_loop.expiry_sets();
     let kind = if local.is_some() { "Global " } else { "" };
     if let Some(sets) = &local {
         put_sets("Local ", sets, now, &mut out);
@@ -32,7 +32,7 @@ pub(super) fn dump(view: &ServerView) -> String {
 /// `dump` as JSON, without connections. A server that does not track sessions shows none.
 pub(super) fn fields(view: &ServerView) -> Fields {
     let ids = |ids: Vec<SessionId>| ids.into_iter().map(|id| Json::Int(id.0)).collect::<Json>();
-    let tracked = view.owner.expiry_sets().tracked.unwrap_or_default();
+    let tracked = view.event_loop.expiry_sets().tracked.unwrap_or_default();
     let due: Fields = tracked.into_iter().map(|(due, sessions)| (due.to_string(), ids(sessions))).collect();
     let database = view.database.read();
     let mut owners: Vec<_> = database.tree().ephemeral_sessions().collect();

@@ -63,7 +63,7 @@ fn put_status(view: &ServerView, out: &mut String) {
     // Apache counts the root twice, because it has two names: the empty path and /.
     let _ = writeln!(out, "Node count: {}", znodes + 1);
     if mode == Mode::Leader {
-        let [last, min, max] = proposal_bytes(&view.owner.report());
+        let [last, min, max] = proposal_bytes(&view.event_loop.report());
         let _ = writeln!(out, "Proposal sizes last/min/max: {last}/{min}/{max}");
     }
 }
@@ -83,7 +83,7 @@ pub(super) fn server_stats(view: &ServerView) -> Fields {
         field("client_response", buffer_sizes([last, min, max])),
     ];
     if mode == Mode::Leader {
-        fields.push(field("proposal_stats", buffer_sizes(proposal_bytes(&view.owner.report()))));
+        fields.push(field("proposal_stats", buffer_sizes(proposal_bytes(&view.event_loop.report()))));
     }
     fields.push(field("node_count", znodes + 1));
     fields

@@ -40,7 +40,7 @@ pub(super) fn descriptors_max() -> u64 {
 #[must_use]
 pub fn cpu_seconds() -> Option<f64> {
     let text = fs::read_to_string("/proc/self/stat").ok()?;
-    // The fields are counted after the name of the program, which may have blanks.
+    // The fields are counted after the name of the program, which may contain spaces.
     let mut fields = text.rsplit_once(')')?.1.split_whitespace().skip(11);
     let (user, system): (u64, u64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
     Some((user + system) as f64 / rustix::param::clock_ticks_per_second() as f64)

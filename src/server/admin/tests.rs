@@ -118,7 +118,7 @@ pub(super) fn view_of(
         history: Arc::default(),
         certificates: Vec::new(),
         clock: Arc::new(StoppedClock),
-        owner: Arc::new(FixedExpirySets(sets)),
+        event_loop: Arc::new(FixedExpirySets(sets)),
     }
 }
 
@@ -131,12 +131,12 @@ fn ask(words: &FourLetterCommands, word: &str) -> String {
     }
 }
 
-/// The recorded answers of a standalone Apache server, with `<…>` for values that vary.
+/// The recorded responses of a standalone Apache server, with `<…>` for values that vary.
 fn recorded() -> HashMap<String, Vec<String>> {
     serde_json::from_str(include_str!("../../../tests/golden/ops/4lw-standalone.json")).unwrap()
 }
 
-/// The recorded answers of the members of an Apache ensemble.
+/// The recorded responses of the members of an Apache ensemble.
 fn recorded_members() -> [(Mode, HashMap<String, Vec<String>>); 3] {
     let read = |text: &str| serde_json::from_str(text).unwrap();
     [

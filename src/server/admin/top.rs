@@ -11,11 +11,11 @@ use super::view::ServerView;
 use crate::database::pipeline::{ClientConnection, ConnectionInfo, RequestStage, SlowRequest};
 use crate::wire::ids::SessionId;
 
-/// The most rows of each list.
+/// The maximum number of rows in each list.
 const ROWS_MAX: usize = 20;
-/// While the tree is searched, writes can go on after each batch of so many znodes.
+/// A scan of the tree releases its lock after this number of znodes, so that writes can proceed.
 const ZNODES_AT_ONCE: usize = 20_000;
-/// The result of a search of the tree is used again for this time, ms.
+/// The result of a scan of the tree is cached for this time, ms.
 const TREE_AGE_MAX_MS: u64 = 60_000;
 /// The rates of clients are computed from two calls of `top`, if there is at most this time between them, ms.
 const CLIENTS_AGE_MAX_MS: u64 = 60_000;
@@ -89,7 +89,7 @@ fn busiest_clients(view: &ServerView, connections: &[Arc<ClientConnection>], now
         let counts = (info.statistics.received, info.statistics.sum_latency_ms);
         requests.insert(connection.id, counts);
         let known = before.as_ref().and_then(|before| Some((before.requests.get(&connection.id)?, before.at_ms)));
-        // A client that was not there at the last call: use its mean since it connected.
+        // For a client that has connected since the last call, use its mean since it connected.
         let (since, ms) = match known {
             Some((since, at_ms)) => (*since, now_ms - at_ms),
             None => ((0, 0), u64::try_from(wall_ms - info.established_ms).unwrap_or_default().max(1000)),

@@ -1,4 +1,4 @@
-//! The data from which reports are made.
+//! The state of a running server that four-letter words, admin commands and metrics report.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -71,10 +71,10 @@ pub struct EnsembleInfo {
     pub observer_masters: bool,
 }
 
-/// The latest role of the server. The owner task replaces it after each change.
+/// The latest role of the server. The event loop replaces it after each change.
 pub type SharedRoleStatus = Arc<RwLock<Arc<RoleStatus>>>;
 
-/// Queries that only the owner task can answer.
+/// Queries that only the event loop can answer.
 pub trait EventLoopQueries: Send + Sync {
     /// The counters of the server's state machine.
     fn report(&self) -> PeerCounters;
@@ -109,12 +109,12 @@ pub struct ServerView {
     pub top: Arc<TopCache>,
     /// The last hour.
     pub history: Arc<MetricHistory>,
-    /// The certificates that the server shows.
+    /// The certificates that the server presents.
     pub certificates: Vec<Arc<Tls>>,
     /// The clock of the server.
     pub clock: Arc<dyn Clock>,
-    /// Queries to the owner task.
-    pub owner: Arc<dyn EventLoopQueries>,
+    /// Queries to the event loop.
+    pub event_loop: Arc<dyn EventLoopQueries>,
 }
 
 /// Apache's trace mask after a start.

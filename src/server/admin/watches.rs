@@ -42,7 +42,7 @@ pub(super) fn wchp(view: &ServerView) -> String {
 }
 
 /// Replaces control characters in a watched path. Clients can watch paths that do not exist, with any characters, and a line
-/// end would forge lines of the report.
+/// break would let them forge lines of the report.
 pub(super) fn one_line(path: &str) -> String {
     path.replace(char::is_control, "?")
 }

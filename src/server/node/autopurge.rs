@@ -1,4 +1,4 @@
-//! Removing old snapshots and logs: `autopurge.purgeInterval`, and the command that does the same once.
+//! Purges old snapshots and logs: `autopurge.purgeInterval`, and the command that does the same once.
 
 use std::io;
 use std::sync::Arc;
@@ -52,7 +52,8 @@ pub fn old_files(disk: &dyn Disk, keep: usize) -> io::Result<Purge> {
 /// Removes the old files. One that cannot be removed is logged, and stays.
 fn remove_old_files(disk: &dyn Disk, keep: usize) -> io::Result<()> {
     let old = old_files(disk, keep)?;
-    // A snapshot shows where a leader's database has left a gap in the log. So it goes after the log before it.
+    // A snapshot marks where a sync from the leader has left a gap in the log, so it must be removed after the logs that precede
+    // it.
     for (dir, names) in [(Dir::Logs, &old.logs), (Dir::Snapshots, &old.snapshots)] {
         for name in names {
             match disk.remove(dir, name) {

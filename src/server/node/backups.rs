@@ -1,4 +1,4 @@
-//! The admin commands for backups: a caller gets a snapshot of this server, or replaces its database.
+//! Implements the admin server's backup commands: taking a snapshot, and restoring the database from one.
 
 use std::fs::File;
 use std::io::Read;
@@ -36,7 +36,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 /// Carries out these commands on a running server.
 pub(super) struct ServerBackups {
     snapshots: SnapshotTask,
-    owner: EventLoopHandle,
+    event_loop: EventLoopHandle,
     snapshot_dir: PathBuf,
     tree: TreeOptions,
     is_standalone: bool,
@@ -49,11 +49,11 @@ pub(super) struct ServerBackups {
 impl BackupService for ServerBackups {
     fn take(&self, speed: BackgroundSpeed) -> Result<TakenSnapshot, BackupCommandError> {
         if speed != BackgroundSpeed::Normal {
-            self.let_other_snapshot_finish();
+            self.wait_for_running_snapshot();
         }
         let start = self.begin()?;
         let written = self.snapshots.write_and_log(&start, speed);
-        self.owner.send(Input::SnapshotWritten(start.walk, written.map(|(durable, _)| durable)));
+        self.event_loop.send(Input::SnapshotWritten(start.walk, written.map(|(durable, _)| durable)));
         let Some((_, bytes)) = written else { return Err(failed("the snapshot cannot be written")) };
         let name = SnapshotFile::new(start.zxid, self.snapshots.compression).name;
         let file = File::open(self.snapshot_dir.join(name)).map_err(failed)?;
@@ -72,9 +72,9 @@ impl BackupService for ServerBackups {
         );
         let _one_at_a_time = self.restoring.lock();
         // Whether a restore is under way, and how many there have been.
-        let restores = || self.owner.inspect(|peer| (peer.restoring(), peer.restored()));
+        let restores = || self.event_loop.inspect(|peer| (peer.restoring(), peer.restored()));
         let Some((_, before)) = restores() else { return Err(is_stopping()) };
-        self.owner.send(Input::Restore(Box::new(new_database)));
+        self.event_loop.send(Input::Restore(Box::new(new_database)));
         loop {
             match restores() {
                 None => return Err(is_stopping()),
@@ -107,11 +107,11 @@ impl ServerBackups {
         settings: &ServerSettings,
         data: &ServerData,
         view: &ServerView,
-        owner: &EventLoopHandle,
+        event_loop: &EventLoopHandle,
     ) -> Self {
         Self {
             snapshots: data.snapshots.clone(),
-            owner: owner.clone(),
+            event_loop: event_loop.clone(),
             snapshot_dir: view.info.snapshot_dir.clone(),
             tree: data.tree,
             is_standalone: settings.ensemble.is_none(),
@@ -119,7 +119,7 @@ impl ServerBackups {
             stored: StoredBackups::new(
                 Arc::clone(&data.disk),
                 Arc::clone(&data.log_index),
-                owner.clone(),
+                event_loop.clone(),
                 Arc::clone(&view.metrics),
                 settings.recovery.body_bytes_max,
             ),
@@ -128,7 +128,7 @@ impl ServerBackups {
     }
 
     /// Waits for a limited time without asking for a snapshot: that would make the running one go at full speed.
-    fn let_other_snapshot_finish(&self) {
+    fn wait_for_running_snapshot(&self) {
         let deadline = Instant::now() + BUSY_MAX;
         while self.snapshots.database.read().tree().is_walked() && Instant::now() < deadline {
             thread::sleep(CHECK_INTERVAL);
@@ -139,7 +139,7 @@ impl ServerBackups {
     fn begin(&self) -> Result<SnapshotStart, BackupCommandError> {
         let deadline = Instant::now() + BUSY_MAX;
         loop {
-            match self.owner.inspect(|peer| (peer.begin_snapshot(), peer.writes_snapshots())) {
+            match self.event_loop.inspect(|peer| (peer.begin_snapshot(), peer.writes_snapshots())) {
                 None => return Err(is_stopping()),
                 Some((Some(start), _)) => return Ok(start),
                 Some((None, false)) => {

@@ -1,4 +1,4 @@
-//! The clock of a running server. Modules below the waterline get the time from here, as an argument.
+//! The clock of a running server. The sans-I/O core gets the time from here, as an argument.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

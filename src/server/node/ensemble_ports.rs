@@ -1,5 +1,4 @@
-//! What only a member of an ensemble has: its election port, its quorum port, and what a reconfiguration changes on this
-//! server.
+//! The election port and the quorum port of an ensemble member, and the effects of a reconfiguration on this server.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicI32;
@@ -38,18 +37,18 @@ impl EnsemblePorts {
         settings: &ServerSettings,
         tls_keys: &TlsKeys,
         data: &ServerData,
-        owner: &EventLoopHandle,
+        event_loop: &EventLoopHandle,
         threads: &Threads,
     ) -> Result<Option<Self>, ServerError> {
         let quorum_tls = tls_keys.quorum_tls(&settings.tls);
         let Some(settings) = &settings.ensemble else { return Ok(None) };
-        let membership = settings.rules.membership.clone();
+        let membership = settings.config.membership.clone();
         let addresses = EnsembleAddresses::new(settings.me, settings.listen_on_all, settings.master_port, membership);
         let addresses = Arc::new(addresses.with_own_server(settings.own_server_line.clone()));
-        let inputs: Arc<dyn PeerInputSink> = Arc::new(owner.clone());
+        let inputs: Arc<dyn PeerInputSink> = Arc::new(event_loop.clone());
         let config = ElectionPortConfig { quorum_tls: quorum_tls.clone(), ..settings.election.clone() };
         let open = ElectionPort::open(config, Arc::clone(&addresses), Arc::clone(&inputs));
-        let election = threads.owner.block_on(open).map_err(ServerError::Election)?;
+        let election = threads.event_loop.block_on(open).map_err(ServerError::Election)?;
         let config = QuorumPortConfig { tree: data.tree, quorum_tls, ..settings.quorum.clone() };
         let quorum = QuorumPort::new(
             config,
@@ -57,7 +56,7 @@ impl EnsemblePorts {
             Arc::clone(&data.database),
             inputs,
             Arc::clone(&data.snapshots.metrics),
-            threads.owner.clone(),
+            threads.event_loop.clone(),
         );
         Ok(Some(Self { election, quorum, settings: settings.clone() }))
     }
@@ -70,10 +69,10 @@ impl EnsemblePorts {
         number: &Arc<AtomicI32>,
     ) -> EnsembleOutputs {
         let Self { election, quorum, settings: ensemble } = self;
-        let EnsembleSettings { me, rules, member_file, names_members, .. } = ensemble;
+        let EnsembleSettings { me, config, member_file, has_static_members, .. } = ensemble;
         let address = settings.client_listen_address();
         let client_port = OwnClientPort { port: port.clone(), number: Arc::clone(number), address };
-        let files = member_file.map(|file| MemberFiles::new(file, me, rules.membership, names_members));
+        let files = member_file.map(|file| MemberFiles::new(file, me, config.membership, has_static_members));
         EnsembleOutputs { me, election, quorum, client_port, files }
     }
 }
@@ -112,7 +111,7 @@ impl EnsembleOutputs {
         let own = membership.committed().server(self.me).cloned();
         self.election.set_members(membership);
         self.quorum.update_listen_addresses();
-        // If the new server line names no client port, the server keeps the one it has.
+        // If the new `server.N` entry has no client port, the server keeps the one it has.
         if let Some(client) = own.and_then(|own| own.client) {
             self.client_port.change_address(&client);
         }

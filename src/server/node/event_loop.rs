@@ -1,8 +1,8 @@
-//! The owner: the one task that calls the peer. It gives the peer one input after the other and carries out the outputs.
+//! The event loop: the only task that calls the peer. It feeds inputs to the peer one at a time and executes the outputs.
 //!
 //! It shares its thread with the connections to other servers. If one thread is enough for the clients, their connections run
-//! there as well: then the owner gets the requests of all connections in one turn, and no other thread has to be woken for the
-//! answers.
+//! there as well: then the event loop gets the requests of all connections in one turn, and no other thread has to be woken for
+//! the responses.
 
 use std::io;
 use std::sync::Arc;
@@ -27,16 +27,16 @@ use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, QuorumPeer
 use crate::server::admin::EventLoopQueries;
 use crate::wire::ids::{ConnectionId, Now, Zxid};
 
-/// Messages that the owner takes from its queue at once.
+/// The maximum number of messages that the event loop takes from its queue at once.
 const INPUTS_MAX: usize = 1024;
-/// How often the owner lets other tasks of its thread run before it handles its inputs, while they add new ones.
+/// How often the event loop lets other tasks of its thread run before it handles its inputs, while they add new ones.
 const YIELDS_MAX: usize = 4;
-/// After about this time the owner handles its inputs in any case, ms.
+/// After about this time the event loop handles its inputs in any case, ms.
 const YIELD_MS_MAX: u64 = 2;
-/// The owner wakes up at least this often, ms.
+/// The event loop wakes up at least this often, ms.
 const IDLE_MS: u64 = 1000;
 
-/// How often the owner closes connections that have opened no session in time, ms. Apache rounds their time limit up to ten
+/// How often the event loop closes connections that have opened no session in time, ms. Apache rounds their time limit up to ten
 /// seconds.
 const SESSIONLESS_CHECK_MS: u64 = 1000;
 
@@ -52,27 +52,27 @@ enum Message {
     Stop,
 }
 
-/// Sends messages to the owner.
+/// Sends messages to the event loop.
 #[derive(Clone, Debug)]
 pub struct EventLoopHandle {
     sender: UnboundedSender<Message>,
 }
 
 impl EventLoopHandle {
-    /// Returns a handle and the queue that the owner reads.
+    /// Returns a handle and the queue that the event loop reads.
     #[must_use]
     pub fn new() -> (Self, EventLoopInbox) {
         let (sender, receiver) = unbounded_channel();
         (Self { sender }, EventLoopInbox { receiver })
     }
 
-    /// Sends the peer an input. After the owner has stopped, this does nothing.
+    /// Sends the peer an input. After the event loop has stopped, this does nothing.
     pub fn send(&self, input: Input) {
         let _ended = self.sender.send(Message::Input(input));
     }
 
-    /// Calls `query` with the peer and returns the result, or `None` after the owner has stopped. It waits for the owner, so it
-    /// must not be called on the owner's thread.
+    /// Calls `query` with the peer and returns the result, or `None` after the event loop has stopped. It waits for the event
+    /// loop, so it must not be called on the event loop's thread.
     pub fn inspect<T: Send + 'static>(&self, query: impl FnOnce(&mut QuorumPeer) -> T + Send + 'static) -> Option<T> {
         let (sender, receiver) = channel();
         let query = Box::new(move |peer: &mut QuorumPeer| {
@@ -84,11 +84,11 @@ impl EventLoopHandle {
 
     /// Returns the function that the ticker calls at the peer's deadlines.
     pub(super) fn tick(&self) -> impl Fn() + Send + 'static {
-        let owner = self.clone();
-        move || owner.send(Input::Tick)
+        let event_loop = self.clone();
+        move || event_loop.send(Input::Tick)
     }
 
-    /// Tells the owner to finish the requests in flight and to stop.
+    /// Tells the event loop to finish the requests in flight and to stop.
     pub fn stop(&self) {
         let _ended = self.sender.send(Message::Stop);
     }
@@ -132,7 +132,7 @@ impl EventLoopQueries for EventLoopHandle {
     }
 }
 
-/// The queue of the owner's messages.
+/// The queue of the event loop's messages.
 #[derive(Debug)]
 pub struct EventLoopInbox {
     receiver: UnboundedReceiver<Message>,
@@ -144,7 +144,7 @@ impl EventLoopInbox {
         let mut inputs = Inputs::default();
         inputs.add(self.receiver.recv().await?);
         let began_ms = clock.now().steady_ms;
-        // Other tasks of this thread may have requests to add, or answers to send. They run first: the log then gets larger
+        // Other tasks of this thread may have requests to add, or responses to send. They run first: the log then gets larger
         // batches.
         for _ in 0..YIELDS_MAX {
             yield_now().await;
@@ -156,16 +156,16 @@ impl EventLoopInbox {
     }
 }
 
-/// The owner's loop: take inputs, let the peer handle them, carry out its outputs.
+/// The event loop: take inputs, let the peer handle them, carry out its outputs.
 pub(super) struct EventLoop {
     peer: QuorumPeer,
     executor: OutputExecutor,
     committed_zxid: CommittedZxidFile,
     clock: Arc<dyn Clock>,
     ticker: Ticker,
-    /// Up to where backups were told that they can read the log.
+    /// The last zxid that was announced to backups as readable from the log.
     announced: Zxid,
-    /// How many requests were prepared since outputs were carried out last.
+    /// How many requests were prepared since outputs were last executed.
     prepared: u64,
 }
 
@@ -173,14 +173,14 @@ impl EventLoop {
     /// Starts the ticker. The loop itself begins with [`EventLoop::run`].
     ///
     /// # Errors
-    /// If the system refuses the ticker's thread.
+    /// If the ticker thread cannot be started.
     pub(super) fn new(
         peer: QuorumPeer,
         executor: OutputExecutor,
         committed_zxid: CommittedZxidFile,
         clock: Arc<dyn Clock>,
     ) -> io::Result<Self> {
-        let ticker = Ticker::start(Arc::clone(&clock), executor.owner.tick())?;
+        let ticker = Ticker::start(Arc::clone(&clock), executor.event_loop.tick())?;
         Ok(Self { peer, executor, committed_zxid, clock, ticker, announced: Zxid::ZERO, prepared: 0 })
     }
 
@@ -204,7 +204,7 @@ impl EventLoop {
             let Some(inputs) = inbox.next(&*self.clock).await else { break };
             stopping |= inputs.stop;
             let now = self.clock.now();
-            self.show_life(now.steady_ms);
+            self.record_heartbeat(now.steady_ms);
             for input in inputs.list {
                 self.handle(now, input, &mut wake);
             }
@@ -229,8 +229,8 @@ impl EventLoop {
         self.executor.stop().await;
     }
 
-    /// Tells probes that this task runs, and whether the log thread gets on.
-    fn show_life(&self, now_ms: u64) {
+    /// Records a heartbeat for the probes, with the progress of the log thread.
+    fn record_heartbeat(&self, now_ms: u64) {
         let metrics = &self.executor.snapshots.metrics;
         let flushed = metrics.basic(BasicSummary::sync_processor_batch_size).sum();
         metrics.pulse.beat(now_ms, self.executor.log.waiting_bytes(), flushed);

@@ -24,13 +24,13 @@ impl HttpPorts {
     pub(super) fn open(settings: &ServerSettings, tls_keys: &TlsKeys) -> Result<Self, ServerError> {
         let metrics = settings.metrics.as_ref().map(|metrics| open_metrics(metrics, tls_keys)).transpose();
         let metrics = metrics.map_err(ServerError::Metrics)?.unwrap_or_default();
-        let open = |rules: AdminServerConfig| {
+        let open = |config: AdminServerConfig| {
             let tls_mode = match &tls_keys.admin {
                 None => TlsMode::Plain,
-                Some(tls) if rules.force_https => TlsMode::Secure(Arc::clone(tls)),
+                Some(tls) if config.force_https => TlsMode::Secure(Arc::clone(tls)),
                 Some(tls) => TlsMode::Either(Arc::clone(tls)),
             };
-            AdminServer::open(rules, tls_mode, tls_keys.clients.clone())
+            AdminServer::open(config, tls_mode, tls_keys.clients.clone())
         };
         let admin = match settings.admin.clone().map(open).transpose() {
             Err(error) if settings.ensemble.is_some() => {

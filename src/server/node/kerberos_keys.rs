@@ -1,4 +1,4 @@
-//! The keys of this server for Kerberos: the keytabs that its login file names, read again when they change.
+//! This server's Kerberos keys: the keytabs in its JAAS configuration, which are reloaded when they change.
 
 use std::fs;
 use std::io;
@@ -15,10 +15,10 @@ use crate::net::ShownLogin;
 use crate::security::{KerberosLogin, kerberos_credentials, krb5_conf};
 use crate::wire::kerberos::{Acceptor, KEYTAB_BYTES_MAX, Keytab, Krb5Conf, Principal, ReplayCache};
 
-/// How often the keytabs are compared with what was read.
+/// How often the keytabs are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Why this server cannot use Kerberos. The messages begin with the place in the login file.
+/// Why this server cannot use Kerberos. The messages begin with the place in the JAAS configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KerberosKeysError {
     /// `krb5.conf` cannot be read.
@@ -49,7 +49,7 @@ pub enum KerberosKeysError {
         /// What is wrong with it.
         reason: String,
     },
-    /// The keytab has no key of the principal.
+    /// The keytab has no key for the principal.
     #[error(
         "{place}: the keytab {} has no key of {principal} (it has keys of {others}); correct the principal, or export its key \
          with kadmin (ktadd)",
@@ -62,12 +62,12 @@ pub enum KerberosKeysError {
         keytab: PathBuf,
         /// The principal.
         principal: String,
-        /// The principals that the keytab has keys of.
+        /// The principals that the keytab has keys for.
         others: String,
     },
 }
 
-/// The configuration of Kerberos, and the keytabs that are in use.
+/// The Kerberos configuration, and the keytabs that are in use.
 #[derive(Clone, Debug)]
 pub struct KerberosKeys {
     conf: Arc<Krb5Conf>,
@@ -76,7 +76,7 @@ pub struct KerberosKeys {
 }
 
 impl KerberosKeys {
-    /// Reads `krb5.conf` if the login file has keytabs or ticket caches.
+    /// Reads `krb5.conf` if the JAAS configuration has keytabs or ticket caches.
     pub(super) fn load(config: &Config) -> Result<Self, KerberosKeysError> {
         let (sasl, kerberos) = (&config.sasl, &config.kerberos);
         let is_used = [&sasl.logins, &sasl.quorum.accepted]
@@ -90,7 +90,7 @@ impl KerberosKeys {
         Ok(Self { conf: Arc::new(conf), replays: Arc::default(), keytabs: Vec::new() })
     }
 
-    /// What ACLs call the users.
+    /// The mapping from principals to the user names in ACLs.
     pub(super) fn names(&self, config: &Config) -> PrincipalNames {
         let kerberos = &config.kerberos;
         PrincipalNames {
@@ -118,8 +118,8 @@ impl KerberosKeys {
         Ok(acceptor)
     }
 
-    /// How this server logs in at others, whose name is `service`. It asks a KDC only when it connects to them. A keytab comes before
-    /// a ticket cache: it has the same principal, and does not expire.
+    /// How this server authenticates to other servers, whose principal is `service`. It contacts a KDC only when it connects to
+    /// them. A keytab takes precedence over a ticket cache: it has the same principal, and does not expire.
     pub(super) fn login(&self, client: &KerberosClient, service: &str) -> Result<ShownLogin, KerberosKeysError> {
         if let (Some(principal), Some(keytab)) = (&client.principal, &client.keytab) {
             self.keys(principal, keytab, &client.place)?;
@@ -133,7 +133,7 @@ impl KerberosKeys {
         Ok(ShownLogin::Ticket { login, conf: Arc::clone(&self.conf), service: service.to_owned() })
     }
 
-    /// Reads a keytab, which must have a key of the principal with this name.
+    /// Reads a keytab, which must have a key for the principal with this name.
     fn keys(&self, name: &str, keytab: &Path, place: &str) -> Result<(Principal, Keytab), KerberosKeysError> {
         let place = place.to_owned();
         let principal = match Principal::parse(name, self.conf.default_realm()) {
@@ -170,7 +170,7 @@ impl KerberosKeys {
     }
 }
 
-/// A keytab, and who uses its keys.
+/// A keytab, and the acceptor that uses its keys.
 #[derive(Debug)]
 struct ServiceKeytab {
     file: PathBuf,
@@ -208,7 +208,7 @@ impl ServiceKeytab {
     }
 }
 
-/// What changes when a file is written or replaced.
+/// The metadata by which a changed or replaced file is detected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct FileVersion {
     modified: SystemTime,

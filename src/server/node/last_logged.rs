@@ -43,7 +43,7 @@ impl LastLoggedFile {
         self.durable.fetch_max(zxid.0, Relaxed);
     }
 
-    /// Writes the file. If that fails, the server goes on: only its next start knows less.
+    /// Writes the file. If that fails, the server continues, but its next start may not detect missing logs.
     pub(super) fn write(&self) {
         let _one_at_a_time = self.writing.lock();
         if let Err(error) = write_last_logged(&*self.disk, Zxid(self.durable.load(Relaxed)), &self.data_log_dir) {
@@ -53,7 +53,7 @@ impl LastLoggedFile {
         }
     }
 
-    /// Writes the file on a thread of its own.
+    /// Writes the file on a dedicated thread.
     pub(super) fn write_on_thread(self: &Arc<Self>) {
         let this = Arc::clone(self);
         if let Err(error) = thread::Builder::new().name("last-logged".to_owned()).spawn(move || this.write()) {

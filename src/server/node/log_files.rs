@@ -28,7 +28,7 @@ use crate::wire::ids::{LinkId, Zxid};
 
 /// A flush that takes longer may be the reason why a request is slow.
 const SLOW_FLUSH: Duration = Duration::from_millis(100);
-/// If about so many bytes of txns wait for the disk, the server stops reading the packets of other servers. This bounds its
+/// If about this many bytes of txns wait for the disk, the server stops reading the packets of other servers. This bounds its
 /// memory. A follower with a slow disk then falls behind, until its leader closes the connection. A leader with a slow disk
 /// receives no more acknowledgements: its clients wait, and it gives up its role when its followers seem silent for too long.
 const BEHIND_BYTES: usize = 128 << 20;
@@ -50,7 +50,7 @@ pub(super) struct LogFiles {
     tree: TreeOptions,
     /// How many txns the server keeps in memory for learners.
     history_txns: usize,
-    /// `snapshotSizeFactor`: a learner gets txns from the log up to this part of the newest snapshot's size.
+    /// `snapshotSizeFactor`: a learner gets txns from the log up to this fraction of the newest snapshot's size.
     sync_factor: f64,
     reports: LogReports,
     /// `None` while the thread is stopped.
@@ -61,7 +61,7 @@ impl LogFiles {
     /// Starts the log thread.
     ///
     /// # Errors
-    /// If the system has no thread or no file descriptor left.
+    /// If the system is out of threads or file descriptors.
     pub(super) fn open(settings: &ServerSettings, data: &ServerData, reports: LogReports) -> io::Result<Self> {
         let mut log = Self {
             disk: Arc::clone(&data.disk),
@@ -107,7 +107,7 @@ impl LogFiles {
         self.writer.as_ref().map_or(0, LogWriter::waiting_bytes)
     }
 
-    /// Whether so much waits for the disk that the server should not read more from other servers.
+    /// Whether the backlog of the log is so large that the server should stop reading from other servers.
     pub(super) fn is_behind(&self) -> bool {
         self.writer.as_ref().is_some_and(|writer| writer.waiting_bytes() > BEHIND_BYTES)
     }
@@ -146,10 +146,10 @@ impl LogFiles {
         Ok(reloaded)
     }
 
-    /// Reads the txns between two zxids for a learner, on another thread, and gives them to the owner.
-    pub(super) fn read_on_thread(&self, link: LinkId, from: Zxid, until: Zxid, owner: &EventLoopHandle) {
+    /// Reads the txns between two zxids for a learner, on another thread, and gives them to the event loop.
+    pub(super) fn read_on_thread(&self, link: LinkId, from: Zxid, until: Zxid, event_loop: &EventLoopHandle) {
         let (disk, factor, body_bytes_max) = (Arc::clone(&self.disk), self.sync_factor, self.recovery.body_bytes_max);
-        let thread_owner = owner.clone();
+        let handle = event_loop.clone();
         let work = move || {
             let txns = sync_bytes_max(&*disk, factor)
                 .map_err(|error| error.to_string())
@@ -160,37 +160,38 @@ impl LogFiles {
                     tracing::warn!(error, "cannot read the log for a learner; it gets the whole database");
                     None
                 });
-            thread_owner.send(Input::LogRead(link, txns));
+            handle.send(Input::LogRead(link, txns));
         };
         if let Err(error) = thread::Builder::new().name("log-reader".to_owned()).spawn(work) {
             tracing::error!(
                 %error,
                 "the system has no thread to read the log for a learner; it gets the whole database"
             );
-            owner.send(Input::LogRead(link, None));
+            event_loop.send(Input::LogRead(link, None));
         }
     }
 }
 
-/// The most bytes of txns that a learner gets from the log: `factor` times the size of the newest snapshot, within bounds.
+/// The maximum number of bytes of txns that a learner gets from the log: `factor` times the size of the newest snapshot, within
+/// bounds.
 fn sync_bytes_max(disk: &dyn Disk, factor: f64) -> io::Result<u64> {
     let Some(newest) = list_snapshots(disk)?.into_iter().next() else { return Ok(SYNC_BYTES_MIN) };
     let size = disk.size(Dir::Snapshots, &newest.name)?;
     Ok(((size as f64 * factor) as u64).clamp(SYNC_BYTES_MIN, SYNC_BYTES_MAX))
 }
 
-/// Handles the reports of the log thread: passes them to the owner, counts them, and stops the server if the log has failed.
+/// Handles the reports of the log thread: passes them to the event loop, counts them, and stops the server if the log has failed.
 pub(super) fn log_reports(
     settings: &ServerSettings,
     view: &ServerView,
     data: &ServerData,
-    owner: &EventLoopHandle,
+    event_loop: &EventLoopHandle,
     failures: &mpsc::Sender<String>,
 ) -> LogReports {
     let slow_ms = settings.log.fsync_warning_ms;
     let (metrics, statistics) = (Arc::clone(&view.metrics), Arc::clone(&view.statistics));
     let (last_logged, index) = (Arc::clone(&data.last_logged), Arc::clone(&data.log_index));
-    let (owner, failures) = (owner.clone(), failures.clone());
+    let (event_loop, failures) = (event_loop.clone(), failures.clone());
     Arc::new(move |report| match report {
         LogReport::Durable { durable, txns, bytes, took, begins_file, waited, position, .. } => {
             if let Some(position) = position {
@@ -215,18 +216,18 @@ pub(super) fn log_reports(
                     metrics.advanced(metric).add_times(millis(time), txns as u64);
                 }
             }
-            owner.send(Input::Durable(durable));
+            event_loop.send(Input::Durable(durable));
         }
-        LogReport::SizeLimit(_) => owner.send(Input::LogFileFull),
+        LogReport::SizeLimit(_) => event_loop.send(Input::LogFileFull),
         LogReport::Full(reason) => {
             tracing::error!(reason, "the disk is full: writes are refused until there is space again");
             metrics.pulse.set_disk_full(true);
-            owner.send(Input::DiskFull(true));
+            event_loop.send(Input::DiskFull(true));
         }
         LogReport::SpaceAgain => {
             tracing::warn!("there is space on the disk again: writes go on");
             metrics.pulse.set_disk_full(false);
-            owner.send(Input::DiskFull(false));
+            event_loop.send(Input::DiskFull(false));
         }
         LogReport::Failed(reason) => {
             let _already_failed =

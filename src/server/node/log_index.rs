@@ -1,4 +1,4 @@
-//! Where some txns are in the log, so that a search for a backup need not read a file from its start.
+//! A sparse index of the txn log, so that a backup can seek instead of reading a file from its start.
 //!
 //! A position is only a hint: the search checks that the txn is still there.
 
@@ -18,14 +18,14 @@ const SENT_MAX: usize = 16;
 pub(super) struct LogIndex {
     /// In the order of their zxids.
     written: Mutex<VecDeque<RecordPosition>>,
-    /// Where the last answers have ended.
+    /// The positions at which the latest responses ended.
     sent: Mutex<VecDeque<RecordPosition>>,
 }
 
 impl LogIndex {
     pub(super) fn note_written(&self, position: RecordPosition) {
         let mut written = self.written.lock();
-        // After a truncation, the log goes on with lower zxids.
+        // After a truncation, the log continues with lower zxids.
         while written.pop_back_if(|last| last.zxid >= position.zxid).is_some() {}
         if written.len() == WRITTEN_MAX {
             written.pop_front();
@@ -33,7 +33,7 @@ impl LogIndex {
         written.push_back(position);
     }
 
-    /// Notes where an answer with the txns after `after` has ended.
+    /// Notes where a response with the txns after `after` has ended.
     pub(super) fn note_sent(&self, after: Zxid, last: RecordPosition) {
         let mut sent = self.sent.lock();
         sent.retain(|position| position.zxid != after && position.zxid != last.zxid);

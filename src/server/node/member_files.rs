@@ -1,7 +1,7 @@
 //! Writes the members of the ensemble to the configuration files (storage.md 9, EN-25, EN-26): the committed members, and those
 //! of a proposed reconfiguration. A restarted server reads them there.
 //!
-//! If a file cannot be written, the server logs an error and goes on, as Apache does: after a restart with old members, the
+//! If a file cannot be written, the server logs an error and continues, as Apache does: after a restart with old members, the
 //! other servers tell it the new ones.
 
 use std::fs;
@@ -27,15 +27,15 @@ pub(super) struct MemberFiles {
 impl MemberFiles {
     /// The files beside `config`, which contain `membership`. If zoo.cfg itself names the members, a copy of it is kept,
     /// because a reconfiguration rewrites it.
-    pub(super) fn new(config: PathBuf, me: Sid, membership: Membership, names_members: bool) -> Self {
+    pub(super) fn new(config: PathBuf, me: Sid, membership: Membership, has_static_members: bool) -> Self {
         let files = Self { config, me, membership };
-        if names_members {
+        if has_static_members {
             log_error(files.keep_original());
         }
         files
     }
 
-    /// Writes the files that a change of the membership concerns.
+    /// Writes the files that a membership change affects.
     pub(super) fn update(&mut self, membership: &Membership) {
         let before = std::mem::replace(&mut self.membership, membership.clone());
         if let Some(proposed) = membership.proposed()

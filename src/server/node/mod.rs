@@ -1,7 +1,7 @@
 //! A running server: connects the peer, which decides and does no I/O, to files, sockets and the clock.
 //!
-//! [`Server::start`] shows the order of a start. Then the owner task runs: it gives the peer its inputs ([`owner`]) and carries
-//! out its outputs ([`output_executor`]).
+//! [`Server::start`] shows the startup sequence. Then the event loop runs: it gives the peer its inputs (`event_loop`) and
+//! carries out its outputs (`output_executor`).
 
 mod autopurge;
 mod backups;

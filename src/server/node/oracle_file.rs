@@ -1,5 +1,5 @@
-//! Reads the file that `oraclePath` names, and tells the owner what it says. A thread of its own does that, because the file may be
-//! on a network or belong to a device.
+//! Reads the file that `oraclePath` names, and passes its value to the event loop. A dedicated thread does this, because the file
+//! may be on a network file system or a device.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -15,19 +15,19 @@ use crate::net::Clock;
 use crate::replication::peer::{Input, OracleAnswer};
 
 const READ_EVERY: Duration = Duration::from_millis(100);
-/// How long a yes counts, from the moment before the file was read, ms.
+/// How long a yes is valid, measured from just before the file was read, ms.
 const VALID_MS: u64 = 1000;
 
 /// Starts the thread, if there is an oracle. It lives as long as the process.
 pub(super) fn watch_oracle(
     settings: &ServerSettings,
     clock: &Arc<dyn Clock>,
-    owner: &EventLoopHandle,
+    event_loop: &EventLoopHandle,
 ) -> io::Result<()> {
     let Some(file) = settings.ensemble.as_ref().and_then(|ensemble| ensemble.oracle.clone()) else { return Ok(()) };
-    let (clock, owner) = (Arc::clone(clock), owner.clone());
+    let (clock, event_loop) = (Arc::clone(clock), event_loop.clone());
     // Even while the file hangs, this server follows a leader that serves alone.
-    owner.send(Input::Oracle(OracleAnswer::No));
+    event_loop.send(Input::Oracle(OracleAnswer::No));
     let watch = move || {
         let mut has_warned = false;
         loop {
@@ -38,8 +38,8 @@ pub(super) fn watch_oracle(
             }
             has_warned = read.is_err();
             match read {
-                Ok(Some(true)) => owner.send(Input::Oracle(OracleAnswer::Yes { until_ms })),
-                Ok(Some(false)) | Err(_) => owner.send(Input::Oracle(OracleAnswer::No)),
+                Ok(Some(true)) => event_loop.send(Input::Oracle(OracleAnswer::Yes { until_ms })),
+                Ok(Some(false)) | Err(_) => event_loop.send(Input::Oracle(OracleAnswer::No)),
                 // `echo 1 > FILE` empties the file for a moment. If it stays empty, the last yes expires.
                 Ok(None) => {}
             }
@@ -49,7 +49,7 @@ pub(super) fn watch_oracle(
     thread::Builder::new().name("oracle".to_owned()).spawn(watch).map(drop)
 }
 
-/// The first character is the answer. `None` if the file is empty.
+/// The first character is the oracle's decision. `None` if the file is empty.
 fn read_answer(file: &Path) -> io::Result<Option<bool>> {
     let mut bytes = [0; 16];
     let length = File::open(file)?.read(&mut bytes)?;

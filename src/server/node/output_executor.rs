@@ -1,6 +1,6 @@
-//! Carries out the outputs of the peer, on the owner's thread: writes files, sends packets, reports the role.
+//! Carries out the outputs of the peer, on the event loop's thread: writes files, sends packets, reports the role.
 //!
-//! The peer decides and does no I/O; here it is the other way round.
+//! The peer makes the decisions and does no I/O; this module does the I/O and makes no decisions.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const FULL_DISK_RETRY: Duration = Duration::from_millis(500);
 pub(super) struct OutputExecutor {
     pub(super) log: LogFiles,
     pub(super) snapshots: SnapshotTask,
-    pub(super) owner: EventLoopHandle,
+    pub(super) event_loop: EventLoopHandle,
     /// Tells the server why it has to stop.
     pub(super) failures: mpsc::Sender<String>,
     pub(super) role_status: SharedRoleStatus,
@@ -51,7 +51,7 @@ impl OutputExecutor {
         match output {
             Output::Append(txns) => self.log.append(txns),
             Output::RollLog => self.log.roll(),
-            Output::WriteSnapshot(start) => self.snapshots.write_on_thread(start, &self.owner),
+            Output::WriteSnapshot(start) => self.snapshots.write_on_thread(start, &self.event_loop),
             Output::DiscardAbove(zxid) => {
                 let discarded = self.log.discard_above(zxid);
                 self.stop_if_failed(discarded);
@@ -62,10 +62,10 @@ impl OutputExecutor {
                 self.snapshots.metrics.pulse.begin_loading();
                 let truncated = self.log.truncate(zxid);
                 if let Some(reloaded) = self.stop_if_failed(truncated) {
-                    self.owner.send(Input::Truncated(reloaded.map(Box::new)));
+                    self.event_loop.send(Input::Truncated(reloaded.map(Box::new)));
                 }
             }
-            Output::ReadLog(link, from, until) => self.log.read_on_thread(link, from, until, &self.owner),
+            Output::ReadLog(link, from, until) => self.log.read_on_thread(link, from, until, &self.event_loop),
             Output::SessionExpired(_) => self.snapshots.metrics.count(Counter::stale_sessions_expired, 1),
             Output::ElectionStarted => self.role_times.election_started(Instant::now()),
             Output::ElectionEnded => self.role_times.election_ended(Instant::now()),
@@ -97,7 +97,7 @@ impl OutputExecutor {
                     if file == EpochFile::Accepted {
                         self.log.last_logged.write_on_thread();
                     }
-                    self.owner.send(Input::EpochWritten(file, epoch));
+                    self.event_loop.send(Input::EpochWritten(file, epoch));
                 }
             }
         }
@@ -117,16 +117,16 @@ impl OutputExecutor {
         );
         let metrics = Arc::clone(&self.snapshots.metrics);
         metrics.pulse.set_disk_full(true);
-        self.owner.send(Input::DiskFull(true));
-        let (disk, owner, failures) = (Arc::clone(&self.log.disk), self.owner.clone(), self.failures.clone());
+        self.event_loop.send(Input::DiskFull(true));
+        let (disk, event_loop, failures) = (Arc::clone(&self.log.disk), self.event_loop.clone(), self.failures.clone());
         let work = move || {
             loop {
                 thread::sleep(FULL_DISK_RETRY);
                 match write_record_and_epoch(&*disk, record.as_deref(), file, epoch) {
                     Ok(()) => {
                         metrics.pulse.set_disk_full(false);
-                        owner.send(Input::DiskFull(false));
-                        return owner.send(Input::EpochWritten(file, epoch));
+                        event_loop.send(Input::DiskFull(false));
+                        return event_loop.send(Input::EpochWritten(file, epoch));
                     }
                     Err(error) if error.is_full() => {}
                     Err(error) => return drop(failures.try_send(error.to_string())),
@@ -152,13 +152,13 @@ impl OutputExecutor {
         let since_ms = role_status.since_ms;
         let before = std::mem::replace(&mut *self.role_status.write(), role_status);
         self.history_changed.notify_waiters();
-        // Apache creates a new server object for each role, so its statistics begin anew as well.
+        // Apache creates a new server object for each role, so its statistics are reset as well.
         if since_ms > before.since_ms {
             self.clients.statistics.reset();
         }
     }
 
-    /// Stops the server if work on its files has failed: it must not go on with files in an unknown state.
+    /// Stops the server if work on its files has failed: it must not continue with files in an unknown state.
     fn stop_if_failed<T, E: Display>(&self, result: Result<T, E>) -> Option<T> {
         match result {
             Ok(value) => Some(value),

@@ -1,4 +1,4 @@
-//! The part of the configuration that the peer, a server as a value, decides by.
+//! Builds the configuration of the peer, the server's sans-I/O state machine.
 
 use std::sync::Arc;
 
@@ -37,6 +37,6 @@ pub(super) fn peer_config(
         snapshots: settings.snapshots,
         reaper: settings.reaper,
         seed,
-        ensemble: settings.ensemble.as_ref().map(|ensemble| ensemble.rules.clone()),
+        ensemble: settings.ensemble.as_ref().map(|ensemble| ensemble.config.clone()),
     }
 }

@@ -19,19 +19,19 @@ pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> Stri
             LogFault::Io(_) => "see that the server may read the file and that the disk is sound".to_owned(),
             LogFault::Length { .. } => format!(
                 "if jute.maxbuffer was lowered, raise it again; otherwise the log is damaged: {}",
-                dirs.mend(is_member, file, *offset)
+                dirs.repair(is_member, file, *offset)
             ),
             LogFault::Gap { .. } => {
-                format!("a log file or a snapshot was lost: {}", dirs.mend(is_member, file, *offset))
+                format!("a log file or a snapshot was lost: {}", dirs.repair(is_member, file, *offset))
             }
             LogFault::Header { .. }
             | LogFault::Checksum { .. }
             | LogFault::Incomplete
             | LogFault::Hole
             | LogFault::Record(_)
-            | LogFault::Order { .. } => dirs.mend(is_member, file, *offset),
+            | LogFault::Order { .. } => dirs.repair(is_member, file, *offset),
         },
-        RecoveryError::Apply { file, offset, .. } => dirs.mend(is_member, file, *offset),
+        RecoveryError::Apply { file, offset, .. } => dirs.repair(is_member, file, *offset),
         RecoveryError::Missing(_) => format!(
             "see that the right directories are mounted, and that dataDir and dataLogDir name them: now they are {} and {}; \
              or restore the missing files from a backup. To go on without these txns for ever, create an empty file {} and \
@@ -73,7 +73,7 @@ impl Dirs {
     }
 
     /// Advice for a log file that is damaged at `offset`, or that lacks txns before it.
-    fn mend(&self, is_member: bool, file: &str, offset: u64) -> String {
+    fn repair(&self, is_member: bool, file: &str, offset: u64) -> String {
         if is_member {
             return self.copy();
         }

@@ -1,4 +1,4 @@
-//! Two small files that a server reads after a restart: `committedZxid`, up to which txn its log was known to be committed,
+//! Two small files that a server reads after a restart: `committedZxid`, the last txn in its log that was known to be committed,
 //! and the record of its ensemble. Apache servers ignore both.
 
 use std::fs::{File, OpenOptions};
@@ -35,7 +35,7 @@ pub(super) fn read_restart_files(disk: &dyn Disk) -> io::Result<(Zxid, Option<En
     Ok((committed, record.ok()))
 }
 
-/// Up to which txn the log was known to be committed; 0 if nothing tells.
+/// Returns the last txn in the log that was known to be committed; 0 if it is unknown.
 ///
 /// # Errors
 /// If the file exists and cannot be read.

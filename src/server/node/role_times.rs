@@ -1,4 +1,4 @@
-//! Metrics of role changes: how long elections took, how long the server served nobody, how long it took to synchronise
+//! Metrics of role changes: how long elections took, how long the server was unavailable, how long it took to synchronise
 //! (ME-10).
 
 use std::sync::Arc;

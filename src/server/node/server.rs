@@ -31,17 +31,17 @@ use crate::net::{ClientContext, ClientPort, ClientPortConfig, Clock, ListenError
 use crate::replication::peer::{QuorumPeer, RecoveredState};
 use crate::server::admin::{BackupService, ServerView, start_history};
 
-/// How long connections may take to send their last answers when the server stops.
+/// How long connections may take to send their last responses when the server stops.
 const CLOSE_CONNECTIONS_MAX: Duration = Duration::from_millis(500);
 
 /// A running server.
 pub struct Server {
     view: ServerView,
-    owner: EventLoopHandle,
+    event_loop: EventLoopHandle,
     client_port: ClientPort,
-    /// Ends when the owner task has stopped.
+    /// Ends when the event loop has stopped.
     event_loop_task: JoinHandle<()>,
-    /// Receives the reason when the server cannot go on.
+    /// Receives the reason when the server cannot continue.
     failures: mpsc::Receiver<String>,
     /// The user who runs the server, if there is an audit log.
     audit_user: Option<String>,
@@ -66,24 +66,24 @@ impl Server {
         let (data, recovered) = ServerData::recover(settings, disk, &metrics, random_seed(&*clock))?;
         let peer = new_peer(settings, &data, recovered, &metrics, &*clock);
 
-        // From here on, requests and packets may come in. They wait in `inbox` until the owner task runs.
-        let (owner, inbox) = EventLoopHandle::new();
+        // From here on, requests and packets may come in. They wait in `inbox` until the event loop runs.
+        let (event_loop, inbox) = EventLoopHandle::new();
         let (failure_sender, failures) = mpsc::channel(1);
-        let ensemble_ports = EnsemblePorts::open(settings, &tls_keys, &data, &owner, &threads)?;
-        let view = server_view(settings, started_ms, &data.database, metrics, clock, &owner, tls_keys.all());
-        watch_oracle(settings, &view.clock, &owner)?;
-        let log_reports = log_reports(settings, &view, &data, &owner, &failure_sender);
+        let ensemble_ports = EnsemblePorts::open(settings, &tls_keys, &data, &event_loop, &threads)?;
+        let view = server_view(settings, started_ms, &data.database, metrics, clock, &event_loop, tls_keys.all());
+        watch_oracle(settings, &view.clock, &event_loop)?;
+        let log_reports = log_reports(settings, &view, &data, &event_loop, &failure_sender);
         let log = LogFiles::open(settings, &data, log_reports)?;
-        let clients = client_context(settings, &view, &owner);
+        let clients = client_context(settings, &view, &event_loop);
         let (client_port, listening) = listen_for_clients(settings, &tls_keys, &clients, &threads)?;
         tls_keys.reload_on_change(&settings.tls)?;
         settings.kerberos.reload_on_change()?;
 
-        let backups = ServerBackups::new(settings, &data, &view, &owner);
+        let backups = ServerBackups::new(settings, &data, &view, &event_loop);
         let executor = OutputExecutor {
             log,
             snapshots: data.snapshots.clone(),
-            owner: owner.clone(),
+            event_loop: event_loop.clone(),
             failures: failure_sender,
             role_status: Arc::clone(&view.role_status),
             role_times: RoleTimes::new(Arc::clone(&view.metrics)),
@@ -92,14 +92,14 @@ impl Server {
             unwritten_record: None,
             history_changed: backups.history_changed(),
         };
-        let event_loop = EventLoop::new(peer, executor, data.committed_zxid, Arc::clone(&view.clock))?;
+        let task = EventLoop::new(peer, executor, data.committed_zxid, Arc::clone(&view.clock))?;
         view.metrics.pulse.beat(view.clock.now().steady_ms, 0, 0);
-        let event_loop_task = threads.owner.spawn(event_loop.run(inbox));
+        let event_loop_task = threads.event_loop.spawn(task.run(inbox));
         start_purging(settings, &data.disk)?;
         start_history(view.clone())?;
         http_ports.serve(view.clone(), backups)?;
         log_started(settings, listening, began.elapsed());
-        Ok(Self { view, owner, client_port, event_loop_task, failures, audit_user: settings.audit.clone() })
+        Ok(Self { view, event_loop, client_port, event_loop_task, failures, audit_user: settings.audit.clone() })
     }
 
     /// What reports show of this server.
@@ -111,7 +111,7 @@ impl Server {
     /// Runs until `asked_to_stop` ends; then answers the requests in flight and stops.
     ///
     /// # Errors
-    /// [`ServerError::Failed`] if the server cannot go on, because a file cannot be written for example.
+    /// [`ServerError::Failed`] if the server cannot continue, for example because a file cannot be written.
     pub async fn run(mut self, asked_to_stop: impl Future<Output = ()>) -> Result<(), ServerError> {
         tokio::select! {
             failure = self.failures.recv() => {
@@ -128,7 +128,7 @@ impl Server {
             audit_server(user, "serverStop", "invoked");
         }
         self.client_port.stop_all();
-        self.owner.stop();
+        self.event_loop.stop();
         if self.event_loop_task.await.is_err() {
             tracing::error!("the owner task has failed while the server stopped");
         }
@@ -154,7 +154,7 @@ fn lock_data_directories(settings: &ServerSettings) -> Result<Arc<RealDisk>, Ope
 /// port is the only sign of it, and its files must stay as they are (storage.md 7).
 fn check_client_ports_free(settings: &ServerSettings, threads: &Threads) -> Result<(), ListenError> {
     let addresses = [settings.client_listen_address(), settings.secure_listen_address()];
-    addresses.into_iter().flatten().try_for_each(|address| check_port_free(&address, &threads.owner))
+    addresses.into_iter().flatten().try_for_each(|address| check_port_free(&address, &threads.event_loop))
 }
 
 /// Creates the peer, which decides everything that happens to the recovered data.
@@ -165,10 +165,10 @@ fn new_peer(
     metrics: &Arc<Metrics>,
     clock: &dyn Clock,
 ) -> QuorumPeer {
-    // Another seed than the one of the database: session ids depend on it, and clients must not learn from them how the
-    // database hashes names.
-    let rules = peer_config(settings, &data.database, metrics, random_seed(clock));
-    QuorumPeer::new(rules, recovered, clock.now())
+    // A different seed from the database's: session ids depend on it, and clients must not learn from them how the database
+    // hashes names.
+    let config = peer_config(settings, &data.database, metrics, random_seed(clock));
+    QuorumPeer::new(config, recovered, clock.now())
 }
 
 /// Opens the client ports. Returns them, and the addresses of `clientPort` and `secureClientPort`.
@@ -200,7 +200,7 @@ fn log_started(settings: &ServerSettings, [address, secure]: [Option<SocketAddr>
     }
 }
 
-/// A seed for hash tables, session ids and the times of snapshots. Each call returns another one: its randomness comes from
+/// A seed for hash tables, session ids and the times of snapshots. Each call returns a different one: its randomness comes from
 /// the system.
 fn random_seed(clock: &dyn Clock) -> u64 {
     use std::hash::{BuildHasher, RandomState};

@@ -1,4 +1,4 @@
-//! Recovering a server's data: the first thing that a start does with the files on disk.
+//! Recovers a server's database from disk at startup.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! Why a server does not start or has stopped, and the exit code that tells it.
+//! Why a server does not start or has stopped, and the exit status for each cause.
 
 use std::io;
 
@@ -43,7 +43,7 @@ pub enum ServerError {
     /// The server cannot listen on its election port.
     #[error("cannot listen for elections: {0}")]
     Election(#[source] io::Error),
-    /// A running server cannot go on: a file cannot be written, or the peer has found an error that it cannot handle.
+    /// A running server cannot continue: a file cannot be written, or the peer has found an error that it cannot handle.
     #[error("{0}; the server stops")]
     Failed(String),
     /// The server cannot listen on `admin.serverPort`. For members of an ensemble that is only a warning.

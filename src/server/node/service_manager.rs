@@ -1,4 +1,4 @@
-//! Tells systemd how the server is: when it has started, whether it hangs, and its role (`Type=notify`, `WatchdogSec=`).
+//! Reports the server's status to systemd: when it has started, whether it hangs, and its role (`Type=notify`, `WatchdogSec=`).
 //!
 //! Each message is a datagram to the socket that the environment variable `NOTIFY_SOCKET` names: sd_notify(3).
 
@@ -19,11 +19,11 @@ use crate::server::admin::{ServerView, cpu_seconds};
 const LOADING_INTERVAL: Duration = Duration::from_secs(5);
 /// A server that loads its database and does not ask again within this time is stopped by systemd.
 const LOADING_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often systemd hears of a running server, unless `WatchdogSec=` asks for more.
+/// How often a running server notifies systemd, unless `WatchdogSec=` requires a shorter interval.
 const RUNNING_INTERVAL: Duration = Duration::from_secs(1);
-/// systemd must hear of the server this many times in `WatchdogSec=`.
+/// The number of notifications in each `WatchdogSec=` period.
 const REPORTS_PER_WATCHDOG: u32 = 3;
-/// After this time a message is lost, because systemd does not read.
+/// A message is dropped if systemd does not read it within this time.
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The service manager that has started this process. Without one, nothing is reported.
@@ -35,11 +35,11 @@ pub struct ServiceManager {
 #[derive(Debug)]
 struct NotifyConnection {
     socket: NotifySocket,
-    /// Tells the thread that reports that the server has started, and how to ask for its health.
+    /// Tells the reporting thread that the server has started, and passes it the health check.
     started: Sender<HealthCheck>,
 }
 
-/// Asks a running server how it is.
+/// Checks the health of a running server.
 type HealthCheck = Box<dyn Fn() -> Health + Send>;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -50,8 +50,8 @@ struct Health {
 }
 
 impl ServiceManager {
-    /// Begins to report, on a thread of its own, if the environment names a socket. Until [`ServiceManager::started`] is called,
-    /// the server counts as loading its database: systemd waits for it as long as it works.
+    /// Begins to report, on a dedicated thread, if the environment names a socket. Until [`ServiceManager::started`] is called,
+    /// the server is reported as loading its database: systemd waits as long as it makes progress.
     #[must_use]
     pub fn from_environment() -> Self {
         let Some(name) = env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return Self::default() };
@@ -94,7 +94,7 @@ impl NotifyConnection {
     }
 }
 
-/// How often systemd must hear of this process, from `WatchdogSec=`.
+/// How often this process must notify systemd, from `WatchdogSec=`.
 fn watchdog_interval() -> Option<Duration> {
     let number = |name| env::var(name).ok()?.parse::<u64>().ok();
     // A process may inherit the variables of its parent.
@@ -146,7 +146,7 @@ impl Reporter {
         }
     }
 
-    /// Asks for more time while the process works. One that waits for a disk that does not answer uses no CPU time.
+    /// Extends the start timeout while the process makes progress. A process that is blocked on a hung disk uses no CPU time.
     fn report_loading(
         &self,
         started: &Receiver<HealthCheck>,

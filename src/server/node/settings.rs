@@ -33,7 +33,7 @@ pub struct ServerSettings {
     pub client_address: Option<ClientAddress>,
     /// `secureClientPortAddress` and `secureClientPort`.
     pub secure_address: Option<ClientAddress>,
-    /// Keys, certificates and rules for TLS.
+    /// Keys, certificates and other TLS settings.
     pub tls: TlsConfig,
     /// `clientPortListenBacklog`, -1 for the default of the system.
     pub backlog: i32,
@@ -83,7 +83,7 @@ pub struct ServerSettings {
     pub recovery: RecoveryOptions,
     /// When containers and TTL znodes are removed.
     pub reaper: ReaperConfig,
-    /// `autopurge.purgeInterval`; `None` switches it off.
+    /// `autopurge.purgeInterval`; `None` disables it.
     pub purge_interval: Option<Duration>,
     /// `autopurge.snapRetainCount`.
     pub purge_keep: usize,
@@ -121,20 +121,20 @@ pub struct MetricsSettings {
 pub struct EnsembleSettings {
     /// `myid`.
     pub me: Sid,
-    /// What the peer decides by.
-    pub rules: EnsembleConfig,
+    /// The peer's configuration.
+    pub config: EnsembleConfig,
     /// `snapshotSizeFactor`; 0 if learners get no txns from the log.
     pub log_sync_factor: f64,
-    /// The server line of this server, if the configuration has one that is not among the members.
+    /// This server's `server.N` entry, if the configuration has one that is not among the members.
     pub own_server_line: Option<ServerSpec>,
     /// `quorumListenOnAllIPs`.
     pub listen_on_all: bool,
     /// `observerMasterPort`.
     pub master_port: Option<u16>,
-    /// With `reconfigEnabled`: the configuration file, in which and beside which a reconfiguration writes the members.
+    /// With `reconfigEnabled`: the configuration file. A reconfiguration rewrites it, and writes the members to files next to it.
     pub member_file: Option<PathBuf>,
     /// Whether the members are in the configuration file itself, and not in a dynamic file.
-    pub names_members: bool,
+    pub has_static_members: bool,
     /// `oraclePath`.
     pub oracle: Option<PathBuf>,
     /// Configuration of the election port.
@@ -146,7 +146,7 @@ pub struct EnsembleSettings {
 /// Why a server cannot run with its settings.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
-    /// No server line has this server's myid.
+    /// No `server.N` entry matches this server's myid.
     #[error(
         "no server line names this server, whose myid is {0}; correct myid, or add its line; if a reconfiguration has \
          rewritten the file, the lines from before are beside it, in zoo.cfg.bak"
@@ -155,13 +155,13 @@ pub enum SettingsError {
     /// A member of an ensemble has no myid.
     #[error("an ensemble needs a myid file")]
     NoMyId,
-    /// The servers, groups and weights are no valid ensemble.
+    /// The servers, groups and weights do not form a valid ensemble.
     #[error(transparent)]
     Members(#[from] EnsembleError),
     /// A standalone server has no client port.
     #[error("neither clientPort nor secureClientPort is set")]
     NoClientPort,
-    /// The system has no random numbers for the challenges of SASL.
+    /// The system cannot provide random numbers for the challenges of SASL.
     #[error("the system has no random numbers: {0}")]
     Random(String),
     /// A file for Kerberos is missing or not valid.
@@ -271,7 +271,7 @@ impl ServerSettings {
 
     /// How many txns the server keeps in memory for learners.
     pub(super) fn history_txns(&self) -> usize {
-        self.ensemble.as_ref().map_or(0, |ensemble| ensemble.rules.history_txns)
+        self.ensemble.as_ref().map_or(0, |ensemble| ensemble.config.history_txns)
     }
 }
 
@@ -281,7 +281,7 @@ pub(super) fn absolute(dir: &Path) -> PathBuf {
 }
 
 fn metrics(config: &PrometheusConfig) -> MetricsSettings {
-    let address = |port| place(config.host.as_ref(), port);
+    let address = |port| host_port(config.host.as_ref(), port);
     MetricsSettings {
         http_address: config.plain_port().map(address),
         https_address: config.secure_port().map(address),
@@ -293,7 +293,7 @@ fn metrics(config: &PrometheusConfig) -> MetricsSettings {
 fn admin(config: &Config) -> AdminServerConfig {
     let admin = &config.admin;
     AdminServerConfig {
-        address: place(admin.host.as_ref(), admin.port),
+        address: host_port(admin.host.as_ref(), admin.port),
         command_url: admin.command_url.clone(),
         idle: Duration::from_millis(admin.idle_ms),
         port_unification: admin.port_unification,
@@ -310,7 +310,7 @@ fn admin(config: &Config) -> AdminServerConfig {
 }
 
 /// The address to listen on. Without a host, the server listens on all addresses.
-fn place(host: Option<&String>, port: u16) -> String {
+fn host_port(host: Option<&String>, port: u16) -> String {
     let host = host.cloned().unwrap_or_else(|| "0.0.0.0".to_owned());
     ClientAddress { host, port }.listen()
 }
@@ -333,7 +333,7 @@ fn ensemble(config: &Config, kerberos: &mut KerberosKeys) -> Result<EnsembleSett
         listen_on_all: quorum.listen_on_all,
         master_port: quorum.observer_master_port,
         member_file: config.file.clone().filter(|_| config.reconfig),
-        names_members: config.dynamic_file.is_none(),
+        has_static_members: config.dynamic_file.is_none(),
         election: ElectionPortConfig {
             connect: Duration::from_millis(quorum.election_connect_ms),
             hello: Duration::from_millis(quorum.election_greeting_ms.unwrap_or_else(|| ticks_ms(sync_limit))),
@@ -351,7 +351,7 @@ fn ensemble(config: &Config, kerberos: &mut KerberosKeys) -> Result<EnsembleSett
             sasl,
         },
         oracle: quorum.oracle.clone(),
-        rules: EnsembleConfig {
+        config: EnsembleConfig {
             membership: Membership::with_proposed(ensemble, proposed.filter(|_| config.reconfig)),
             standalone_enabled: config.standalone,
             several_addresses: config.quorum.multi_address,
@@ -476,7 +476,7 @@ fn sasl(config: &Config, kerberos: &mut KerberosKeys) -> Result<ClientLoginConfi
     })
 }
 
-/// How others log in.
+/// How incoming connections authenticate.
 fn logins(accepted: &AcceptedLogins, kerberos: &mut KerberosKeys) -> Result<SaslLogins, SettingsError> {
     let mechanism = match accepted {
         AcceptedLogins::Passwords(users) => SaslMechanism::DigestMd5(users.clone()),

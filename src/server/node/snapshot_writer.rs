@@ -1,4 +1,4 @@
-//! Writes snapshots of the database while the server goes on.
+//! Writes snapshots of the database while the server keeps serving.
 
 use std::io;
 use std::sync::Arc;
@@ -34,19 +34,19 @@ pub(super) struct SnapshotTask {
 }
 
 impl SnapshotTask {
-    /// Writes a snapshot that the peer has begun, on a thread of its own, and tells the peer when it is done.
-    pub(super) fn write_on_thread(&self, start: SnapshotStart, owner: &EventLoopHandle) {
-        let (this, thread_owner, walk) = (self.clone(), owner.clone(), start.walk);
+    /// Writes a snapshot that the peer has begun, on a dedicated thread, and tells the peer when it is done.
+    pub(super) fn write_on_thread(&self, start: SnapshotStart, event_loop: &EventLoopHandle) {
+        let (this, handle, walk) = (self.clone(), event_loop.clone(), start.walk);
         let work = move || {
             let written = this.write_and_log(&start, BackgroundSpeed::Normal);
             if written.is_none() {
                 this.metrics.count(Counter::snapshot_error_count, 1);
             }
-            thread_owner.send(Input::SnapshotWritten(walk, written.map(|(durable, _)| durable)));
+            handle.send(Input::SnapshotWritten(walk, written.map(|(durable, _)| durable)));
         };
         if let Err(error) = thread::Builder::new().name("snapshot".to_owned()).spawn(work) {
             tracing::error!(%error, "the system has no thread to write a snapshot; the server tries again later");
-            owner.send(Input::SnapshotWritten(walk, None));
+            event_loop.send(Input::SnapshotWritten(walk, None));
         }
     }
 

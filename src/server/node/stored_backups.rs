@@ -1,4 +1,4 @@
-//! What is already on this server's disk, for backups: snapshot files, and the committed txns of the log.
+//! Serves backups from this server's existing files: snapshots, and the committed txns of the log.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -17,16 +17,16 @@ use crate::replication::peer::HistoryExtent;
 use crate::server::admin::{BackupCommandError, FilePart, StoredSnapshot, StoredTxns};
 use crate::wire::ids::Zxid;
 
-/// About how many bytes of txns one answer has.
-const ANSWER_BYTES: u64 = 16 << 20;
+/// The approximate size of the txns in one response, bytes.
+const RESPONSE_BYTES: u64 = 16 << 20;
 /// How often a search begins again because autopurge has removed a file meanwhile.
 const ATTEMPTS: usize = 3;
-/// After this time a search in a long file goes on at full speed: the caller waits for the beginning of the answer.
+/// After this time a search in a long file continues at full speed: the caller waits for the beginning of the response.
 const SLOW_SEARCH_MAX: Duration = Duration::from_secs(15);
 
 pub(super) struct StoredBackups {
     disk: Arc<RealDisk>,
-    owner: EventLoopHandle,
+    event_loop: EventLoopHandle,
     metrics: Arc<Metrics>,
     body_bytes_max: usize,
     index: Arc<LogIndex>,
@@ -36,11 +36,11 @@ impl StoredBackups {
     pub(super) fn new(
         disk: Arc<RealDisk>,
         index: Arc<LogIndex>,
-        owner: EventLoopHandle,
+        event_loop: EventLoopHandle,
         metrics: Arc<Metrics>,
         body_bytes_max: usize,
     ) -> Self {
-        Self { disk, owner, metrics, body_bytes_max, index }
+        Self { disk, event_loop, metrics, body_bytes_max, index }
     }
 
     /// Opens the snapshot of this zxid, or the newest one.
@@ -70,7 +70,7 @@ impl StoredBackups {
         let disk = self.slow_disk();
         for _ in 0..ATTEMPTS {
             let position = self.index.at_or_before(after);
-            let (max, body_max) = (ANSWER_BYTES, self.body_bytes_max);
+            let (max, body_max) = (RESPONSE_BYTES, self.body_bytes_max);
             match find_txns_after(&disk, after, &history, position.as_ref(), max, body_max) {
                 Ok(TxnsAfter::Found(part)) => match open_records(self.disk.log_dir(), &part) {
                     Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -113,7 +113,8 @@ impl StoredBackups {
 
     fn extent(&self) -> Result<HistoryExtent, BackupCommandError> {
         let not_now = |why: &str| BackupCommandError::NotNow(why.to_owned());
-        let extent = self.owner.inspect(|peer| peer.history_extent()).ok_or_else(|| not_now("the server stops"))?;
+        let extent =
+            self.event_loop.inspect(|peer| peer.history_extent()).ok_or_else(|| not_now("the server stops"))?;
         extent.ok_or_else(|| not_now("this server does not serve with a quorum, or keeps nothing on disk"))
     }
 }

@@ -1,4 +1,4 @@
-//! The threads on which connections and the owner task run.
+//! The threads on which connections and the event loop run.
 
 use std::future::pending;
 use std::io;
@@ -13,8 +13,8 @@ const GLOBAL_QUEUE_INTERVAL: u32 = 4;
 
 /// Handles to the threads, which live as long as the process.
 pub(super) struct Threads {
-    /// Runs the owner task and the connections to other servers.
-    pub(super) owner: Handle,
+    /// Runs the event loop and the connections to other servers.
+    pub(super) event_loop: Handle,
     /// Run the connections of clients.
     pub(super) clients: Vec<Handle>,
     /// Accepts the connections of clients.
@@ -22,27 +22,27 @@ pub(super) struct Threads {
 }
 
 impl Threads {
-    /// Starts `clients` threads for clients (`nio.numSelectorThreads`), or a number that fits the cores. If one thread is
-    /// enough, it is the owner's, which also accepts connections: then only a write needs a switch between threads, to the log
+    /// Starts `clients` threads for clients (`nio.numSelectorThreads`), or a number that fits the cores. If one thread is enough,
+    /// it is the event loop's, which also accepts connections: then only a write needs a switch between threads, to the log
     /// thread and back.
     ///
     /// # Errors
-    /// If the system refuses a thread.
+    /// If a thread cannot be started.
     pub(super) fn start(clients: Option<usize>) -> io::Result<Self> {
-        let owner = start("owner".to_owned())?;
+        let event_loop = start("owner".to_owned())?;
         let (clients, accepting) = match clients.unwrap_or_else(client_threads) {
-            0 | 1 => (vec![owner.clone()], owner.clone()),
+            0 | 1 => (vec![event_loop.clone()], event_loop.clone()),
             count => {
                 let clients = (0..count).map(|number| start(format!("clients-{number}"))).collect::<io::Result<_>>()?;
                 (clients, start("accept".to_owned())?)
             }
         };
-        Ok(Self { owner, clients, accepting })
+        Ok(Self { event_loop, clients, accepting })
     }
 }
 
-/// Half of the cores: the owner, the log thread and the kernel's network code need the others. With one client thread for each
-/// core, the threads of a loaded server compete for the cores, and clients wait for threads that do not serve them.
+/// Half of the cores: the event loop, the log thread and the kernel's network code need the others. With one client thread for
+/// each core, the threads of a loaded server compete for the cores, and clients wait for threads that do not serve them.
 fn client_threads() -> usize {
     thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))
 }

@@ -1,6 +1,6 @@
-//! Wakes the owner when the peer's next deadline is due.
+//! Wakes the event loop when the peer's next deadline is due.
 //!
-//! The waiting is done by a thread of its own. A timer on the owner's thread would be set again in every turn of the owner's
+//! A dedicated thread does the waiting. A timer on the event loop's thread would be set again in every turn of the event loop's
 //! loop, which costs several system calls each time.
 
 use std::io;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::net::Clock;
 
-/// Stands for a deadline when there is none.
+/// Means that there is no deadline.
 const NEVER: u64 = u64::MAX;
 
 /// Sets the deadline for the ticker thread.
@@ -25,7 +25,7 @@ impl Ticker {
     /// Starts the thread, which calls `tick` at each deadline. It lives as long as the process.
     ///
     /// # Errors
-    /// If the system refuses the thread.
+    /// If the thread cannot be started.
     pub(super) fn start(clock: Arc<dyn Clock>, tick: impl Fn() + Send + 'static) -> io::Result<Self> {
         let due_ms = Arc::new(AtomicU64::new(NEVER));
         let due = Arc::clone(&due_ms);
@@ -47,7 +47,7 @@ impl Ticker {
     }
 
     /// Replaces the deadline: there will be one tick at `due_ms`, and none before. The thread is woken only for an earlier
-    /// deadline; a later one it finds when it wakes up for the old one.
+    /// deadline; it notices a later one when it wakes up for the old deadline.
     pub(super) fn tick_at(&self, due_ms: u64) {
         if due_ms < self.due_ms.swap(due_ms, SeqCst) {
             self.thread.unpark();

@@ -44,8 +44,8 @@ impl TlsKeys {
         self.servers.clone().map(quorum_tls).unwrap_or_default()
     }
 
-    /// Starts the thread that loads changed files again. For clients and servers a setting switches it on; the key store for
-    /// metrics is always loaded again, as Apache does.
+    /// Starts the thread that reloads changed files. For clients and servers a setting enables this; the key store for metrics is
+    /// always reloaded, as Apache does.
     pub(super) fn reload_on_change(self, config: &TlsConfig) -> io::Result<()> {
         let clients = self.clients.filter(|_| config.client_reload);
         let servers = [self.servers, self.admin].into_iter().flatten().filter(|_| config.quorum_reload);

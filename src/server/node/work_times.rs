@@ -1,4 +1,4 @@
-//! Measures how long the owner task works on writes, for the metrics of Apache's processors.
+//! Measures how long the event loop works on writes, for the metrics of Apache's processors.
 //!
 //! The peer reads no clock. It counts the txns that it makes and applies, and here the time of each input is shared among them.
 
@@ -8,7 +8,7 @@ use std::time::Instant;
 use super::clock::millis;
 use crate::metrics::{AdvancedSummary, BasicSummary, Metrics};
 
-/// What the peer had done when an input began.
+/// The time and the peer's counters when it began to handle an input.
 pub(super) struct WorkTimer {
     began: Instant,
     done: WorkDone,
@@ -22,7 +22,7 @@ struct WorkDone {
     session_ends: u64,
     /// Txns that were applied.
     applied: u64,
-    /// Those of them for which a client of this server had asked.
+    /// Applied txns that a client of this server had requested.
     own: u64,
 }
 

@@ -1,4 +1,5 @@
-// A line over time. The value under the pointer is shown; for others the label tells the last and the highest one.
+// A line chart over time. It shows the value under the pointer; for screen readers, the label gives the latest and the highest
+// value.
 import { drawing, element } from "./dom.js";
 import { clock } from "./words.js";
 

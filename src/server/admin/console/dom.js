@@ -1,4 +1,4 @@
-// Makes elements. Text always becomes a text node, so nothing that a user has stored can become part of the page.
+// Creates DOM elements. Text always becomes a text node, so nothing that a user has stored can become part of the page.
 
 /** @typedef {Node | string | number | null | undefined} Child */
 /** @typedef {string | number | boolean | null | undefined | ((event: any) => unknown)} Value */

@@ -1,4 +1,4 @@
-// The ensemble: members and verdict, the last hour, recent events, and who asks for most.
+// The ensemble: members and verdict, the last hour, recent events, and the top clients and paths.
 import { read } from "./api.js";
 import { chart } from "./chart.js";
 import { element, part, table } from "./dom.js";

@@ -1,4 +1,4 @@
-// Chooses the page by the address, and shows who is logged in.
+// Selects the page from the URL, and shows who is logged in.
 import { change, session } from "./api.js";
 import { dataPage } from "./data.js";
 import { ask, element, labelled, part } from "./dom.js";
@@ -10,7 +10,7 @@ const main = part("main");
 const account = part("account");
 const NOBODY = { user: null, token: null, may_read: false, may_write: false };
 
-/** Ends what the page before does. */
+/** Stops the updates of the previous page. */
 let leave = () => {};
 
 async function show() {

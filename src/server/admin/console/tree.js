@@ -1,5 +1,5 @@
-// The tree of znodes. Children are loaded when a znode is opened, some hundred at a time.
-// Keys are those of every tree: arrows move, right opens, left closes, Enter shows the znode.
+// The tree of znodes. Children are loaded when a znode is opened, a page at a time. The keys are the usual ones for a tree view:
+// arrows move, right opens, left closes, Enter shows the znode.
 import { read } from "./api.js";
 import { element, message } from "./dom.js";
 import { number } from "./words.js";

@@ -1,4 +1,4 @@
-// Numbers and times in words. What is not known is empty.
+// Formats numbers and times. An unknown value becomes an empty string.
 
 const BYTES = ["B", "kB", "MB", "GB", "TB"];
 

@@ -1,4 +1,4 @@
-//! Commands for backups: permissions, the limit on their rate, and the interface to the server that does the work.
+//! Backup commands: authorization, rate limiting, and the interface to the server that does the work.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -29,10 +29,10 @@ pub struct TakenSnapshot {
     pub zxid: Zxid,
 }
 
-/// A snapshot file that was on this server's disk before.
+/// An existing snapshot file on this server's disk.
 #[derive(Debug)]
 pub struct StoredSnapshot {
-    /// The file's name, which tells its compression.
+    /// The file's name, which indicates its compression.
     pub name: String,
     /// The file, open for reading.
     pub file: File,
@@ -53,7 +53,7 @@ pub struct StoredTxns {
     pub records: Vec<FilePart>,
 }
 
-/// Why a command for backups failed.
+/// Why a backup command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupCommandError {
     /// `restore` works only on standalone servers.
@@ -201,7 +201,7 @@ pub(super) enum Permission {
     NotAuthenticated,
     /// The ACL of the root does not give all permissions to this login.
     NotAuthorized,
-    /// The caller is on another machine and has shown no login that this server knows.
+    /// The caller is on another machine and has presented no identity that this server knows.
     Anonymous,
 }
 
@@ -235,7 +235,7 @@ fn is_known(identity: &Identity, root: AclBytes<'_>) -> bool {
     }
 }
 
-fn identities(auth_rules: &AuthConfig, header: &str, caller: &Caller) -> Option<Vec<Identity>> {
+fn identities(auth_config: &AuthConfig, header: &str, caller: &Caller) -> Option<Vec<Identity>> {
     // Java's split() drops empty parts at the end.
     let parts: Vec<_> = header.trim_end_matches(' ').split(' ').collect();
     let (scheme, data) = match parts.as_slice() {
@@ -244,18 +244,19 @@ fn identities(auth_rules: &AuthConfig, header: &str, caller: &Caller) -> Option<
         _ => return None,
     };
     let auth = Auth { scheme: Some(scheme.into()), auth: data };
-    let known = caller.subject.as_deref().map(|subject| auth_rules.certificate_identities(subject)).unwrap_or_default();
+    let known =
+        caller.subject.as_deref().map(|subject| auth_config.certificate_identities(subject)).unwrap_or_default();
     let ip = match caller.ip {
         None if scheme == "ip" => return None,
         ip => ip.unwrap_or_else(|| caller.from.ip()),
     };
-    auth_rules.authenticate(&auth, ip, &known)
+    auth_config.authenticate(&auth, ip, &known)
 }
 
 /// The maximum number of pieces that wait between the two threads.
 const PIECES_MAX: usize = 4;
 
-/// Reads a request body in another thread than the one that receives it.
+/// Lets a thread read a request body that another thread receives.
 pub(super) struct RequestBodyReader {
     pieces: mpsc::Receiver<Bytes>,
     piece: Bytes,

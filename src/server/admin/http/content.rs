@@ -1,4 +1,4 @@
-//! The bodies of answers: bytes in memory, or parts of files.
+//! The bodies of HTTP responses: bytes in memory, or parts of files.
 //!
 //! Files are read by the threads for blocking work: a slow disk does not hold up other requests, and a slow client holds no
 //! thread. While clients send requests, files are sent slowly.
@@ -33,7 +33,7 @@ pub struct FilePart {
     pub end: u64,
 }
 
-/// The content of an answer.
+/// The body of a response.
 pub(super) enum Content {
     /// Bytes in memory; `None` after they were sent.
     Bytes(Option<Bytes>),

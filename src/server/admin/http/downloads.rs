@@ -18,7 +18,7 @@ use crate::wire::ids::Zxid;
 
 /// The longest that a request may wait for the next txn.
 const WAIT_MAX_SECONDS: u64 = 60;
-/// A backup that lacks so many bytes of the log gets them faster than the log grows.
+/// A backup that is at least this many bytes behind is sent the log faster than the log grows.
 const BEHIND_BYTES: u64 = 8 << 20;
 
 /// Answers `txn_log?after=ZXID&wait=SECONDS`.
@@ -41,7 +41,7 @@ pub(super) async fn txn_log<B>(
         changed.as_mut().enable();
         let found = run(backups, move |backups| backups.txns_after(after)).await?;
         match found {
-            Some(txns) => return Ok(txns_answer(txns, pace)),
+            Some(txns) => return Ok(txns_response(txns, pace)),
             None if may_wait => may_wait = timeout_at(deadline, changed).await.is_ok(),
             None => {
                 let mut response = reply(StatusCode::NO_CONTENT, None, "");
@@ -52,7 +52,7 @@ pub(super) async fn txn_log<B>(
     }
 }
 
-fn txns_answer(txns: StoredTxns, pace: impl FnOnce(BackgroundSpeed) -> BackgroundPace) -> Response<Content> {
+fn txns_response(txns: StoredTxns, pace: impl FnOnce(BackgroundSpeed) -> BackgroundPace) -> Response<Content> {
     let mut head = BytesMut::new();
     put_header(&mut head);
     let bytes: u64 = txns.records.iter().map(|part| part.end - part.start).sum();
@@ -101,7 +101,7 @@ pub(super) async fn snapshot_file<B>(
 
 const OCTETS: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
-/// The first byte of a range `bytes=N-`. Other ranges are ignored, as HTTP allows: the answer has the whole file then.
+/// The first byte of a range `bytes=N-`. Other ranges are ignored, as HTTP allows: the response has the whole file then.
 fn range_start(header: &HeaderValue) -> Option<u64> {
     let start = header.to_str().ok()?.trim().strip_prefix("bytes=")?.strip_suffix('-')?;
     if start.bytes().all(|digit| digit.is_ascii_digit()) { start.parse().ok() } else { None }

@@ -39,7 +39,7 @@ pub struct HttpError {
     pub source: io::Error,
 }
 
-/// How long a client of the metrics port may be silent, as in Apache.
+/// The idle timeout of the metrics port, as in Apache.
 const METRICS_IDLE: Duration = Duration::from_secs(30);
 
 /// The port from which Prometheus reads metrics.

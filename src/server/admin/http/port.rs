@@ -39,7 +39,7 @@ const HEAD_BYTES_MAX: usize = 16 * 1024;
 const BLOCKING_THREADS: usize = 4;
 /// The priority of these threads. On a busy machine they get about a tenth of the processor time of other threads.
 const NICENESS: i32 = 10;
-/// How long to wait after an accept error: mostly, the process has no file descriptor left.
+/// How long to wait after an accept error: usually the process is out of file descriptors.
 const EXHAUSTED_WAIT: Duration = Duration::from_millis(50);
 
 /// Tells browsers to use only HTTPS for a day, as Apache's Jetty does.
@@ -59,8 +59,8 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// Takes the caller's address from the header `X-Forwarded-For`, if a reverse proxy has set it. Only the last address in
-    /// the last such header is from the proxy itself. The caller can have invented all others.
+    /// Takes the caller's address from the header `X-Forwarded-For`, if a reverse proxy has set it. Only the last address in the
+    /// last such header is from the proxy itself. The caller may have forged all others.
     pub(super) fn behind_proxy(self, headers: &HeaderMap) -> Self {
         let Some(header) = headers.get_all("x-forwarded-for").iter().next_back() else { return self };
         let last = header.to_str().ok().and_then(|header| header.rsplit(',').next());
@@ -199,7 +199,7 @@ fn is_local(socket: &TcpStream, from: SocketAddr) -> bool {
     from.ip().is_loopback() || socket.local_addr().is_ok_and(|own| own.ip().to_canonical() == from.ip())
 }
 
-/// A connection that fails if the client does not read the answer for the length of the idle timeout.
+/// A connection that fails if the client does not read the response for the length of the idle timeout.
 struct IdleTimeoutStream {
     stream: Stream,
     idle: Duration,
@@ -240,7 +240,7 @@ impl AsyncWrite for IdleTimeoutStream {
     }
 }
 
-/// The body of an answer. Until all of it was sent, the connection counts as busy and keeps its slot.
+/// The body of a response. Until all of it was sent, the connection counts as busy and keeps its slot.
 struct TrackedBody {
     content: Content,
     _busy: BusySlot,
@@ -263,7 +263,7 @@ impl Body for TrackedBody {
     }
 }
 
-/// An answer with an optional content type.
+/// A response with an optional content type.
 pub(super) fn reply(status: StatusCode, kind: Option<&'static str>, bytes: impl Into<Bytes>) -> Response<Content> {
     let bytes = bytes.into();
     let mut response = Response::new(Content::Bytes((!bytes.is_empty()).then_some(bytes)));
@@ -274,12 +274,12 @@ pub(super) fn reply(status: StatusCode, kind: Option<&'static str>, bytes: impl 
     response
 }
 
-/// The answer for an unknown path.
+/// The response for an unknown path.
 pub(super) fn not_found() -> Response<Content> {
     reply(StatusCode::NOT_FOUND, Some("text/plain;charset=utf-8"), "Not Found\n")
 }
 
-/// The answer for a wrong method. `methods` lists the allowed ones.
+/// The response for a wrong method. `methods` lists the allowed ones.
 pub(super) fn not_allowed(methods: &'static str) -> Response<Content> {
     let mut response = reply(StatusCode::METHOD_NOT_ALLOWED, None, "");
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));

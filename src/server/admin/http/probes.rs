@@ -8,7 +8,7 @@ use super::super::view::ServerView;
 use super::content::Content;
 use super::port::{not_allowed, reply};
 
-/// The answer, if the request is for one of the two. `view` is missing while the server loads its data.
+/// The response, if the request is for one of the two. `view` is missing while the server loads its data.
 pub(super) fn answer<B>(request: &Request<B>, view: Option<&ServerView>) -> Option<Response<Content>> {
     let checks = match request.uri().path() {
         "/livez" => Checks::live(view),

@@ -1,4 +1,4 @@
-//! The admin server: paths, methods, permissions and answers of its commands.
+//! The admin server: routing, methods, authorization and responses of its commands.
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::{Relaxed, Release};
@@ -69,7 +69,7 @@ pub struct AdminServerConfig {
 /// The admin server with its open port.
 pub struct AdminServer {
     address: SocketAddr,
-    rules: AdminServerConfig,
+    config: AdminServerConfig,
     counts_insecure: bool,
     clients: Option<Arc<Tls>>,
     /// Set when the server has loaded its data.
@@ -78,35 +78,35 @@ pub struct AdminServer {
 
 impl AdminServer {
     /// Opens the port. `tls_mode` says whether it accepts HTTP, HTTPS or both. `clients` is the TLS configuration of the client
-    /// port: a certificate that is trusted there is a login here.
+    /// port: a certificate that is trusted there authenticates a caller here.
     ///
     /// # Errors
     /// The port cannot be opened.
-    pub fn open(rules: AdminServerConfig, tls_mode: TlsMode, clients: Option<Arc<Tls>>) -> Result<Self, HttpError> {
+    pub fn open(config: AdminServerConfig, tls_mode: TlsMode, clients: Option<Arc<Tls>>) -> Result<Self, HttpError> {
         let counts_insecure = matches!(tls_mode, TlsMode::Either(_));
         let admin = Arc::<OnceLock<Admin>>::default();
-        let opened = HttpPort::open(&rules.address, tls_mode, rules.idle).and_then(|port| {
+        let opened = HttpPort::open(&config.address, tls_mode, config.idle).and_then(|port| {
             let address = port.address()?;
             port.serve("admin-http", Arc::new(Starting { admin: Arc::clone(&admin) }))?;
             Ok(address)
         });
         match opened {
-            Ok(address) => Ok(Self { address, rules, counts_insecure, clients, admin }),
-            Err(source) => Err(HttpError { address: rules.address, source }),
+            Ok(address) => Ok(Self { address, config, counts_insecure, clients, admin }),
+            Err(source) => Err(HttpError { address: config.address, source }),
         }
     }
 
-    /// Answers commands from now on. Before, there are only answers to probes.
+    /// Starts serving commands. Until this is called, only probes are served.
     pub fn serve(self, view: ServerView, backups: Arc<dyn BackupService>) {
-        let Self { address, rules, counts_insecure, clients, admin } = self;
+        let Self { address, config, counts_insecure, clients, admin } = self;
         let now = view.clock.now();
-        tracing::info!(%address, url = rules.command_url, "the admin server answers");
+        tracing::info!(%address, url = config.command_url, "the admin server answers");
         // As in Apache, the interval is in microseconds for snapshots, and in milliseconds for restores.
-        let snapshots = RateLimiter::new(rules.interval_ms / 1000, now);
-        let restores = RateLimiter::new(rules.interval_ms, now);
-        // It was empty: this method consumes the only one who sets it.
-        let console = Console::new(rules.console);
-        let _set = admin.set(Admin { rules, counts_insecure, clients, view, console, backups, snapshots, restores });
+        let snapshots = RateLimiter::new(config.interval_ms / 1000, now);
+        let restores = RateLimiter::new(config.interval_ms, now);
+        // Setting `admin` cannot fail: only this method sets it, and it consumes `self`.
+        let console = Console::new(config.console);
+        let _set = admin.set(Admin { config, counts_insecure, clients, view, console, backups, snapshots, restores });
     }
 }
 
@@ -135,7 +135,7 @@ impl HttpHandler for Starting {
 }
 
 struct Admin {
-    rules: AdminServerConfig,
+    config: AdminServerConfig,
     /// Whether connections without TLS are counted in `insecure_admin_count`: the port accepts both HTTP and HTTPS.
     counts_insecure: bool,
     clients: Option<Arc<Tls>>,
@@ -146,13 +146,13 @@ struct Admin {
     restores: Arc<RateLimiter>,
 }
 
-/// The refusal of a caller from another machine who has shown no login that this server knows.
+/// The refusal of a caller from another machine who has presented no identity that this server knows.
 const ANONYMOUS: &str = "Not authenticated: from another machine this command needs the super user's password, a digest login \
                          that the ACL of / names, or a client certificate. admin.backup.allowAnonymous=true switches \
                          this rule off, for snapshot, restore and shed_connections alike";
 
-/// If a restore fails early, the server still reads the rest of the request body for this time: a client that is sending does
-/// not read the answer.
+/// If a restore fails early, the server still reads the rest of the request body for this time: a client that is sending does not
+/// read the response.
 const DRAIN_MAX: Duration = Duration::from_secs(10);
 
 /// The methods that the admin server supports.
@@ -167,16 +167,16 @@ impl HttpHandler for Admin {
     }
 
     async fn answer(&self, request: Request<Incoming>, caller: Caller) -> Response<Content> {
-        let caller = if self.rules.uses_forwarded_for { caller.behind_proxy(request.headers()) } else { caller };
+        let caller = if self.config.uses_forwarded_for { caller.behind_proxy(request.headers()) } else { caller };
         if request.method() == Method::TRACE {
             return reply(StatusCode::FORBIDDEN, None, "");
         }
         // With admin.commandURL=/ the root is the list of commands.
         let path = request.uri().path();
-        if path.starts_with("/console/") || path == "/" && !self.rules.command_url.is_empty() {
+        if path.starts_with("/console/") || path == "/" && !self.config.command_url.is_empty() {
             return self.console.answer(&self.view, request, &caller).await;
         }
-        let name = match request.uri().path().strip_prefix(&self.rules.command_url) {
+        let name = match request.uri().path().strip_prefix(&self.config.command_url) {
             Some("" | "/") => None,
             Some(rest) if rest.starts_with('/') => Some(decode(&rest[1..])),
             Some(_) | None => return not_found(),
@@ -198,7 +198,7 @@ impl HttpHandler for Admin {
 
 impl Admin {
     fn index(&self) -> String {
-        let url = &self.rules.command_url;
+        let url = &self.config.command_url;
         let link = |name: &str| format!("<a href=\"{url}/{name}\">{name}</a>\n<br/>\n");
         COMMANDS.iter().map(|command| link(command.primary())).collect()
     }
@@ -209,8 +209,8 @@ impl Admin {
             return error(StatusCode::OK, name, &format!("Unknown command: {name}"));
         };
         if !command.works_without_leader && self.view.mode() == Mode::Looking {
-            // Apache answers with the status 200, and scripts rely on that. For backups the status is an error, so that a
-            // script does not save this answer as a snapshot.
+            // Apache answers with the status 200, and scripts rely on that. For backups the status is an error, so that a script
+            // does not save this response as a snapshot.
             let is_backup =
                 matches!(command.action, Action::Snapshot | Action::SnapshotFile | Action::TxnLog | Action::Restore);
             let status = if is_backup { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK };
@@ -245,11 +245,11 @@ impl Admin {
         vec![field("tracemask", mask)]
     }
 
-    /// Returns the answer for a caller without permission, or `None` for others.
+    /// Returns the response for a caller without permission, or `None` for others.
     fn refusal(&self, name: &str, request: &Request<Incoming>, caller: &Caller) -> Option<Response<Content>> {
         let permission = request.headers().get(AUTHORIZATION).map(|header| {
             let header = String::from_utf8_lossy(header.as_bytes());
-            permission(&self.view.database.read(), &header, caller, self.rules.allow_anonymous)
+            permission(&self.view.database.read(), &header, caller, self.config.allow_anonymous)
         });
         let (status, why) = match permission {
             Some(Permission::Granted) => return None,
@@ -262,12 +262,12 @@ impl Admin {
         Some(error(status, name, why))
     }
 
-    /// Returns the answer if the configuration switches the command off.
+    /// Returns the response if the configuration disables the command.
     fn switched_off(&self, command: &AdminCommand) -> Option<BackupRefusal> {
         let (is_enabled, setting) = if matches!(command.action, Action::Restore) {
-            (self.rules.restore, "admin.restore.enabled")
+            (self.config.restore, "admin.restore.enabled")
         } else {
-            (self.rules.snapshot, "admin.snapshot.enabled")
+            (self.config.snapshot, "admin.snapshot.enabled")
         };
         let why = || format!("{} is switched off; {setting}=true in the configuration enables it", command.primary());
         (!is_enabled).then(|| BackupRefusal { status: StatusCode::SERVICE_UNAVAILABLE, why: why(), wait_seconds: None })
@@ -284,7 +284,7 @@ impl Admin {
         if let Some(refusal) = self.switched_off(command) {
             return Err(refusal);
         }
-        if !self.rules.snapshot_last_zxid {
+        if !self.config.snapshot_last_zxid {
             let why = format!("{name} needs serializeLastProcessedZxid.enabled=true");
             return Err(BackupRefusal { status: StatusCode::INTERNAL_SERVER_ERROR, why, wait_seconds: None });
         }
@@ -294,7 +294,7 @@ impl Admin {
             let why = format!(
                 "another {name} is running or was successful a short time ago; try again in {seconds} s \
                  (admin.rateLimiterIntervalInMS={})",
-                self.rules.interval_ms
+                self.config.interval_ms
             );
             BackupRefusal { status: StatusCode::TOO_MANY_REQUESTS, why, wait_seconds: Some(seconds) }
         })
@@ -373,7 +373,7 @@ impl Admin {
         let restored = tokio::spawn(run(permit, move || backups.restore(Box::new(reader))));
         let mut body = request.into_body();
         let ended = loop {
-            match timeout(self.rules.idle, body.frame()).await {
+            match timeout(self.config.idle, body.frame()).await {
                 Ok(None) => break true,
                 Ok(Some(Ok(frame))) => {
                     // Trailers are ignored. The send fails if the restore has already failed.
@@ -402,7 +402,7 @@ impl Admin {
         request: Request<Incoming>,
         caller: &Caller,
     ) -> Response<Content> {
-        let read = timeout(self.rules.idle, read_percentage(request.into_body())).await;
+        let read = timeout(self.config.idle, read_percentage(request.into_body())).await;
         let percentage = match read.unwrap_or_else(|_| Err("Request body is required".to_owned())) {
             Ok(percentage) => percentage,
             Err(why) => return document(StatusCode::BAD_REQUEST, command, vec![field("error", why)]),
@@ -438,8 +438,8 @@ impl BackupRefusal {
     }
 }
 
-/// Runs a snapshot or restore in a thread of its own. The threads for downloads have a low priority: if other programs kept one
-/// of them from running while it holds the lock of the database, all clients would wait.
+/// Runs a snapshot or restore in a dedicated thread. The threads for downloads have a low priority: if other programs kept one of
+/// them from running while it holds the lock of the database, all clients would wait.
 async fn run<T: Send + 'static>(
     permit: RatePermit,
     act: impl FnOnce() -> Result<T, BackupCommandError> + Send + 'static,
@@ -452,7 +452,7 @@ async fn run<T: Send + 'static>(
     }
 }
 
-/// The answer of a command: its fields, its name, and `error`, which is null unless the command has set it.
+/// The response of a command: its fields, its name, and `error`, which is null unless the command has set it.
 fn document(status: StatusCode, command: &AdminCommand, mut fields: Fields) -> Response<Content> {
     let says_error = fields.iter().any(|(name, _)| name == "error");
     fields.push(field("command", command.primary()));
@@ -462,7 +462,7 @@ fn document(status: StatusCode, command: &AdminCommand, mut fields: Fields) -> R
     json(status, fields)
 }
 
-/// The answer if a command was not run. It has the name from the request, which may be unknown.
+/// The response if a command was not run. It has the name from the request, which may be unknown.
 fn error(status: StatusCode, name: &str, text: &str) -> Response<Content> {
     json(status, vec![field("command", name), field("error", text)])
 }

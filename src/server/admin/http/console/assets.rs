@@ -1,4 +1,4 @@
-//! The console's files, as they are in the binary.
+//! The console's static files, which are embedded in the binary.
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 

@@ -18,7 +18,7 @@ use crate::database::tree::{TtlEncoding, ZnodeOwner};
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::{Acl, ErrorCode, Perms, Stat};
 
-/// The most children in one answer.
+/// The maximum number of children in one response.
 const CHILDREN_MAX: usize = 1000;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -86,7 +86,7 @@ pub(super) async fn open(view: &ServerView, name: String, password: String) -> R
         let client = Client::start(options, |_| {})
             .map_err(|error| ConsoleError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
         client.authenticate("digest", Some(format!("{name}:{password}").as_bytes()));
-        // Wait for an answer: a server that refuses the login closes the connection.
+        // Wait for a response: a server that refuses the login closes the connection.
         client.exists("/", Watch::No).wait()?;
         Ok((name, client))
     })
@@ -203,7 +203,7 @@ pub(super) async fn change(login: &Arc<ConsoleLogin>, what: &str, change: Consol
     .await
 }
 
-/// Runs client calls, which block, on a thread of their own.
+/// Runs client calls, which block, on a dedicated thread.
 async fn blocking<T: Send + 'static>(
     act: impl FnOnce() -> Result<T, ConsoleError> + Send + 'static,
 ) -> Result<T, ConsoleError> {

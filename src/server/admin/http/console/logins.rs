@@ -17,7 +17,7 @@ const LOGINS_MAX: usize = 32;
 /// One login.
 pub(super) struct ConsoleLogin {
     id: String,
-    /// Changes need this token beside the cookie.
+    /// Requests that change data need this CSRF token in addition to the cookie.
     pub(super) token: String,
     /// The name of the user.
     pub(super) user: String,
@@ -34,7 +34,7 @@ impl Logins {
     /// Adds a login. Returns its id for the cookie.
     ///
     /// # Errors
-    /// When the system has no random numbers.
+    /// When the system cannot provide random numbers.
     pub(super) fn add(&self, user: String, client: Client) -> io::Result<String> {
         let login = ConsoleLogin { id: secret()?, token: secret()?, user, client };
         let id = login.id.clone();

@@ -1,7 +1,7 @@
 //! The web console at `/`: its files, and the JSON that its scripts request below `/console/`.
 //!
 //! The console reads and changes data through this server's own client port, with the login of its user. So ACLs, quotas and the
-//! audit log apply as for any client. Without a login, the console shows only what four-letter words tell.
+//! audit log apply as for any client. Without a login, the console shows only what the four-letter words report.
 
 mod assets;
 mod data;
@@ -39,7 +39,7 @@ const OVERVIEW_AGE_MAX: Duration = Duration::from_secs(1);
 const TOKEN: &str = "x-console-token";
 const COOKIE_NAME: &str = "zkd_console";
 
-/// Headers of every answer. They forbid content from other hosts, inline scripts and styles, and frames of other sites.
+/// Headers of every response. They forbid content from other hosts, inline scripts and styles, and frames of other sites.
 const HEADERS: [(&str, &str); 5] = [
     (
         "content-security-policy",
