@@ -50,9 +50,7 @@ fn configure(args: &ServeArgs) -> anyhow::Result<Config> {
             overrides.extend(keys.map(str::to_owned).into_iter().zip(positional.iter().cloned()));
             None
         }
-        (Some(_), _) => anyhow::bail!(
-            "the command line names a configuration file with --config and has other arguments; give only one of them"
-        ),
+        (Some(_), _) => anyhow::bail!("--config cannot be combined with positional arguments; use one or the other"),
     };
     overrides.extend(args.overrides.iter().cloned());
     let config = load(file.as_deref(), &overrides)?;

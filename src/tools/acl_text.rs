@@ -9,9 +9,11 @@ use crate::wire::proto::{Acl, Perms};
 pub(super) enum AclTextError {
     #[error("\"{0}\" does not have the form SCHEME:ID:PERMISSIONS, for example world:anyone:cdrwa")]
     Form(String),
-    #[error("\"{0}\" has other permissions than the letters c (create), d (delete), r (read), w (write) and a (admin)")]
+    #[error(
+        "\"{0}\" has invalid permissions: expected the letters c (create), d (delete), r (read), w (write) and a (admin)"
+    )]
     Permissions(String),
-    #[error("the list is empty; leave acl out to allow everything to everybody")]
+    #[error("the list is empty; omit acl to give everyone all permissions")]
     Empty,
 }
 

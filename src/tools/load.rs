@@ -18,14 +18,14 @@ use crate::wire::ids::Zxid;
 pub(super) fn load_database(disk: &dyn Disk, position: &LogPosition) -> anyhow::Result<(Database, ReadDatabase)> {
     let mut loader = DatabaseLoader::new(TreeOptions::default(), 0);
     let Some(read) = load_database_until(disk, position.until, &mut loader)? else {
-        bail!("there is no snapshot that is old enough: the oldest one is newer than this moment")
+        bail!("there is no snapshot that is old enough: the oldest one is newer than the requested point in time")
     };
     for note in &read.notes {
         report_error(&anyhow::anyhow!("{note}"));
     }
     if let Some(end_ms) = position.end_ms {
         let end = show_time(end_ms);
-        report_error(&anyhow::anyhow!("the last transaction of this source is of {end}; it has no later changes"));
+        report_error(&anyhow::anyhow!("the last transaction in this source is from {end}; it has no later changes"));
     }
     if let Some(until) = position.until.filter(|until| *until > read.last_zxid)
         && position.next.is_none()
@@ -35,11 +35,13 @@ pub(super) fn load_database(disk: &dyn Disk, position: &LogPosition) -> anyhow::
     let (_, wrong) = loader.digests();
     if wrong > 0 && read.replayed == 0 {
         // An Apache server goes on writing while it writes a snapshot. Only the log after it, which is missing here, corrects that.
-        let warning =
-            "the checksum of the snapshot differs from its data: check the data if no Apache server has written it";
+        let warning = "the snapshot's digest does not match its data; this can be normal if an Apache server wrote the snapshot, \
+             otherwise check the data";
         report_error(&anyhow::anyhow!(warning));
     } else if wrong > 0 {
-        bail!("the data are damaged: {wrong} checksums in the log differ from those of the database that it leads to");
+        bail!(
+            "the data is damaged: {wrong} digests in the log do not match the database that results from replaying it"
+        );
     }
     Ok((loader.finish(std::sync::Arc::new(AuthConfig::default())).0, read))
 }

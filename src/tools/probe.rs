@@ -45,7 +45,7 @@ pub(crate) fn run(args: &ProbeArgs) -> anyhow::Result<ExitCode> {
         }
     };
     let Some(address) = address else {
-        anyhow::bail!("this server has neither an admin server with HTTP nor a clientPort to ask");
+        anyhow::bail!("cannot probe this server: it has neither a plain HTTP admin server nor a clientPort");
     };
     let path = if args.kind == Kind::Live { "/livez?verbose" } else { "/readyz?verbose" };
     let (status, text) = get(&address, path)?;

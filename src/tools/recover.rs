@@ -96,7 +96,7 @@ impl Survivor {
         let time = self.last_time_ms.map(|time| format!(" of {}", show_time(time))).unwrap_or_default();
         let missing_log = self.missing_log.as_ref().map_or_else(String::new, |missing| {
             format!(
-                "  {missing}. If that log still exists, name this server's configuration file with --config instead\n"
+                "  {missing}. If that log still exists, pass this server's configuration file with --config instead\n"
             )
         });
         format!("{}: last transaction {last}{time}, epoch {joined}\n{missing_log}", self.data_dir().display())
@@ -113,7 +113,7 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     }
     survivors.iter().for_each(|survivor| print_text(&survivor.describe()));
     let Some(newest) = survivors.iter().max_by_key(|survivor| survivor.history) else {
-        bail!("name the directories of the survivors")
+        bail!("specify the directories of the surviving members")
     };
     print_text(&what_is_kept(newest, &survivors));
     if args.dry_run {
@@ -152,7 +152,7 @@ fn what_is_kept(newest: &Survivor, survivors: &[Survivor]) -> String {
         )
     } else {
         format!(
-            "transactions after {last} that only the lost members had are lost, and nobody can tell whether there were any"
+            "transactions after {last} are lost if only the lost members had them; zkd cannot tell whether there were any"
         )
     };
     format!("the newest database is that of {}\n{missing}\n", newest.data_dir().display())
@@ -163,7 +163,7 @@ fn confirm() -> anyhow::Result<bool> {
     if !io::stdin().is_terminal() {
         bail!("nothing was changed: add --yes to continue with this database");
     }
-    write!(io::stderr(), "Continue with this database, and give up the lost transactions for ever? Type yes: ")?;
+    write!(io::stderr(), "Continue with this database, and permanently give up the lost transactions? Type yes: ")?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
     Ok(answer.trim().eq_ignore_ascii_case("yes"))

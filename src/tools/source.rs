@@ -57,7 +57,7 @@ impl SourceArgs {
             return open_files(config.data_dir.join(VERSION_DIR), data_log_dir.join(VERSION_DIR));
         }
         let Some(snapshots) = files_of(path) else {
-            let context = || format!("{} is no data directory and no configuration file", self.source);
+            let context = || format!("{} is neither a data directory nor a configuration file", self.source);
             let location = Location::open(&self.source).with_context(context)?;
             return Ok(Box::new(
                 read_backups(&location).with_context(|| format!("read the backups in {}", self.source))?,
@@ -80,7 +80,7 @@ fn refuse_single_file(path: &Path) -> anyhow::Result<()> {
     let magics = [&b"ZKLG"[..], Compression::Plain.magic(), Compression::Gz.magic(), Compression::Snappy.magic()];
     if magics.iter().any(|magic| head.starts_with(magic)) {
         anyhow::bail!(
-            "{} is one file of a database: name the directory that has version-2 in it; zkTxnLogToolkit.sh and \
+            "{} is a single snapshot or log file: specify the directory that contains version-2; zkTxnLogToolkit.sh and \
              zkSnapShotToolkit.sh read single files",
             path.display()
         );

@@ -82,7 +82,9 @@ pub(crate) fn run(args: &StatusArgs) -> ExitCode {
             ExitCode::SUCCESS
         }
         Ok(None) => {
-            print_text("The server runs, and takes no clients: it is looking for a leader, or loads its data.\n");
+            print_text(
+                "The server is running but not serving clients: it is looking for a leader or loading its data.\n",
+            );
             ExitCode::FAILURE
         }
         Err(error) => {
@@ -151,7 +153,7 @@ pub(crate) fn tls_for_status(file: &Path, mut own: Overrides, client: Overrides)
 type Overrides = Vec<(String, String)>;
 
 fn secure_port_of(config: &Config) -> anyhow::Result<Endpoint> {
-    let port = config.tls.client_port.context("the configuration file names no client port")?;
+    let port = config.tls.client_port.context("the configuration file specifies no client port")?;
     // 0.0.0.0 means all addresses of this machine: one of them is localhost.
     let host = config.tls.client_host.clone().filter(|host| host != "0.0.0.0");
     Ok(Endpoint { host: here(&host), port, tls: Some(Arc::new(Tls::for_local_client(&config.tls.client)?)) })

@@ -57,7 +57,7 @@ pub(crate) fn run(args: &TopArgs) -> anyhow::Result<ExitCode> {
         None => (args.admin.clone(), "/commands".to_owned()),
         Some(file) => {
             let config = load(Some(file), &[])?;
-            let address = http_address(&config).context("this server has no admin server with HTTP")?;
+            let address = http_address(&config).context("this server's admin server is disabled or requires HTTPS")?;
             (address, config.admin.command_url)
         }
     };
@@ -67,7 +67,7 @@ pub(crate) fn run(args: &TopArgs) -> anyhow::Result<ExitCode> {
             print_text(&format!("{}\n", body.trim_end()));
             return Ok(ExitCode::SUCCESS);
         }
-        let answer: Value = serde_json::from_str(&body).context("the answer of the admin server is no JSON")?;
+        let answer: Value = serde_json::from_str(&body).context("the admin server's response is not valid JSON")?;
         if let Some(error) = answer["error"].as_str() {
             anyhow::bail!("{address}: {error}");
         }
@@ -98,7 +98,7 @@ fn lists(answer: &Value, rows_max: usize) -> String {
         let _ = writeln!(text, "{}{title}", if text.is_empty() { "" } else { "\n" });
         text += &align(&lines);
     }
-    if text.is_empty() { "Nobody asks this server for anything.\n".to_owned() } else { text }
+    if text.is_empty() { "This server has no client activity to show.\n".to_owned() } else { text }
 }
 
 #[cfg(test)]

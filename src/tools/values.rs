@@ -13,7 +13,7 @@ use crate::wire::ids::{SessionId, Zxid};
 pub(super) fn zxid(text: &str) -> anyhow::Result<Zxid> {
     let trimmed = text.trim();
     let digits = trimmed.strip_prefix("0x").or_else(|| trimmed.strip_prefix("0X")).unwrap_or(trimmed);
-    Zxid::from_digits(digits).with_context(|| format!("{text:?} is no zxid such as 0x100000003"))
+    Zxid::from_digits(digits).with_context(|| format!("invalid zxid {text:?}: expected for example 0x100000003"))
 }
 
 /// Parses a time, and returns it in ms since the Unix epoch. Without an offset it is a time on the clock of this machine.
@@ -22,7 +22,8 @@ pub(super) fn time(text: &str) -> anyhow::Result<i64> {
     if let Ok(time) = text.parse::<Timestamp>() {
         return Ok(time.as_millisecond());
     }
-    let local: DateTime = text.parse().with_context(|| format!("{text:?} is no time such as 2026-12-20 10:15"))?;
+    let local: DateTime =
+        text.parse().with_context(|| format!("invalid time {text:?}: expected for example 2026-12-20 10:15"))?;
     Ok(local.to_zoned(TimeZone::system())?.timestamp().as_millisecond())
 }
 
@@ -53,7 +54,7 @@ pub(super) fn show_time(time_ms: i64) -> String {
 
 /// Parses a time such as 24h, 30d or 90s.
 pub(super) fn duration(text: &str) -> anyhow::Result<Duration> {
-    let expected = || format!("{text:?} is no time such as 24h, 30d or 90s");
+    let expected = || format!("invalid duration {text:?}: expected for example 90s, 24h or 30d");
     let span: Span = text.parse().with_context(expected)?;
     let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).with_context(expected)?;
     ensure!(duration.is_positive(), expected());
@@ -72,7 +73,7 @@ pub(super) fn session(text: &str) -> anyhow::Result<SessionId> {
     let digits = text.trim().trim_start_matches("0x").trim_start_matches("0X");
     match u64::from_str_radix(digits, 16) {
         Ok(id) if !digits.starts_with('+') => Ok(SessionId(id as i64)),
-        _ => bail!("{text:?} is no session such as 0x100002c3a5b0000"),
+        _ => bail!("invalid session id {text:?}: expected for example 0x100002c3a5b0000"),
     }
 }
 

@@ -144,7 +144,7 @@ impl Copier {
                 Ok(Followed::NotYet(why) | Followed::NeedsSnapshot(why)) => why,
                 Err(error) => format!("{error:#}"),
             };
-            tracing::warn!("the backup {name} ends with txn {end}, and not with the new snapshot at {until}: {why}");
+            tracing::warn!("the backup {name} ends at transaction {end}, before the new snapshot at {until}: {why}");
             return;
         }
     }
@@ -162,7 +162,7 @@ impl Copier {
                 && let Some(expected) = last_time
                 && self.txn_time(&url, after).is_some_and(|found| found != expected)
             {
-                let why = format!("txn {after} of {} is not that of the backup", Servers::name(&url));
+                let why = format!("transaction {after} on {} differs from the one in the backup", Servers::name(&url));
                 return Ok(Followed::NeedsSnapshot(why));
             }
             let timeout = TIMEOUT + Duration::from_secs(wait_seconds);

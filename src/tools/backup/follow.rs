@@ -16,7 +16,8 @@ const PAUSE_FIRST: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The same problem is logged again after this time.
 const REPEAT_AFTER: Duration = Duration::from_secs(600);
-const NO_LOG: &str = "the servers cannot send their log, so only the moments of the snapshots can be restored";
+const NO_LOG: &str =
+    "the servers cannot send their log, so snapshots can be restored, but no point in time between them";
 /// If an answer has fewer bytes of txns, it has all that were committed.
 const FULL_ANSWER_BYTES: u64 = 8 << 20;
 
@@ -87,7 +88,7 @@ pub(super) fn follow(copier: &mut Copier, snapshot_every: Duration, log_every: D
     };
     let mut trouble: Option<Trouble> = None;
     if let Err(error) = follower.copier.writer.remove_leftovers() {
-        tracing::warn!("cannot remove what an earlier process has left: {error}");
+        tracing::warn!("cannot remove the incomplete files of an earlier backup: {error}");
     }
     loop {
         let step = follower.step();
@@ -176,9 +177,9 @@ impl Follower<'_> {
 
 fn gap(copier: &Copier, why: &str) -> String {
     let end = copier.writer.current().map_or_else(String::new, |backup| {
-        format!("the backup {} cannot go on after txn {}, ", backup.name(), backup.last_zxid())
+        format!("the backup {} cannot be continued after transaction {}, ", backup.name(), backup.last_zxid())
     });
-    format!("{end}so a new one begins, and the moments between them cannot be restored: {why}")
+    format!("{end}so a new one begins, and point-in-time restore is not possible between the two: {why}")
 }
 
 fn is_due(current: Option<&Backup>, every: Duration) -> bool {
@@ -217,7 +218,7 @@ impl Trouble {
     fn log(&mut self, error: &str) {
         let is_known = |(text, at): &(String, Instant)| text == error && at.elapsed() < REPEAT_AFTER;
         if !self.logged.as_ref().is_some_and(is_known) {
-            tracing::warn!("the backup waits, and tries again: {error}");
+            tracing::warn!("the backup failed and will be retried: {error}");
             self.logged = Some((error.to_owned(), Instant::now()));
         }
     }

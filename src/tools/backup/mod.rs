@@ -92,7 +92,7 @@ pub(crate) fn run(args: &BackupArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn copy(args: &BackupArgs) -> anyhow::Result<ExitCode> {
-    let location = args.location.as_deref().context("name the location")?;
+    let location = args.location.as_deref().context("specify the backup location")?;
     logging::start(&args.log)?;
     // All threads that begin after this inherit it.
     if let Err(error) = setpriority_process(None, NICENESS) {

@@ -88,8 +88,8 @@ impl Servers {
             ensure!(!certificates.is_empty(), "{} has no certificate", file.display());
             http = http.tls_certs_only(certificates);
         }
-        let mut authorization =
-            HeaderValue::from_str(auth.trim()).context("the text for --auth cannot be sent: use visible characters")?;
+        let mut authorization = HeaderValue::from_str(auth.trim())
+            .context("the value of --auth is not valid in an HTTP header: use printable characters")?;
         authorization.set_sensitive(true);
         let urls = addresses.iter().map(|address| url(address)).collect::<anyhow::Result<_>>()?;
         let runtime = Builder::new_current_thread().enable_all().build()?;
@@ -130,7 +130,7 @@ impl Servers {
         if status.is_success() {
             return Ok(answer);
         }
-        let why = answer.error_text().unwrap_or_else(|| "it refuses the request".to_owned());
+        let why = answer.error_text().unwrap_or_else(|| "the server refused the request".to_owned());
         Err(AskError::Refused { url: url.to_owned(), status, why })
     }
 
@@ -173,7 +173,7 @@ impl Servers {
         let size = answer.headers.get("snapshot_size").and_then(|value| value.to_str().ok()?.parse().ok());
         let (Some(zxid), Some(size)) = (answer.zxid("last_zxid"), size) else {
             // Apache reports some errors with the status 200.
-            let why = answer.error_text().unwrap_or_else(|| "the answer is no snapshot".to_owned());
+            let why = answer.error_text().unwrap_or_else(|| "the response is not a snapshot".to_owned());
             return Err(AskError::Connection { url: url.to_owned(), why });
         };
         let url = resumes.then(|| format!("{url}/snapshot_file?zxid={zxid}"));
@@ -199,7 +199,7 @@ impl Servers {
                 () = interrupt.wait() => Err(io::Error::other(Interrupted)),
                 done = timeout(time_limit, work) => match done {
                     Ok(done) => done.map_err(|error| io::Error::other(root_cause(error))),
-                    Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer for {} s", time_limit.as_secs()))),
+                    Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("no response for {} s", time_limit.as_secs()))),
                 },
             }
         })

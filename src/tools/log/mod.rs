@@ -160,7 +160,7 @@ impl<'a, W: Write> LogPrinter<'a, W> {
     fn print_notes(&self, args: &LogArgs) {
         let Some(first) = self.first else {
             print_error_line(format!(
-                "zkd: the log in {} has no txn{}",
+                "zkd: the log in {} has no transactions{}",
                 args.source.source,
                 args.since.map_or("", |_| " since then")
             ));
@@ -169,14 +169,14 @@ impl<'a, W: Write> LogPrinter<'a, W> {
         if args.since.is_none() && first.zxid > Zxid::new(1, 1) {
             let time = show_time(first.time_ms);
             print_error_line(format!(
-                "zkd: the log begins with txn {} of {time}: it has no earlier changes",
+                "zkd: the log begins with transaction {} at {time}: it has no earlier changes",
                 first.zxid
             ));
         }
         if args.path.is_some() && self.unnamed > 0 {
             print_error_line(format!(
-                "zkd: {} sessions have ended whose ephemerals the log does not name, because it was written by ZooKeeper 3.5 or \
-                 with closeSessionTxn.enabled=false: their deletion is not shown",
+                "zkd: {} sessions ended, but the deletion of their ephemeral znodes is not shown: the log does not list them, \
+                 because it was written by ZooKeeper 3.5 or with closeSessionTxn.enabled=false",
                 self.unnamed
             ));
         }

@@ -64,7 +64,7 @@ pub fn write_new_database(
             match state {
                 WalkProgress::More => {}
                 WalkProgress::Done => return Ok(Trailer { digest, last_zxid: Some(zxid) }),
-                WalkProgress::Lost => return Err(io::Error::other("the snapshot was ended")),
+                WalkProgress::Lost => return Err(io::Error::other("the snapshot was aborted")),
             }
         }
     });

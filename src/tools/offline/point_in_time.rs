@@ -58,8 +58,8 @@ pub enum PointInTimeError {
     Log(#[from] LogError),
     /// The log has no deletion of the znode.
     #[error(
-        "the log has no deletion of {0}; if it was deleted after the last backup, run zkd backup once more, or name the data \
-         directory of the server"
+        "the log has no deletion of {0}; if it was deleted after the last backup, run zkd backup again, or use the server's \
+         data directory as the source"
     )]
     NotDeleted(String),
 }

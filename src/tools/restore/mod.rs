@@ -93,7 +93,7 @@ fn describe(point: &Moment, found: &LogPosition, database: &Database, read: &Rea
             show_time(next.time_ms),
             found.deleted
         ),
-        (_, Some(next)) => format!(", before transaction {} of {}", next.zxid, show_time(next.time_ms)),
+        (_, Some(next)) => format!(", before transaction {} at {}", next.zxid, show_time(next.time_ms)),
         (_, None) => String::new(),
     };
     format!(

@@ -80,7 +80,7 @@ pub(crate) fn run(args: &SnapshotArgs) -> anyhow::Result<ExitCode> {
         print_error_line(format!("zkd: {file}"));
     }
     let until =
-        find_position(&*disk, &point).with_context(|| format!("find this moment in the log in {source}"))?.until;
+        find_position(&*disk, &point).with_context(|| format!("find the point in time in the log in {source}"))?.until;
     let options = TreeOptions { ttl_encoding: TtlEncoding::TopByte, digest: false, ..TreeOptions::default() };
     // The last txn is kept for its time.
     let mut loader = DatabaseLoader::new(options, 1);
@@ -88,7 +88,9 @@ pub(crate) fn run(args: &SnapshotArgs) -> anyhow::Result<ExitCode> {
         load_database_until(&*disk, until, &mut loader).with_context(|| format!("read the database in {source}"))?;
     let Some(read) = read else {
         match until {
-            Some(zxid) => bail!("{source} has no snapshot of txn {zxid} or before: this moment can no longer be shown"),
+            Some(zxid) => bail!(
+                "{source} has no snapshot at or before transaction {zxid}, so that point in time is no longer available"
+            ),
             None => bail!("{source} has no snapshot"),
         }
     };
@@ -142,7 +144,7 @@ fn time_of(disk: &dyn Disk, zxid: Zxid) -> Option<i64> {
 
 fn text(database: &Database, zxid: Zxid, time_ms: Option<i64>, usage: &SubtreeUsage) -> String {
     let Subtree { bytes, znodes, ephemerals, path, .. } = &usage.all;
-    let time = time_ms.map_or_else(|| "a time that the log no longer tells".to_owned(), show_time);
+    let time = time_ms.map_or_else(|| "an unknown time (it is no longer in the log)".to_owned(), show_time);
     let mut text = format!(
         "Last txn: {zxid} of {time}\nSessions: {}\n{}: {znodes} znodes with {bytes} bytes of data, among them {ephemerals} \
          ephemerals\n",

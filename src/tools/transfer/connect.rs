@@ -78,11 +78,13 @@ pub(super) fn explain(client: &Client, error: ClientError) -> anyhow::Error {
             "the server refuses an identity of --auth, --auth-file or ZKD_AUTH".to_owned()
         }
         ErrorCode::NO_AUTH => {
-            format!("the ACLs do not allow this for {path}; add an identity that may do it, with --auth or --auth-file")
+            format!(
+                "the ACLs do not allow this for {path}; add an identity that has permission, with --auth or --auth-file"
+            )
         }
-        ErrorCode::NO_NODE => format!("the znode above {} does not exist", client.server_path(path)),
+        ErrorCode::NO_NODE => format!("the parent of {} does not exist", client.server_path(path)),
         ErrorCode::UNIMPLEMENTED => format!(
-            "the server cannot create {path}: it does not know containers, or znodes with a TTL, for which ZooKeeper needs \
+            "the server cannot create {path}: it does not support container or TTL znodes; for TTLs, ZooKeeper needs \
              extendedTypesEnabled=true"
         ),
         ErrorCode::INVALID_ACL => {

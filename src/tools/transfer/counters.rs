@@ -135,7 +135,7 @@ impl Raiser<'_> {
         let reason = match &error {
             ClientError::Code { code: ErrorCode::NO_NODE, path: Some(path) } if path.starts_with(RAISE_COUNTER) => {
                 self.is_supported = false;
-                "only an ensemble that a zkd leads can set them".to_owned()
+                "they can be set only if the leader is a zkd server".to_owned()
             }
             ClientError::Code { path: Some(_), .. }
                 if !is_connection_lost(&error) && self.client.state().is_alive() =>

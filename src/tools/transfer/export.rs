@@ -89,7 +89,7 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
         return export_database(args, interrupt);
     }
     let Ok(servers) = args.source.parse::<ConnectString>() else {
-        bail!("{} does not exist, and is no HOST:PORT[,...][/CHROOT] of running servers", args.source);
+        bail!("{} does not exist, and is not a connection string (HOST:PORT[,...][/CHROOT])", args.source);
     };
     if args.point.point() != Moment::Latest {
         bail!("a running server has only its latest state; an earlier one needs a data directory or a backup");
@@ -107,7 +107,7 @@ fn export_database(args: &ExportArgs, interrupt: Interrupt) -> anyhow::Result<()
     let (database, zxid) = database_tree::load(&*disk, &point, &interrupt)?;
     let tree = database.tree();
     let Some(root) = tree.find(&args.path) else {
-        bail!("{} does not exist in {} at this moment", args.path, args.source);
+        bail!("{} does not exist in {} at the requested point in time", args.path, args.source);
     };
     let mut output =
         ExportFile::start(args, Some(format!("{:#x}", zxid.0)), Some(root.num_descendants() as u64 + 1), interrupt)?;
@@ -257,8 +257,8 @@ impl<'a> ExportFile<'a> {
         print_error_line(format!("zkd: exported {} znodes{ephemerals}", self.written));
         if self.lacks_owners {
             print_error_line(
-                "zkd: this server does not tell which znodes are containers or have a TTL; an export from its data directory or a \
-                 backup keeps them",
+                "zkd: this server does not report which znodes are containers or have a TTL; an export from its data directory \
+                 or a backup keeps them",
             );
         }
         Ok(())

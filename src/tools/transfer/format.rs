@@ -120,7 +120,9 @@ pub(super) enum ExportLine<'a> {
 pub(super) enum LineError {
     #[error("{0}")]
     Json(String),
-    #[error("format {0} is newer than this zkd: it knows formats up to {FORMAT}; import the file with a newer zkd")]
+    #[error(
+        "format {0} is newer than this zkd supports: it reads formats up to {FORMAT}; import the file with a newer zkd"
+    )]
     NewerFormat(u32),
     #[error("a znode has either data or data_base64, not both")]
     TwoData,

@@ -97,7 +97,7 @@ fn import(args: &ImportArgs) -> anyhow::Result<ExitCode> {
     let root = match (&args.to, &survey.header) {
         (Some(path), _) => path.clone(),
         (None, Some(header)) => header.path.clone(),
-        (None, None) => bail!("{} does not say where its znodes were; name the place with --to", file.name()),
+        (None, None) => bail!("{} does not record the path of its subtree; specify one with --to", file.name()),
     };
     znode_path(&root).map_err(anyhow::Error::msg).with_context(|| place(file.name(), 1))?;
     let client = connect(&args.server, &args.client, &identities, &interrupt)?;
@@ -148,7 +148,7 @@ impl Import<'_> {
                         && written.znodes + written.counters.raised + written.acls > 0
                         && self.target.client.wait_until_connected() =>
                 {
-                    print_error_line("zkd: the connection was lost; the import goes on with another one");
+                    print_error_line("zkd: the connection was lost; the import continues on a new connection");
                 }
                 Err(error) => {
                     let written = total.znodes;
@@ -260,10 +260,7 @@ impl Import<'_> {
         let is_chroot = has_root && root == "/";
         let is_missing = !is_chroot && !exists(client, lowest)?;
         if is_missing && !self.args.parents {
-            bail!(
-                "{lowest} does not exist in {}; create it, or let --parents do that",
-                server_names(&self.args.server)
-            );
+            bail!("{lowest} does not exist in {}; create it, or use --parents", server_names(&self.args.server));
         }
         let mut parents: Vec<_> = self.survey.missing_parents.iter().filter(|(parent, _)| *parent != "/").collect();
         parents.sort_unstable_by_key(|(_, line)| **line);

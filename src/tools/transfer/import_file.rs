@@ -43,7 +43,7 @@ impl ImportFile {
                 (name, file)
             }
             None if io::stdin().is_terminal() => {
-                bail!("name the file to import, or pass it through standard input: zkd export … | zkd import …")
+                bail!("specify the file to import, or pipe it to standard input: zkd export … | zkd import …")
             }
             None => ("standard input".to_owned(), File::from(io::stdin().as_fd().try_clone_to_owned()?)),
         };
@@ -136,7 +136,7 @@ fn version(file: &File) -> io::Result<(u64, Option<SystemTime>)> {
 fn copy(pipe: File, name: &str, interrupt: &Interrupt) -> anyhow::Result<File> {
     let directory = env::temp_dir();
     let context =
-        || format!("cannot copy the input to {}; TMPDIR can name a directory with more space", directory.display());
+        || format!("cannot copy the input to {}; set TMPDIR to a directory with more space", directory.display());
     let path = directory.join(format!("zkd-import-{}-{:x}", std::process::id(), fastrand::u64(..)));
     let copy = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path).with_context(context)?;
     fs::remove_file(&path).with_context(context)?;

@@ -181,5 +181,5 @@ impl ChildList {
 
 /// With so many children, a list can be longer than the answers that a client accepts.
 const LONG_LIST: i32 = 200_000;
-const TOO_LONG: &str = "the answer may be longer than the 64 MiB that this client accepts; if so, export from the data directory of a \
-                        server, or from a backup";
+const TOO_LONG: &str = "the response may be larger than the 64 MiB that this client accepts; if so, export from the data directory of a server, \
+     or from a backup";

@@ -112,7 +112,7 @@ impl Survey {
     fn read_line(&mut self, number: usize, line: &[u8], identities: &SessionIdentities) -> anyhow::Result<bool> {
         match ExportLine::parse(line)? {
             ExportLine::Header(_) if self.header.is_some() || self.znodes > 0 => {
-                bail!("another export begins here; import one file after the other")
+                bail!("another export begins here; import one file at a time")
             }
             ExportLine::Header(header) => self.header = Some(header),
             ExportLine::End => return Ok(true),

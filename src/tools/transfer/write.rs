@@ -175,7 +175,8 @@ impl SentBatch {
             let error = explain(client, error);
             if is_long {
                 error.context(format!(
-                    "cannot write {first} with {bytes} bytes; servers accept so much only with a larger jute.maxbuffer"
+                    "cannot write {first} with {bytes} bytes; servers accept a request of this size only with a larger \
+                     jute.maxbuffer"
                 ))
             } else {
                 error

@@ -110,5 +110,5 @@ impl Disk for BackupDisk {
 }
 
 fn read_only() -> io::Error {
-    io::Error::new(ErrorKind::ReadOnlyFilesystem, "a backup is only read")
+    io::Error::new(ErrorKind::ReadOnlyFilesystem, "a backup is read-only")
 }

@@ -45,7 +45,9 @@ pub enum BackupError {
     #[error("{0} holds no finished backup")]
     Empty(String),
     /// All backups begin later than the moment.
-    #[error("the oldest backup begins with txn {first_zxid} of {time}, which is later than that moment")]
+    #[error(
+        "the oldest backup begins with transaction {first_zxid} at {time}, which is later than the requested point in time"
+    )]
     TooEarly {
         /// The last txn of the oldest snapshot.
         first_zxid: Zxid,

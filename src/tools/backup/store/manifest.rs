@@ -85,7 +85,7 @@ impl Manifest {
     /// # Panics
     /// If it does not follow after [`log_end`](Self::log_end).
     pub fn add(&mut self, part: BackupPart) {
-        assert!(part.after == Some(self.log_end()), "{} does not follow after {}", part.name, self.log_end());
+        assert!(part.after == Some(self.log_end()), "{} does not follow {}", part.name, self.log_end());
         self.files.push(part);
     }
 
@@ -129,7 +129,7 @@ impl Manifest {
         if self.format != FORMAT {
             return Err(format!("there is no format {}", self.format));
         }
-        let Some((snapshot, log)) = self.files.split_first() else { return Err("it names no file".to_owned()) };
+        let Some((snapshot, log)) = self.files.split_first() else { return Err("it lists no files".to_owned()) };
         for part in &self.files {
             part.check()?;
         }
@@ -144,7 +144,7 @@ impl Manifest {
                 return Err(format!("{:?} is not the name of a log that begins with {}", part.name, part.first_zxid));
             }
             if part.after != Some(last) || part.first_zxid <= last {
-                return Err(format!("{} does not follow after {last}", part.name));
+                return Err(format!("{} does not follow {last}", part.name));
             }
             last = part.last_zxid;
         }

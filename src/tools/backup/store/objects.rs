@@ -79,7 +79,7 @@ impl Objects {
             other => other?,
         };
         if size > bytes_max {
-            return Err(invalid(format!("it has {size} bytes, and more than {bytes_max} are not read")));
+            return Err(invalid(format!("it has {size} bytes, which exceeds the limit of {bytes_max}")));
         }
         let mut bytes = Vec::new();
         file.take(bytes_max).read_to_end(&mut bytes)?;
@@ -103,7 +103,7 @@ fn existing_directory(path: &str) -> io::Result<&FilePath> {
     let path = FilePath::new(path);
     match fs::metadata(path) {
         Ok(metadata) if metadata.is_dir() => Ok(path),
-        Ok(_) => Err(io::Error::new(ErrorKind::NotADirectory, format!("{} is no directory", path.display()))),
+        Ok(_) => Err(io::Error::new(ErrorKind::NotADirectory, format!("{} is not a directory", path.display()))),
         Err(error) => Err(io::Error::new(error.kind(), format!("cannot open {}: {error}", path.display()))),
     }
 }

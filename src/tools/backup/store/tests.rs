@@ -286,7 +286,7 @@ fn the_newest_backup_before_a_moment_is_chosen() {
     let at = |ms| chosen(Moment::Time(ms));
     assert_eq!([4999, 5000, 9999, 10_000].map(at), [None, Some(5), Some(5), Some(10)]);
     let error = location.backup_for(&Moment::Time(0)).expect_err("too early").to_string();
-    assert!(error.contains("the oldest backup begins with txn 0x5 of 1970-01-01T00:00:05Z"), "{error}");
+    assert!(error.contains("the oldest backup begins with transaction 0x5 at 1970-01-01T00:00:05Z"), "{error}");
 }
 
 #[test]

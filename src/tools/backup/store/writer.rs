@@ -46,7 +46,9 @@ pub struct BackupWriter {
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
     /// Another process writes backups there.
-    #[error("another zkd backup writes to {0}; use a location for each ensemble, and stop one of the two processes")]
+    #[error(
+        "another zkd backup writes to {0}; use a separate location for each ensemble, or stop one of the two processes"
+    )]
     InUse(String),
     /// What is there cannot be read.
     #[error(transparent)]
@@ -223,7 +225,7 @@ fn lock_directory(path: &str) -> Result<Option<File>, WriteError> {
             Err(TryLockError::WouldBlock) => return Err(WriteError::InUse(path.to_owned())),
             Err(TryLockError::Error(error)) => tracing::warn!(
                 %error,
-                "the file system of {path} has no locks: take care that only one zkd backup writes there"
+                "the file system of {path} does not support locks: make sure that only one zkd backup writes there"
             ),
         }
     }
