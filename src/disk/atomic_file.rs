@@ -26,7 +26,7 @@ pub(super) fn replace(
 /// File system errors.
 pub fn replace_file(path: &Path, like: &Path, bytes: &[u8]) -> io::Result<()> {
     let (Some(dir), Some(name)) = (path.parent(), path.file_name().and_then(OsStr::to_str)) else {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a name for a file"));
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a valid file name"));
     };
     let permissions = fs::metadata(like)?.permissions();
     replace_with(dir, name, Some(permissions), &mut |out| out.write_all(bytes)).map(drop)
@@ -127,8 +127,8 @@ pub(super) fn sync_open_dir(dir: &Path, handle: &File) -> io::Result<()> {
         Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::INVAL | Errno::OPNOTSUPP | Errno::BADF)) => {
             WARNED.call_once(|| {
                 tracing::warn!(
-                    "the file system of {} cannot flush directories ({error}): after a power failure new files can be \
-                     missing there; use a local file system for data that matter",
+                    "the file system of {} cannot flush directories ({error}): a power failure can lose newly created \
+                     files; use a local file system for important data",
                     dir.display()
                 );
             });

@@ -120,7 +120,7 @@ impl<'a> TwoThreadLoader<'a> {
             match BuilderThread::start(builder) {
                 Ok(thread) => self.thread = Some(thread),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot start a second thread to load the snapshot; it takes longer")
+                    tracing::warn!(%error, "cannot start a second thread to load the snapshot; loading will take longer")
                 }
             }
         }
@@ -283,7 +283,7 @@ mod tests {
         for (place, path, reason) in [
             (10, "/b/orphan", "znode \"/b/orphan\" comes before its parent"),
             (50, "noslash", "znode \"noslash\" comes before its parent"),
-            (5 * BATCH_ZNODES, "/a/7", "znode \"/a/7\" comes twice"),
+            (5 * BATCH_ZNODES, "/a/7", "znode \"/a/7\" appears twice"),
             (last, "/b/orphan", "znode \"/b/orphan\" comes before its parent"),
         ] {
             let disk = MemoryDisk::new();

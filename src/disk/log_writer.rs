@@ -294,8 +294,8 @@ impl LogThread {
         let slow = took > Duration::from_millis(self.options.fsync_warning_ms);
         if slow {
             tracing::warn!(
-                "writing and flushing the txn log took {} ms, for {} txns in a file of {size} bytes; clients had to \
-                 wait as long; give the log a disk of its own (dataLogDir)",
+                "writing and flushing the txn log took {} ms, for {} txns in a file of {size} bytes; this delays \
+                 client writes; put the log on a dedicated disk (dataLogDir)",
                 took.as_millis(),
                 self.batch.txns()
             );

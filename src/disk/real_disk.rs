@@ -35,10 +35,10 @@ pub enum OpenError {
         source: io::Error,
     },
     /// Another process uses the directory.
-    #[error("{0} is in use by another server process; stop it, or give this one a directory of its own")]
+    #[error("{0} is in use by another server process; stop it, or give this server a different directory")]
     Locked(PathBuf),
     /// There are snapshots in the directory of the logs, or logs in that of the snapshots (ST-01).
-    #[error("{dir} has {name}, which belongs into {other}; move the files, or correct dataDir and dataLogDir")]
+    #[error("{dir} has {name}, which belongs in {other}; move the files, or correct dataDir and dataLogDir")]
     MixedUp {
         /// The directory with the wrong file.
         dir: PathBuf,

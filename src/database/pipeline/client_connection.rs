@@ -475,7 +475,7 @@ impl ConnectionState {
         if exceeds_unread_limit {
             tracing::warn!(
                 session = %self.session, unread = self.out.len(),
-                "client does not read what it gets; closing"
+                "client is not reading its responses; closing the connection"
             );
             let waker = self.cut();
             self.waker = waker;

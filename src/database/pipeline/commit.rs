@@ -235,7 +235,7 @@ impl ForwardedRequests {
             Some(ForwardedRequest::Write { session, cxid, .. }) => format!("a txn of session {session}, number {cxid}"),
             Some(ForwardedRequest::Sync(_)) => "a sync".to_owned(),
             Some(ForwardedRequest::Relayed(_)) => "an observer's sync".to_owned(),
-            Some(ForwardedRequest::Answer(error, _)) => format!("an answer {error:?}"),
+            Some(ForwardedRequest::Answer(error, _)) => format!("a response {error:?}"),
         }
     }
 

@@ -56,7 +56,7 @@ impl DatabaseBuilder {
         if unknown_acls > 0 {
             tracing::warn!(
                 znodes = unknown_acls,
-                "the snapshot lacks the ACLs of some znodes; the log should have them"
+                "the snapshot lacks the ACLs of some znodes; replaying the transaction log should restore them"
             );
         }
         self.tree = Some(tree);

@@ -51,7 +51,7 @@ fn knows_what_client_has_seen(database: &Database, client: SocketAddr, request: 
     if seen > last {
         tracing::info!(
             %client, session = ?request.session, %seen, %last,
-            "refusing a client that has seen a later zxid than this server: it has to try another one"
+            "refusing a client that has seen a later zxid than this server: it must connect to another server"
         );
     }
     seen <= last

@@ -108,8 +108,8 @@ impl UnreadAnswers {
                 connections = closed.len(),
                 bytes = closed.iter().map(|holder| holder.bytes).sum::<usize>(),
                 largest = %most.connection.address(),
-                "clients leave more unread than unreadAnswersMaxBytes allows: the connections that hold most are closed; look \
-                 why these clients do not read, or raise the limit if there is memory for it"
+                "unread responses exceed unreadAnswersMaxBytes: closing the connections with the largest backlog; find out \
+                 why these clients are not reading, or raise the limit if there is enough memory"
             );
         }
     }

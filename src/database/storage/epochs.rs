@@ -58,7 +58,7 @@ pub enum EpochError {
         source: io::Error,
     },
     /// The file does not contain a number.
-    #[error("{file} holds {found:?}, expected a decimal number; restore it, {ADVICE_COPY}")]
+    #[error("{file} contains {found:?}, expected a decimal number; restore it, {ADVICE_COPY}")]
     NotANumber {
         /// The file's name.
         file: String,
@@ -90,8 +90,8 @@ pub enum EpochError {
 }
 
 /// Only members of an ensemble read these files, so there is a leader to copy from.
-const ADVICE_COPY: &str = "or move the version-2 directories away and start once with db.autocreate=false: then this server \
-                           copies everything from the leader, and does not vote before";
+const ADVICE_COPY: &str = "or move the version-2 directories away and start once with db.autocreate=false: this server then \
+                           copies everything from the leader, and does not vote until it has done so";
 
 impl EpochError {
     /// Whether the only problem is that there is no space or no file descriptor left.

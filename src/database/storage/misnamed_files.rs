@@ -128,11 +128,11 @@ pub fn describe(file: &MisnamedFile, disk: &dyn Disk, bytes_max: u64) -> String 
     };
     let is_large = disk.size(*dir, name).is_ok_and(|size| size > bytes_max) && *content != DetectedContent::Log;
     let needed = if is_large {
-        "`zkd snapshot` with this directory says which name it needs".to_owned()
+        "`zkd snapshot` with this directory shows which name it needs".to_owned()
     } else {
         match file.needed_name(disk) {
             Ok(Some(needed)) => format!("it would be read as version-2/{needed}"),
-            Ok(None) => "it does not tell which zxid belongs in its name".to_owned(),
+            Ok(None) => "its content does not show which zxid belongs in its name".to_owned(),
             Err(error) => format!("and it is damaged: {error}"),
         }
     };
@@ -233,7 +233,7 @@ mod tests {
             "dataDir/version-2/before-upgrade is a snapshot, but servers ignore it because of its name; it would be read as \
              version-2/snapshot.10000000a"
         );
-        assert!(text(&found[0], 9).ends_with("`zkd snapshot` with this directory says which name it needs"));
+        assert!(text(&found[0], 9).ends_with("`zkd snapshot` with this directory shows which name it needs"));
         assert!(text(&found[3], 9).ends_with("it would be read as version-2/log.9"));
     }
 

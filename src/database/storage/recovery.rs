@@ -131,35 +131,36 @@ impl fmt::Display for RecoveryNote {
         match self {
             RecoveryNote::SnapshotIncomplete(name) => write!(f, "skipped {name}: it is not complete"),
             RecoveryNote::SnapshotDamaged(error) => write!(f, "skipped a damaged snapshot: {error}"),
-            RecoveryNote::BlankLogRemoved(name) => write!(f, "removed {name}: it has no txn"),
+            RecoveryNote::BlankLogRemoved(name) => write!(f, "removed {name}: it contains no transaction"),
             RecoveryNote::TailCut(Tail { file, offset, kind: TailKind::BadRecord }) => {
                 write!(
                     f,
-                    "cut {file} at {offset}: its last txn has a wrong checksum or length, so it was never acknowledged"
+                    "truncated {file} at byte {offset}: its last transaction has a wrong checksum or length, and is \
+                     assumed to be an interrupted write that was never acknowledged"
                 )
             }
             RecoveryNote::TailCut(Tail { file, offset, .. }) => {
-                write!(f, "cut {file} at {offset}: its last txn is incomplete, so it was never acknowledged")
+                write!(f, "truncated {file} at byte {offset}: its last transaction is incomplete, so it was never acknowledged")
             }
             RecoveryNote::HoleLeft(Tail { file, offset, .. }) => {
-                write!(f, "{file} has bytes after its end at {offset}: they are from a write that was never finished, and are ignored")
+                write!(f, "{file} has data after its last record, which ends at byte {offset}: ignoring it as an interrupted write")
             }
             RecoveryNote::MarkerFound => f.write_str("found the file initialize: this server may vote with an empty database"),
             RecoveryNote::NotVoting => f.write_str(
-                "no snapshot and no log, zookeeper.db.autocreate is false, and neither dataDir nor dataLogDir holds a file \
-                 named initialize: not voting before a leader has sent the database",
+                "no snapshot and no log, zookeeper.db.autocreate is false, and neither dataDir nor dataLogDir contains a file \
+                 named initialize: not voting until a leader has sent the database",
             ),
             RecoveryNote::TxnsMissing(missing) => write!(
                 f,
-                "{missing}: not voting before a leader has sent the database; if no other member has it either, restore the \
-                 missing files, or create an empty file named initialize in dataDir and restart, to go on without these txns"
+                "{missing}: not voting until a leader has sent the database; if no other member has it either, restore the \
+                 missing files, or create an empty file named initialize in dataDir and restart to accept the loss"
             ),
             RecoveryNote::LossAccepted(missing) => {
-                write!(f, "{missing}: the server goes on without them, because there is a file named initialize")
+                write!(f, "{missing}: continuing without the missing transactions, because there is a file named initialize")
             }
             RecoveryNote::LastLoggedDamaged => write!(
                 f,
-                "{LAST_LOGGED_FILE} cannot be parsed, so the server cannot tell whether txns are missing; it writes the file again"
+                "{LAST_LOGGED_FILE} cannot be parsed, so the server cannot tell whether transactions are missing; rewriting the file"
             ),
             RecoveryNote::EmptySnapshotTrusted => f.write_str(
                 "there is no snapshot: the logs are replayed from an empty tree, because zookeeper.snapshot.trust.empty is \
@@ -181,7 +182,7 @@ pub struct MissingTxns {
 impl fmt::Display for MissingTxns {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { last: LastLogged { zxid, data_log_dir, .. }, found } = self;
-        write!(f, "this server had logged at least up to {zxid}, and its snapshots and logs lead to {found} only")?;
+        write!(f, "this server had logged at least up to {zxid}, but its snapshots and logs end at {found}")?;
         if data_log_dir.is_empty() { Ok(()) } else { write!(f, " (its dataLogDir was {data_log_dir})") }
     }
 }
@@ -217,7 +218,7 @@ pub enum RecoveryError {
         log: String,
     },
     /// A complete snapshot is damaged, and the log does not have all its txns.
-    #[error("snapshot.{:x} is damaged, and the log does not lead there from {last_found}", snapshot.0)]
+    #[error("snapshot.{:x} is damaged, and the log lacks the transactions from {last_found} up to it", snapshot.0)]
     LostWithSnapshot {
         /// The zxid of the damaged snapshot.
         snapshot: Zxid,

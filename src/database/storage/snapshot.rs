@@ -83,7 +83,7 @@ pub enum SnapshotFault {
     #[error("a record of the snapshot is damaged: {0}")]
     Body(SnapshotBodyFault),
     /// A record is longer than [`RECORD_BYTES_MAX`].
-    #[error("the snapshot has a record above {RECORD_BYTES_MAX} bytes")]
+    #[error("the snapshot has a record larger than {RECORD_BYTES_MAX} bytes")]
     RecordTooLong,
     /// A checksum is not that of the bytes before it.
     #[error("the snapshot's checksum is {found:#x}, expected {expected:#x}")]

@@ -79,10 +79,10 @@ pub enum LogFault {
         expected: u64,
     },
     /// A record has no end byte, or its length is wrong, and good records follow.
-    #[error("a txn is incomplete, and good ones follow it")]
+    #[error("an incomplete txn is followed by valid ones")]
     Incomplete,
     /// There are zeros that look like padding, and good records follow.
-    #[error("there are zeros instead of a txn, and good txns follow them")]
+    #[error("zeros in place of a txn are followed by valid txns")]
     Hole,
     /// The checksum of the body is right, but the body is not a txn.
     #[error("the txn cannot be read: {0}")]

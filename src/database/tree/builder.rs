@@ -21,7 +21,7 @@ pub enum SnapshotZnodeError {
     #[error("znode {0:?} comes before its parent")]
     Orphan(String),
     /// The snapshot has this znode already.
-    #[error("znode {0:?} comes twice")]
+    #[error("znode {0:?} appears twice")]
     Duplicate(String),
 }
 

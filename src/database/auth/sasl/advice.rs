@@ -18,14 +18,14 @@ impl SaslError {
 fn kerberos(error: &KerberosError) -> Option<&'static str> {
     Some(match error {
         KerberosError::Service { .. } | KerberosError::Realm { .. } => {
-            "connect by the host name in this server's principal, or correct the principal in its login file"
+            "connect with the host name in this server's principal, or correct the principal in its JAAS configuration"
         }
         KerberosError::NoKey(_) | KerberosError::KeyType { .. } => "export the key into the keytab with kadmin (ktadd)",
         KerberosError::ClockSkew { .. } | KerberosError::NotYetValid { .. } => {
-            "set the clocks of both machines, for example by NTP"
+            "synchronise the clocks of both machines, for example with NTP"
         }
-        KerberosError::Expired { .. } => "the client has to log in at its KDC again (kinit)",
-        KerberosError::Replay(_) => "if clients do not send it twice themselves, somebody has read it from the network",
+        KerberosError::Expired { .. } => "the client must obtain a new ticket (kinit)",
+        KerberosError::Replay(_) => "unless the client sent it twice, this may be a replay attack",
         KerberosError::Mechanism => "configure the client for Kerberos 5 without SPNEGO",
         _ => return None,
     })

@@ -47,13 +47,13 @@ pub enum SaslError {
     #[error("the user asks to act as another user")]
     Authorization,
     /// The client has begun a login with a password, and this server accepts only tickets.
-    #[error("the client has sent no ticket of Kerberos; it probably has a login file with a password")]
+    #[error("the client sent no Kerberos ticket; its JAAS configuration probably specifies a password")]
     NoTicket,
     /// The ticket, or what came after it, is not valid.
     #[error(transparent)]
     Kerberos(#[from] KerberosError),
     /// The login has already ended, and a connection can log in only once.
-    #[error("a SASL token has arrived after the end of the login")]
+    #[error("a SASL token arrived after authentication had ended")]
     Over,
 }
 
