@@ -122,7 +122,7 @@ async fn serve_with_tls(
         Err(error) => {
             match error.kind() {
                 io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
-                    tracing::debug!(client = %connection.address(), %error, "a client has left during the TLS handshake");
+                    tracing::debug!(client = %connection.address(), %error, "a client disconnected during the TLS handshake");
                 }
                 _ => tracing::warn!(
                     client = %connection.address(),

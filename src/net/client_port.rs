@@ -198,8 +198,8 @@ impl Port {
                 Err(error) => tracing::error!(
                     address,
                     %error,
-                    "cannot listen for clients at the new address, so no client can connect; trying again every second. Free \
-                     the port, or correct the address with another reconfiguration"
+                    "cannot listen for clients at the new address, so no client can connect; retrying every second. Free the \
+                     port, or correct the address with another reconfiguration"
                 ),
             }
             if let Ok(Err(_closed)) = timeout(BIND_RETRY, wanted.changed()).await {

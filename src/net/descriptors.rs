@@ -68,9 +68,9 @@ impl DescriptorReserve {
             port = ?self.port,
             refused,
             limit,
-            "connections are refused: nearly all file descriptors are in use, and zkd keeps the last ones for its own files. \
-             Raise the limit (LimitNOFILE= of systemd, ulimit -Hn), or find the clients that open so many connections: the \
-             four-letter word cons lists them"
+            "connections are refused: nearly all file descriptors are in use, and zkd reserves the remaining ones for its own \
+             files. Raise the limit (LimitNOFILE= in the systemd unit, ulimit -Hn), or find the clients that open so many \
+             connections: the four-letter word cons lists them"
         );
     }
 

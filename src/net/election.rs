@@ -179,8 +179,8 @@ async fn bind(address: &str, tries: Option<u32>, report: &BindReport) -> TcpList
             address,
             %error,
             tried,
-            "cannot listen on the election port; trying again. Free the port, or correct this server's address in its server \
-             line"
+            "cannot listen on the election port; trying again. Free the port, or correct the address in this server's server.N \
+             entry"
         );
         if tries.is_some_and(|tries| tried >= tries.max(1)) {
             let _port_is_open = report.send(Err(io::Error::new(error.kind(), format!("{address}: {error}"))));
@@ -226,11 +226,11 @@ impl ElectionShared {
         let mut stream = self.config.quorum_tls.accept(socket, self.addresses.hosts()).await?;
         let hello = timeout(self.config.hello, read_hello(&mut stream)).await??;
         let sid = u8::try_from(hello.sid).map(Sid);
-        let sid = sid.map_err(|_| io::Error::other(format!("{} is not the id of a server", hello.sid)))?;
+        let sid = sid.map_err(|_| io::Error::other(format!("{} is not a valid server id", hello.sid)))?;
         let received = self.config.sasl.accept(&mut stream, &self.addresses, self.config.hello).await?;
         let me = self.addresses.me();
         if sid == me {
-            return Err(io::Error::other("the other server has this server's myid"));
+            return Err(io::Error::other("the other server has the same myid as this one"));
         }
         if sid > me {
             self.keep(sid, stream, received);

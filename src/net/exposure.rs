@@ -17,9 +17,9 @@ pub(super) fn warn_if_exposed(listener: SocketAddr, quorum_tls: &QuorumTls, sasl
         tracing::warn!(
             %address,
             port = listener.port(),
-            "the ports for other servers are open on a public address, and ask for neither a certificate nor a password: \
-             whoever connects to them can read and change the whole database. Set sslQuorum or \
-             quorum.auth.serverRequireSasl, or let a firewall admit only the other servers"
+            "the quorum and election ports listen on a public address without authentication: anyone who can connect to them \
+             can read and modify the whole database. Set sslQuorum or quorum.auth.serverRequireSasl, or use a firewall to \
+             restrict these ports to the ensemble's servers"
         );
     }
 }

@@ -169,8 +169,8 @@ impl QuorumPort {
             tracing::warn!(
                 learner = learner.learner.map(tracing::field::display),
                 unsent_bytes_max = UNSENT_BYTES_MAX,
-                "closing a learner's connection: it does not read what this server sends. It will connect again. Check the \
-                 network to it, and whether its disk is slow"
+                "closing a learner's connection: it is reading too slowly. It will reconnect. Check the network between the \
+                 two servers, and the learner's disk latency"
             );
             links.remove(&link);
             self.inputs.send(Input::LearnerGone(link));
@@ -200,7 +200,7 @@ impl QuorumPort {
         if let (Some(serves), Some(waits)) = (address(serves), address(waits)) {
             tracing::warn!(
                 "two servers have the myid {}: the one at {serves} follows, and the one at {waits} is refused until the first one \
-                 has gone. Give one of them another myid, and a server line of its own",
+                 disconnects. Give one of them a different myid and its own server.N entry",
                 sid.0
             );
         }

@@ -104,14 +104,15 @@ impl QuorumSasl {
                     SaslMechanism::DigestMd5(_) => tracing::warn!(
                         from,
                         reason = %failure,
-                        "refused a server: it has shown no valid password. Compare users and passwords in the login files of \
-                         both servers (java.security.auth.login.config), and set quorum.auth.learnerRequireSasl=true there"
+                        "refused a server: it presented no valid password. Compare users and passwords in the JAAS \
+                         configurations of both servers (java.security.auth.login.config), and set \
+                         quorum.auth.learnerRequireSasl=true on the refused server"
                     ),
                     SaslMechanism::Gssapi(_) => tracing::warn!(
                         from,
                         reason = %failure,
-                        "refused a server: it has shown no valid ticket of Kerberos. Correct what the reason names, and set \
-                         quorum.auth.learnerRequireSasl=true there"
+                        "refused a server: it presented no valid Kerberos ticket. Fix the reported cause, and set \
+                         quorum.auth.learnerRequireSasl=true on the refused server"
                     ),
                 }
                 Err(failure.into())
@@ -123,15 +124,15 @@ impl QuorumSasl {
                     SaslMechanism::DigestMd5(_) => tracing::warn!(
                         from,
                         reason = %failure,
-                        "accepting a server that has shown no valid password, because quorum.auth.serverRequireSasl is not \
-                         set. Correct the login file of one of the two servers (java.security.auth.login.config) before you \
-                         set it"
+                        "accepting a server that presented no valid password, because quorum.auth.serverRequireSasl is not \
+                         set. Correct the JAAS configuration of one of the two servers (java.security.auth.login.config) \
+                         before you set it"
                     ),
                     SaslMechanism::Gssapi(_) => tracing::warn!(
                         from,
                         reason = %failure,
-                        "accepting a server that has shown no valid ticket of Kerberos, because quorum.auth.serverRequireSasl \
-                         is not set. Correct what the reason names before you set it"
+                        "accepting a server that presented no valid Kerberos ticket, because quorum.auth.serverRequireSasl is \
+                         not set. Fix the reported cause before you set it"
                     ),
                 }
                 Ok(Vec::new())
@@ -165,15 +166,15 @@ impl QuorumSasl {
                 (failure, ShownLogin::Password(_)) => tracing::warn!(
                     to,
                     reason = %failure,
-                    "cannot log in to another server; trying again. Compare users and passwords in the login files of both \
-                     servers (java.security.auth.login.config)"
+                    "cannot log in to another server; trying again. Compare users and passwords in the JAAS configurations of \
+                     both servers (java.security.auth.login.config)"
                 ),
                 (failure, ShownLogin::Ticket { service, .. }) => tracing::warn!(
                     to,
                     %service,
                     reason = %failure,
-                    "cannot log in to another server with Kerberos; trying again. Correct what the reason names, or \
-                     quorum.auth.kerberos.servicePrincipal if the other server has another name"
+                    "cannot log in to another server with Kerberos; trying again. Fix the reported cause, or correct \
+                     quorum.auth.kerberos.servicePrincipal if the other server uses a different principal"
                 ),
             }
             failure.into()
@@ -296,7 +297,7 @@ enum QuorumLoginError {
     #[error("a SASL packet without a token")]
     NoToken,
     #[error(
-        "{0} is not the name of a server of this ensemble: expected service/host@REALM, with a host of the server lines"
+        "{0} is not the name of a server of this ensemble: expected service/host@REALM, where host appears in a server.N entry"
     )]
     NotAMember(String),
     #[error(transparent)]

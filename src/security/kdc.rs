@@ -49,7 +49,7 @@ pub(super) async fn ask(kdcs: &[KdcAddress], request: &[u8], preferred: Protocol
             let failure = match timeout(time_limit, answer).await {
                 Ok(Ok(answer)) => return Ok(answer),
                 Ok(Err(error)) => error.to_string(),
-                Err(_) => format!("no answer within {} s", time_limit.as_secs()),
+                Err(_) => format!("no response within {} s", time_limit.as_secs()),
             };
             let separator = if failures.is_empty() { "" } else { "; " };
             let protocol = if protocol == Protocol::Udp { "UDP" } else { "TCP" };
@@ -83,7 +83,7 @@ async fn ask_over_tcp(address: &str, request: &[u8], time_limit: Duration) -> io
     stream.write_all(&[&length.to_be_bytes(), request].concat()).await?;
     let length = stream.read_u32().await? as usize;
     if length > TOKEN_BYTES_MAX {
-        return Err(io::Error::other(format!("an answer of {length} bytes is too long")));
+        return Err(io::Error::other(format!("a response of {length} bytes is too long")));
     }
     let mut answer = vec![0; length];
     stream.read_exact(&mut answer).await?;

@@ -52,10 +52,10 @@ pub enum TicketError {
         reason: String,
     },
     /// `krb5.conf` has no address for a realm.
-    #[error("krb5.conf names no KDC of the realm {0}: add `kdc = HOST` to that realm in its section [realms]")]
+    #[error("krb5.conf lists no KDC for the realm {0}: add `kdc = HOST` to that realm in the [realms] section")]
     NoKdc(String),
     /// No KDC has answered.
-    #[error("no KDC of the realm {realm} answers ({failures})")]
+    #[error("cannot reach any KDC for the realm {realm} ({failures})")]
     Unreachable {
         /// The realm.
         realm: String,
@@ -63,7 +63,7 @@ pub enum TicketError {
         failures: String,
     },
     /// The KDC refuses to issue a ticket.
-    #[error("{client} gets no ticket for {service}: {reason}")]
+    #[error("{client} cannot get a ticket for {service}: {reason}")]
     Refused {
         /// The client principal.
         client: Principal,
@@ -74,7 +74,7 @@ pub enum TicketError {
     },
     /// No cross-realm trust path leads to the service's realm.
     #[error(
-        "there is no way from the realm of {client} to the one of {service}: its KDC sent the client through {REALMS_MAX} realms"
+        "no cross-realm trust path from {client} to {service}: gave up after referrals through {REALMS_MAX} realms"
     )]
     TooManyRealms {
         /// The client principal.
@@ -83,7 +83,7 @@ pub enum TicketError {
         service: Principal,
     },
     /// The system has no random numbers.
-    #[error("the system gives no random numbers: {0}")]
+    #[error("cannot get random numbers from the operating system: {0}")]
     Random(String),
 }
 
@@ -108,7 +108,7 @@ struct Tickets {
 impl Tickets {
     /// A ticket could not be replaced, but is still valid.
     fn keep_old(&mut self, service: &Principal, error: &TicketError, now_ms: i64) {
-        tracing::warn!(%service, %error, "no new Kerberos ticket; the last one is used until it expires");
+        tracing::warn!(%service, %error, "cannot get a new Kerberos ticket; using the current one until it expires");
         self.retry_ms = now_ms + RETRY_MS;
     }
 }
@@ -254,10 +254,10 @@ impl KerberosLogin {
         let fail = |reason: String| TicketError::File { path: path.to_owned(), reason };
         let file = read(path, CREDENTIAL_CACHE_BYTES_MAX).map_err(|error| fail(error.to_string()))?;
         let cache = CredentialCache::parse(&file).map_err(|error| fail(error.to_string()))?;
-        let ticket = cache.login().ok_or_else(|| fail("it has no ticket of a login: run kinit".to_owned()))?;
+        let ticket = cache.login().ok_or_else(|| fail("it has no ticket-granting ticket: run kinit".to_owned()))?;
         let now_ms = now_ms();
         if ticket.is_expired(now_ms) {
-            return Err(fail(format!("the login of {} has expired: run kinit", cache.client)));
+            return Err(fail(format!("the ticket-granting ticket of {} has expired: run kinit", cache.client)));
         }
         if ticket.is_old(now_ms) && now_ms < ticket.renewable_until_ms {
             return self.exchange(ticket, Wanted::Renewal).await;

@@ -51,7 +51,7 @@ where
         });
     }
     let first = async {
-        let mut failure = io::Error::new(io::ErrorKind::NotFound, "the configuration does not name that server");
+        let mut failure = io::Error::new(io::ErrorKind::NotFound, "that server is not in the configuration");
         let mut until = None;
         loop {
             let next = attempts.join_next();
@@ -180,6 +180,6 @@ mod tests {
             assert_eq!(names.connect(addresses).await.expect("connects"), alive, "{addresses:?}");
         }
         assert_eq!(names.connect(&["dead"]).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
-        assert!(names.connect(&[]).await.unwrap_err().to_string().contains("does not name that server"));
+        assert!(names.connect(&[]).await.unwrap_err().to_string().contains("not in the configuration"));
     }
 }

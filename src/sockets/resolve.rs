@@ -80,7 +80,7 @@ impl NameCache {
                     host,
                     %error,
                     addresses = ?cached,
-                    "cannot resolve a host name; using the addresses that it had before. Check DNS and /etc/hosts"
+                    "cannot resolve a host name; using its last known addresses. Check DNS and /etc/hosts"
                 );
             }
             Ok(cached)

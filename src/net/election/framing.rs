@@ -29,7 +29,7 @@ pub(super) async fn read_hello(stream: &mut Stream) -> io::Result<Hello> {
     loop {
         match Hello::decode(&bytes) {
             Ok(Some((length, hello))) if length == bytes.len() => return Ok(hello),
-            Ok(Some(_)) => return Err(io::Error::other("more than a hello")),
+            Ok(Some(_)) => return Err(io::Error::other("unexpected data after the initial message")),
             Ok(None) => {}
             Err(error) => return Err(io::Error::other(error.to_string())),
         }
@@ -55,7 +55,9 @@ fn missing_bytes(bytes: &[u8]) -> u64 {
 pub(super) async fn read_message(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
     let announced = reader.read_i32().await?;
     let length = usize::try_from(announced).ok().filter(|length| (1..=NOTIFICATION_BYTES_MAX).contains(length));
-    let Some(length) = length else { return Err(io::Error::other(format!("a message of {announced} bytes"))) };
+    let Some(length) = length else {
+        return Err(io::Error::other(format!("invalid election message length: {announced} bytes")));
+    };
     let mut message = Vec::new();
     // Memory grows with the bytes that arrive, not with the announced length.
     if reader.take(length as u64).read_to_end(&mut message).await? < length {

@@ -140,7 +140,7 @@ async fn listen(address: &str) -> TcpListener {
                         address,
                         %error,
                         "cannot listen for learners; trying again. Until then no server can follow this one at that address. \
-                         Free the port, or correct this server's address in its server line"
+                         Free the port, or correct the address in this server's server.N entry"
                     );
                 }
                 tried += 1;
@@ -170,8 +170,9 @@ fn warn_if_unknown(info: &LearnerInfo, from: SocketAddr, addresses: &EnsembleAdd
         tracing::warn!(
             sid = info.sid,
             %from,
-            "a learner has connected that no server line names; it gets the whole database. If you do not know it, let a \
-             firewall admit only the other servers, or set sslQuorum or quorum.auth.serverRequireSasl"
+            "a connecting learner is not in this server's configuration; it may receive the whole database. If you do not \
+             recognize it, use a firewall to restrict the port to the ensemble's servers, or set sslQuorum or \
+             quorum.auth.serverRequireSasl"
         );
     }
 }

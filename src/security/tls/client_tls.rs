@@ -102,10 +102,10 @@ pub fn explain_for_user(error: &io::Error) -> String {
             "its certificate is not signed by any authority in zookeeper.ssl.trustStore"
         }
         Some(Error::AlertReceived(_)) if is_refusal(error) => {
-            "it refuses this client's certificate, or needs one: zookeeper.ssl.keyStore must have a certificate that is signed by an \
-             authority in the server's ssl.trustStore"
+            "it rejects this client's certificate, or requires one: zookeeper.ssl.keyStore must have a certificate that is \
+             signed by an authority in the server's ssl.trustStore"
         }
-        Some(Error::InvalidMessage(_)) => "this port does not speak TLS: name the server's secureClientPort",
+        Some(Error::InvalidMessage(_)) => "this port does not speak TLS: use the server's secureClientPort",
         _ => return error.to_string(),
     };
     format!("{explanation} ({error})")

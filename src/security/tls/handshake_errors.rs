@@ -11,12 +11,12 @@ pub(super) fn explain(error: &io::Error) -> String {
         Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
             "its certificate is not signed by any authority in this server's ssl.quorum.trustStore"
         }
-        Some(Error::NoCertificatesPresented) => "it has shown no certificate",
+        Some(Error::NoCertificatesPresented) => "it presented no certificate",
         Some(Error::AlertReceived(_)) if is_refusal(error) => {
             "it does not trust this server's certificate: its ssl.quorum.trustStore must contain the authority that has \
              signed the certificate in this server's ssl.quorum.keyStore"
         }
-        Some(Error::InvalidMessage(_)) => "it does not speak TLS: set sslQuorum=true there",
+        Some(Error::InvalidMessage(_)) => "it does not speak TLS: set sslQuorum=true on that server",
         _ => return error.to_string(),
     };
     format!("{explanation} ({error})")
@@ -29,7 +29,7 @@ pub(crate) fn explain_for_client(error: &io::Error) -> String {
             "its certificate is not signed by any authority in this server's ssl.trustStore"
         }
         Some(Error::NoCertificatesPresented) => {
-            "it has shown no certificate; ssl.clientAuth=want or none admits such clients"
+            "it presented no certificate; to accept such clients, set ssl.clientAuth to want or none"
         }
         Some(Error::AlertReceived(_)) if is_refusal(error) => {
             "it does not trust this server's certificate: the client's trust store must contain the authority that has signed \

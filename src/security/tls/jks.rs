@@ -74,7 +74,7 @@ fn decrypt_key(protected: &[u8], password: &[u8]) -> Result<Vec<u8>, String> {
         Some((salt, encrypted, check))
     });
     let Some((salt, encrypted, check)) = parts else {
-        return Err("the key is encrypted in a way that zkd does not know".to_owned());
+        return Err("the key's encryption algorithm is not supported".to_owned());
     };
     let mut key = Vec::with_capacity(encrypted.len());
     let mut pad = salt.to_vec();
@@ -84,7 +84,7 @@ fn decrypt_key(protected: &[u8], password: &[u8]) -> Result<Vec<u8>, String> {
     }
     if Sha1::new().chain_update(password).chain_update(&key).finalize()[..] != *check {
         return Err(
-            "the key has another password than the store; give both the same one (keytool -keypasswd)".to_owned()
+            "the key password differs from the store password; make them the same (keytool -keypasswd)".to_owned()
         );
     }
     Ok(key)
@@ -120,7 +120,7 @@ impl<'a> JksReader<'a> {
 }
 
 fn too_short() -> String {
-    "the file is cut off".to_owned()
+    "the file is truncated".to_owned()
 }
 
 #[cfg(test)]
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn a_wrong_password_is_reported() {
         assert!(read(SERVER, "other").err().unwrap().contains("password is wrong"));
-        assert!(read(SERVER, "").err().unwrap().contains("another password than the store"));
+        assert!(read(SERVER, "").err().unwrap().contains("differs from the store password"));
     }
 
     #[test]

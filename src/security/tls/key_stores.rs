@@ -90,7 +90,7 @@ fn read(config: &StoreConfig) -> Result<(&ConfiguredFile, Store), TlsError> {
         None => config.password.0.clone(),
     };
     let Some(kind) = config.kind.or_else(|| StoreType::of_file(&location.path)) else {
-        return Err(fail("the format is unknown: end the name in .jks, .pem or .p12, or set the type (ssl.keyStore.type, ssl.trustStore.type)".to_owned()));
+        return Err(fail("the format is unknown: use the file extension .jks, .pem or .p12, or set the type (ssl.keyStore.type, ssl.trustStore.type)".to_owned()));
     };
     let bytes = fs::read(&location.path).map_err(|error| fail(format!("cannot be read: {error}")))?;
     let store = match kind {
@@ -150,7 +150,7 @@ fn from_pem(bytes: &[u8], password: &str) -> Result<Store, String> {
 
 fn decrypt(der: &[u8], password: &str) -> Result<Vec<u8>, String> {
     let info = EncryptedPrivateKeyInfoRef::try_from(der)
-        .map_err(|error| format!("the key is encrypted in a way that zkd does not know: {error}"))?;
+        .map_err(|error| format!("the key's encryption algorithm is not supported: {error}"))?;
     match info.decrypt(password) {
         Ok(key) => Ok(key.as_bytes().to_vec()),
         Err(error) => Err(format!("the key cannot be decrypted; the password may be wrong: {error}")),
@@ -217,7 +217,7 @@ mod tests {
             ("server.p12", "password is wrong"),
             ("ca.pem", "no private key"),
             ("none.pem", "cannot be read"),
-            ("make", "end the name in"),
+            ("make", "use the file extension"),
         ] {
             let text = why(&store(name, "hush-hush"));
             assert!(text.starts_with("command line: ssl.keyStore.location=/") && text.contains(reason), "{text}");

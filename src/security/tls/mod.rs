@@ -60,7 +60,7 @@ pub enum TlsError {
     #[error("no key store or trust store is set")]
     Missing,
     /// There is no trust store, and this system trusts no CA either.
-    #[error("no trust store is set, and this system has no certificates of authorities; set ssl.trustStore.location")]
+    #[error("no trust store is set, and this system has no CA certificates; set ssl.trustStore.location")]
     NoAuthorities,
 }
 
@@ -218,7 +218,7 @@ impl Tls {
     pub async fn trusted_subject(&self, stream: &Stream) -> Option<String> {
         let certificate = stream.certificate()?;
         if let Err(reason) = self.check_path(stream, ShownBy::Client).await {
-            tracing::debug!(%reason, "the certificate of an HTTP client is no login");
+            tracing::debug!(%reason, "an HTTP client's certificate is not accepted for authentication");
             return None;
         }
         certificate_names::subject(certificate)

@@ -48,8 +48,8 @@ pub(super) enum RevocationError {
     Revoked { certificate: String, when: String, address: String },
     /// Its revocation status could not be determined.
     #[error(
-        "cannot find out whether the certificate {certificate} was revoked: {reasons}. Correct this, or switch these checks \
-         off with {setting}"
+        "cannot determine whether the certificate {certificate} was revoked: {reasons}. Fix the cause, or disable revocation \
+         checks with {setting}"
     )]
     Undetermined { certificate: String, reasons: String, setting: &'static str },
 }
@@ -153,7 +153,7 @@ impl RevocationChecks {
         let status = self.statuses.get(address, &key, move |_| async move {
             let FetchResponse::New { body, .. } = fetch(&asked, FetchRequest::Ocsp(request), STATUS_BYTES_MAX).await?
             else {
-                return Err("there is no answer".to_owned());
+                return Err("unexpected HTTP status 304 Not Modified".to_owned());
             };
             question.read_answer(&body, &algorithms, now_s()).map(Arc::new)
         });
@@ -194,7 +194,7 @@ impl RevocationChecks {
                     read.map_err(|error| error.to_string())?.map(Arc::new)
                 }
                 (FetchResponse::Unchanged, Some(old)) => Ok(old),
-                (FetchResponse::Unchanged, None) => Err("there is no answer".to_owned()),
+                (FetchResponse::Unchanged, None) => Err("unexpected HTTP status 304 Not Modified".to_owned()),
             }
         };
         self.lists.get(address, issuer, read).await

@@ -76,6 +76,6 @@ impl TlsMode {
 
 /// Ends a handshake that takes longer than [`HANDSHAKE_MAX`].
 pub(super) async fn with_timeout(handshake: impl Future<Output = io::Result<Stream>>) -> io::Result<Stream> {
-    let late = || io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake has taken longer than 10 s");
+    let late = || io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out after 10 s");
     timeout(HANDSHAKE_MAX, handshake).await.unwrap_or_else(|_| Err(late()))
 }

@@ -13,7 +13,7 @@ pub enum KerberosError {
     #[error("the {0} cannot be parsed")]
     Syntax(&'static str),
     /// The token is for another mechanism of GSS-API, for example SPNEGO or NTLM.
-    #[error("the token is not for Kerberos 5, but for another mechanism of GSS-API")]
+    #[error("the token is for a GSS-API mechanism other than Kerberos 5")]
     Mechanism,
     /// A name in a ticket is not supported.
     #[error("the ticket has a name that is not supported: {0}")]
@@ -40,7 +40,7 @@ pub enum KerberosError {
     /// The keytab has keys of this service, but none with this version.
     #[error(
         "the ticket for {service} needs version {version} of the key, and the keytab has only {found}: the key was changed, so \
-         export the keytab again, or let the client log in again"
+         export the keytab again, or have the client log in again"
     )]
     KeyVersion {
         /// The service in the ticket.
@@ -50,8 +50,8 @@ pub enum KerberosError {
         /// The versions in the keytab.
         found: String,
     },
-    /// The ticket is encrypted with a type that is not supported, or of which the keytab has no key.
-    #[error("the ticket for {service} is encrypted with {encryption_type}, of which the keytab has no key")]
+    /// The ticket is encrypted with a type that is not supported, or for which the keytab has no key.
+    #[error("the ticket for {service} is encrypted with {encryption_type}, for which the keytab has no key")]
     KeyType {
         /// The service in the ticket.
         service: Principal,
@@ -65,7 +65,7 @@ pub enum KerberosError {
     #[error("the {0} is not encrypted with the key of this session")]
     SessionKey(&'static str),
     /// The client in the authenticator is not the one in the ticket.
-    #[error("the ticket belongs to {ticket}, and the client says that it is {authenticator}")]
+    #[error("the ticket belongs to {ticket}, but the client claims to be {authenticator}")]
     Client {
         /// The client in the ticket.
         ticket: Principal,
@@ -73,7 +73,9 @@ pub enum KerberosError {
         authenticator: Principal,
     },
     /// The clocks of client and server differ by more than `clockskew`.
-    #[error("the clock of {client} differs by {seconds} s from this server's, and at most {limit} s are allowed")]
+    #[error(
+        "clock skew too great: the clock of {client} differs by {seconds} s from this server's, and at most {limit} s are allowed"
+    )]
     ClockSkew {
         /// The client.
         client: Principal,
@@ -83,7 +85,7 @@ pub enum KerberosError {
         limit: u64,
     },
     /// The ticket has expired.
-    #[error("the ticket of {client} has expired {seconds} s ago")]
+    #[error("the ticket of {client} expired {seconds} s ago")]
     Expired {
         /// The client.
         client: Principal,
@@ -102,13 +104,13 @@ pub enum KerberosError {
     #[error("{0} has sent a token that was used before: this is a replay")]
     Replay(Principal),
     /// More logins within the allowed clock difference than the replay cache holds.
-    #[error("too many logins with Kerberos within a few minutes")]
+    #[error("the replay cache is full: too many Kerberos logins within a few minutes")]
     TooManyLogins,
     /// The service has sent no proof that it can read the ticket.
     #[error("the service does not prove its identity")]
     NoProof,
     /// The timestamp in the service's response differs from the one that the client sent.
-    #[error("the service has answered another login")]
+    #[error("the service's response belongs to a different login")]
     OtherLogin,
     /// The service refuses the login.
     #[error("the service refuses the login: {0}")]

@@ -97,12 +97,12 @@ impl Initiator {
                 let Application(error) = decode::<KrbError>("service's error", &message)?;
                 return Err(KerberosError::Refused(error.reason()));
             }
-            _ => return Err(KerberosError::Syntax("service's answer")),
+            _ => return Err(KerberosError::Syntax("service's response")),
         }
-        let Application(reply) = decode::<ApRep>("service's answer", &message)?;
+        let Application(reply) = decode::<ApRep>("service's response", &message)?;
         let plain = reply.encrypted.decrypt(&self.session_key, KeyUsage::ACCEPTOR_REPLY);
-        let plain = plain.ok_or(KerberosError::SessionKey("service's answer"))?;
-        let Application(proof) = decode::<EncApRepPart>("service's answer", &plain)?;
+        let plain = plain.ok_or(KerberosError::SessionKey("service's response"))?;
+        let Application(proof) = decode::<EncApRepPart>("service's response", &plain)?;
         if (proof.time, proof.microseconds) != (self.time, self.microseconds) {
             return Err(KerberosError::OtherLogin);
         }

@@ -48,27 +48,25 @@ pub enum KdcError {
     #[error("{0}")]
     Refused(String),
     /// The response is too long for UDP: ask again over TCP.
-    #[error("the answer is too long for UDP")]
+    #[error("the response is too long for UDP")]
     TooLongForUdp,
     /// The keytab has no key of the client.
-    #[error("the keytab has no key of {0}")]
+    #[error("the keytab has no key for {0}")]
     NoKey(Principal),
     /// `krb5.conf` forbids the encryption types of the client's keys.
-    #[error(
-        "krb5.conf allows none of the encryption types that the keytab has keys of {0} for: see permitted_enctypes"
-    )]
+    #[error("krb5.conf allows none of the encryption types of the keytab's keys for {0}: see permitted_enctypes")]
     ForbiddenTypes(Principal),
     /// The keytab has no key of a type that the KDC knows for this client.
-    #[error("the keytab has no key of {0} with an encryption type that the KDC has for it: export the keytab again")]
+    #[error("the keytab has no key for {0} with an encryption type that the KDC has for it: export the keytab again")]
     KeyTypes(Principal),
     /// The response is encrypted with another key than the client's.
-    #[error("the key of {0} in the keytab is not the one of the KDC: export the keytab again")]
+    #[error("the keytab's key for {0} does not match the KDC's: export the keytab again")]
     WrongKey(Principal),
     /// The response is malformed, or belongs to another request.
-    #[error("the KDC's answer makes no sense: {0}")]
+    #[error("invalid response from the KDC: {0}")]
     Answer(KerberosError),
     /// The response is for another request.
-    #[error("the KDC has answered another request")]
+    #[error("the KDC's response belongs to a different request")]
     OtherRequest,
 }
 
@@ -175,9 +173,9 @@ impl KeytabLogin {
         let plain = self.keys.iter().find_map(|key| reply.encrypted.decrypt(key, usage));
         let plain = plain.ok_or_else(|| KdcError::WrongKey(self.client.clone()))?;
         // Some KDCs use the tag of the other exchange here.
-        let part = decode::<EncAsRepPart>("answer", &plain)
+        let part = decode::<EncAsRepPart>("response", &plain)
             .map(|Application(part)| part)
-            .or_else(|_| decode::<EncTgsRepPart>("answer", &plain).map(|Application(part)| part))?;
+            .or_else(|_| decode::<EncTgsRepPart>("response", &plain).map(|Application(part)| part))?;
         let ticket = new_ticket(&reply, &part, self.body.nonce)?;
         if ticket.client != self.client || ticket.service.granted_realm() != Some(self.client.realm()) {
             return Err(KdcError::OtherRequest);
@@ -187,9 +185,9 @@ impl KeytabLogin {
 
     /// The second request has the time, encrypted with the client's key.
     fn prove(&mut self, error: &KrbErrorFields) -> Result<Vec<u8>, KdcError> {
-        let methods = error.data.as_ref().map(|data| decode::<Vec<PaData>>("answer", &data.0)).transpose()?;
+        let methods = error.data.as_ref().map(|data| decode::<Vec<PaData>>("response", &data.0)).transpose()?;
         let types = methods.unwrap_or_default().into_iter().find(|method| method.data_type == PA_ETYPE_INFO2);
-        let types = types.map(|types| decode::<Vec<KnownType>>("answer", &types.value.0)).transpose()?;
+        let types = types.map(|types| decode::<Vec<KnownType>>("response", &types.value.0)).transpose()?;
         let known = |key: &&EncryptionKey| {
             let number = key.encryption_type().number();
             self.body.encryption_types.contains(&number)
@@ -294,8 +292,8 @@ impl TicketRequest {
     pub fn finish(&self, answer: &[u8]) -> Result<ServiceTicket, KdcError> {
         let Application(reply) = answer_or_error::<TgsRep>(answer)?.map_err(|error| refused(&error, self.wall_ms))?;
         let plain = reply.encrypted.decrypt(&self.session_key, KeyUsage::TICKET_REPLY);
-        let plain = plain.ok_or(KerberosError::SessionKey("answer"))?;
-        let Application(part) = decode::<EncTgsRepPart>("answer", &plain)?;
+        let plain = plain.ok_or(KerberosError::SessionKey("response"))?;
+        let Application(part) = decode::<EncTgsRepPart>("response", &plain)?;
         let ticket = new_ticket(&reply, &part, self.nonce)?;
         let is_wanted =
             ticket.service.components() == self.service.components() || ticket.service.granted_realm().is_some();
@@ -313,10 +311,10 @@ fn nonce(random: &mut RandomBytes) -> Unsigned {
 
 /// The response, or the error that the KDC sent instead.
 fn answer_or_error<'a, T: der::Decode<'a>>(answer: &'a [u8]) -> Result<Result<T, KrbErrorFields>, KdcError> {
-    match decode::<KrbError>("answer", answer) {
+    match decode::<KrbError>("response", answer) {
         Ok(Application(error)) if error.code == RESPONSE_TOO_BIG => Err(KdcError::TooLongForUdp),
         Ok(Application(error)) => Ok(Err(error)),
-        Err(_) => Ok(Ok(decode("answer", answer)?)),
+        Err(_) => Ok(Ok(decode("response", answer)?)),
     }
 }
 
@@ -325,7 +323,7 @@ fn refused(error: &KrbErrorFields, wall_ms: i64) -> KdcError {
     let mut reason = error.reason();
     if error.code == CLOCK_SKEW {
         let seconds = time_ms(error.time) / 1000 - wall_ms / 1000;
-        reason = format!("{reason}: the KDC's differs by {seconds} s from this computer's");
+        reason = format!("{reason}: the KDC's clock differs by {seconds} s from this host's");
     }
     KdcError::Refused(reason)
 }

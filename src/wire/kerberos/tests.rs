@@ -181,12 +181,12 @@ fn the_reason_of_a_refusal_is_told() {
     };
     assert_eq!(
         refusal(&service.acceptor(), &token, NOW_MS + 6 * MINUTE_MS).to_string(),
-        "the clock of bob@EXAMPLE.COM differs by -360 s from this server's, and at most 300 s are allowed"
+        "clock skew too great: the clock of bob@EXAMPLE.COM differs by -360 s from this server's, and at most 300 s are allowed"
     );
     let expired = NOW_MS + 610 * MINUTE_MS;
     assert_eq!(
         refusal(&service.acceptor(), &token_at(expired), expired).to_string(),
-        "the ticket of bob@EXAMPLE.COM has expired 600 s ago"
+        "the ticket of bob@EXAMPLE.COM expired 600 s ago"
     );
     let early = NOW_MS - 10 * MINUTE_MS;
     assert_eq!(
@@ -200,7 +200,8 @@ fn the_reason_of_a_refusal_is_told() {
     assert!(with_key(|other| other.version = 3).contains("needs version 2 of the key, and the keytab has only 3"));
     assert_eq!(
         with_key(|other| other.key = key(EncryptionType::Aes128Sha1, 1)),
-        "the ticket for zookeeper/localhost@EXAMPLE.COM is encrypted with aes256-cts-hmac-sha1-96, of which the keytab has no key"
+        "the ticket for zookeeper/localhost@EXAMPLE.COM is encrypted with aes256-cts-hmac-sha1-96, for which the keytab has no \
+         key"
     );
     let other = |name: &str| Service { name: principal(name), key: key(EncryptionType::Aes256Sha1, 9), version: 2 };
     assert_eq!(
@@ -244,7 +245,7 @@ fn the_service_proves_that_it_can_read_the_ticket() {
     assert_eq!(other.finish(Some(&reply)).unwrap_err(), KerberosError::OtherLogin);
     let stranger = ServiceTicket { session_key: key(EncryptionType::Aes256Sha1, 9), ..ticket };
     let (_, stranger) = Initiator::start(&stranger, NOW_MS, [4; 32], Proof::Mutual);
-    assert_eq!(stranger.finish(Some(&reply)).unwrap_err(), KerberosError::SessionKey("service's answer"));
+    assert_eq!(stranger.finish(Some(&reply)).unwrap_err(), KerberosError::SessionKey("service's response"));
     initiator.finish(Some(&reply)).unwrap();
 }
 

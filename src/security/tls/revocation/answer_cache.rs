@@ -63,7 +63,7 @@ impl<T: Expires> AnswerCache<T> {
             let mut last = slot.lock().await;
             if last.asked.is_none_or(|asked| asked.elapsed() >= ask_again) {
                 let answer = timeout(ANSWER_MAX, ask(last.answer.clone())).await;
-                match answer.unwrap_or_else(|_| Err(format!("no answer within {} s", ANSWER_MAX.as_secs()))) {
+                match answer.unwrap_or_else(|_| Err(format!("no response within {} s", ANSWER_MAX.as_secs()))) {
                     Ok(answer) => (last.answer, last.failure) = (Some(answer), None),
                     Err(failure) => last.failure = Some(failure),
                 }
@@ -72,15 +72,16 @@ impl<T: Expires> AnswerCache<T> {
                     tracing::warn!(
                         address,
                         reason,
-                        "cannot ask again whether certificates were revoked; the last answer is used until it expires"
+                        "cannot refresh a CRL or OCSP response; using the cached one until it expires"
                     );
                 }
             }
-            last.valid().ok_or_else(|| last.failure.clone().unwrap_or_else(|| "the last answer has expired".to_owned()))
+            last.valid()
+                .ok_or_else(|| last.failure.clone().unwrap_or_else(|| "the cached response has expired".to_owned()))
         });
         match timeout(TIMEOUT, answered).await {
             Ok(answer) => answer.unwrap_or_else(|error| Err(error.to_string())),
-            Err(_) => Err(format!("no answer within {} s", TIMEOUT.as_secs())),
+            Err(_) => Err(format!("no response within {} s", TIMEOUT.as_secs())),
         }
     }
 

@@ -44,18 +44,18 @@ impl RevocationList {
         let list = CertificateRevocationList::from_der(bytes).map_err(|_| "this is not a revocation list")?.1;
         let (_, issuer_parts) = X509Certificate::from_der(issuer).map_err(|_| "its issuer's certificate is invalid")?;
         if list.issuer().as_raw() != issuer_parts.subject().as_raw() {
-            return Err(format!("the list is of another issuer, {}", list.issuer()));
+            return Err(format!("the CRL is from another issuer, {}", list.issuer()));
         }
         if !has_signed(issuer, list.tbs_cert_list.as_ref(), &list.signature_value.data, algorithms.all) {
-            return Err("the signature of the list is not by the certificate's issuer".to_owned());
+            return Err("the CRL's signature was not made by the certificate's issuer".to_owned());
         }
-        let next = list.next_update().ok_or("the list does not say when it expires")?.timestamp();
+        let next = list.next_update().ok_or("the CRL has no expiry time (nextUpdate)")?.timestamp();
         if next + CLOCK_SKEW_S < now_s {
-            return Err(format!("the list has expired at {}: the authority must publish a new one", date(next)));
+            return Err(format!("the CRL expired at {}: the CA must publish a new one", date(next)));
         }
         if list.last_update().timestamp() - CLOCK_SKEW_S > now_s {
             return Err(format!(
-                "the list is only valid from {} on: check the clocks",
+                "the CRL is not valid until {}: check the clocks",
                 date(list.last_update().timestamp())
             ));
         }
@@ -65,7 +65,7 @@ impl RevocationList {
                 ParsedExtension::IssuingDistributionPoint(found) => scope = Some(found),
                 ParsedExtension::AuthorityKeyIdentifier(_) | ParsedExtension::CRLNumber(_) => {}
                 _ if extension.critical => {
-                    return Err(format!("zkd does not know the critical extension {} of the list", extension.oid));
+                    return Err(format!("the CRL has the unsupported critical extension {}", extension.oid));
                 }
                 _ => {}
             }
@@ -73,7 +73,9 @@ impl RevocationList {
         if scope.is_some_and(|scope| {
             scope.indirect_crl || scope.only_contains_attribute_certs || scope.only_some_reasons.is_some()
         }) {
-            return Err("zkd needs a list of one issuer with all reasons for revocation".to_owned());
+            let reason =
+                "unsupported CRL: it is indirect, or covers only some revocation reasons or attribute certificates";
+            return Err(reason.to_owned());
         }
         let revoked = list.iter_revoked_certificates();
         let revoked = revoked.map(|one| (one.raw_serial().into(), one.revocation_date.timestamp())).collect();
@@ -100,7 +102,7 @@ impl RevocationList {
         let is_in_scope = if certificate.is_ca() { self.has_authorities } else { self.has_others };
         let is_for_point = self.names.as_ref().is_none_or(|own| names(point).iter().any(|name| own.contains(name)));
         if !is_in_scope || !is_for_point {
-            return Err("the list is for other certificates of this issuer".to_owned());
+            return Err("the CRL covers other certificates of this issuer".to_owned());
         }
         Ok(self.revoked.get(certificate.raw_serial()).copied())
     }

@@ -69,11 +69,11 @@ impl StatusQuestion {
         let response = Response::from_der(bytes).map_err(invalid)?;
         let content = match (response.status, response.content) {
             (ResponseStatus::Successful, Some(content)) if content.kind == BASIC_RESPONSE => content.content,
-            (status, _) => return Err(format!("the responder does not answer the question: {status:?}")),
+            (status, _) => return Err(format!("the OCSP responder returned an error: {status:?}")),
         };
         let basic = BasicResponse::from_der(content.as_bytes()).map_err(invalid)?;
         let signed = basic.signed.to_der().map_err(invalid)?;
-        let signature = basic.signature.as_bytes().ok_or("the signature is not of whole bytes")?;
+        let signature = basic.signature.as_bytes().ok_or("the OCSP response has a malformed signature")?;
         let mut signers = vec![self.issuer.clone()];
         for certificate in basic.certificates.iter().flatten().take(SIGNERS_MAX) {
             let certificate = certificate.to_der().map_err(invalid)?;
@@ -83,7 +83,8 @@ impl StatusQuestion {
         }
         if !signers.iter().any(|signer| has_signed(signer, &signed, signature, algorithms.all)) {
             return Err(
-                "the answer is not signed by the certificate's issuer, nor by a responder of the issuer".to_owned()
+                "the OCSP response is not signed by the certificate's issuer or a responder that it authorized"
+                    .to_owned(),
             );
         }
         let data = ResponseData::from_der(&signed).map_err(invalid)?;
@@ -91,17 +92,17 @@ impl StatusQuestion {
             let (id, asked) = (&answer.id, &self.id);
             (&id.issuer_name, &id.issuer_key, &id.serial) == (&asked.issuer_name, &asked.issuer_key, &asked.serial)
         };
-        let answer = data.answers.iter().find(is_asked).ok_or("the answer is about other certificates")?;
+        let answer = data.answers.iter().find(is_asked).ok_or("the OCSP response is about other certificates")?;
         let extensions = [&data.extensions, &answer.extensions].into_iter().flatten().flatten();
         if extensions.into_iter().any(|extension| extension.critical) {
-            return Err("zkd does not know a critical extension of the answer".to_owned());
+            return Err("the OCSP response has an unsupported critical extension".to_owned());
         }
         let from_s = seconds(answer.this_update);
         let valid_until_s = answer.next_update.map_or(from_s, seconds);
         if valid_until_s + CLOCK_SKEW_S < now_s || from_s - CLOCK_SKEW_S > now_s {
             let (from, until) = (date(from_s), date(valid_until_s));
             return Err(format!(
-                "the answer is only valid from {from} until {until}: check the clocks and the responder"
+                "the OCSP response is only valid from {from} until {until}: check the clocks and the responder"
             ));
         }
         let revocation_s = match &answer.status {

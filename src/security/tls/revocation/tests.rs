@@ -46,7 +46,7 @@ fn a_list_says_which_certificates_were_revoked() {
 #[test]
 fn lists_that_prove_nothing_are_refused() {
     let reason = |name, issuer| list(name, issuer).err().expect("refused");
-    assert!(reason("expired.crl", "ca.pem").contains("has expired at 2020-01-02T00:00:00Z"));
+    assert!(reason("expired.crl", "ca.pem").contains("expired at 2020-01-02T00:00:00Z"));
     assert!(reason("forged.crl", "ca.pem").contains("signature"));
     assert!(reason("list.crl", "good.pem").contains("another issuer"));
     assert!(reason("good.pem", "ca.pem").contains("not a revocation list"));

@@ -113,7 +113,7 @@ fn a_failed_login_tells_its_reason() {
     assert_eq!(reason(&error(6, None)).to_string(), "the KDC does not know this client (error 6: TEXT )");
     assert_eq!(
         reason(&error(37, None)).to_string(),
-        "the clocks differ by too much (error 37: TEXT ): the KDC's differs by 3600 s from this computer's"
+        "clock skew too great (error 37: TEXT ): the KDC's clock differs by 3600 s from this host's"
     );
     assert_eq!(reason(&error(RESPONSE_TOO_BIG, None)), KdcError::TooLongForUdp);
     assert_eq!(reason(&wants_proof(&[17])), KdcError::KeyTypes(principal("bob")));
