@@ -1,6 +1,7 @@
 //! Replacements for Apache's programs: zkCli.sh, zkServer.sh, the offline tools and the entry points of container images. Also the
 //! check before a migration, which reads an installation as those scripts do.
 
+mod commons_cli;
 pub(crate) mod container;
 pub mod migrate;
 mod offline_tools;

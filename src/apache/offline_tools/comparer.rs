@@ -8,10 +8,10 @@ use std::time::Instant;
 
 use anyhow::Context;
 
-use super::options::{ToolOption, int, parse};
 use super::snapshot_tree::SnapshotTree;
 use super::summary::SubtreeSums;
-use super::{INVALID, ToolExit, ToolResult, file_name};
+use super::{INVALID, ToolExit, ToolResult, file_name, int};
+use crate::apache::commons_cli::{CommandOption, OptionGroup, flag, parse, value};
 
 pub(super) const USAGE: &str = "\
 usage: java -cp <classPath> org.apache.zookeeper.server.SnapshotComparer
@@ -23,35 +23,32 @@ usage: java -cp <classPath> org.apache.zookeeper.server.SnapshotComparer
  -r,--right <RIGHT>           (Required) The right snapshot file.
 ";
 
-const fn option(short: char, long: &'static str, required: bool) -> ToolOption {
-    ToolOption { short, long, takes_value: required, required }
-}
-
-const OPTIONS: [ToolOption; 6] = [
-    option('l', "left", true),
-    option('r', "right", true),
-    option('b', "bytes", true),
-    option('n', "nodes", true),
-    option('d', "debug", false),
-    option('i', "interactive", false),
+const OPTIONS: [CommandOption; 6] = [
+    value("l").with_long("left").required(),
+    value("r").with_long("right").required(),
+    value("b").with_long("bytes").required(),
+    value("n").with_long("nodes").required(),
+    flag("d").with_long("debug"),
+    flag("i").with_long("interactive"),
 ];
 
 pub(super) fn run(args: &[String], out: &mut dyn Write) -> ToolResult {
-    let parsed = parse(&OPTIONS, args).map_err(|message| ToolExit::Usage { message: Some(message), code: INVALID })?;
-    let value = |short| parsed.value(short).unwrap_or_default();
-    let (bytes, nodes) = (int(value('b'))?, int(value('n'))?);
+    let parsed = parse(&OPTIONS, OptionGroup::Any, args)
+        .map_err(|error| ToolExit::Usage { message: Some(error.message), code: INVALID })?;
+    let argument = |name| parsed.value(name).unwrap_or_default();
+    let (bytes, nodes) = (int(argument("b"))?, int(argument("n"))?);
     writeln!(out, "Successfully parsed options!")?;
-    let left = Levels::read(value('l'), out)?;
-    let right = Levels::read(value('r'), out)?;
+    let left = Levels::read(argument("l"), out)?;
+    let right = Levels::read(argument("r"), out)?;
     write!(out, "{}\n{}\n", left.text(), right.text())?;
-    let is_interactive = parsed.has('i');
+    let is_interactive = parsed.has("i");
     let mut comparison = SnapshotComparison {
         left,
         right,
         bytes: bytes.into(),
         nodes: nodes.into(),
-        debug: parsed.has('d'),
-        shows_filtered: parsed.has('d') || is_interactive,
+        debug: parsed.has("d"),
+        shows_filtered: parsed.has("d") || is_interactive,
         out,
     };
     if is_interactive {

@@ -7,7 +7,6 @@
 mod comparer;
 mod java_text;
 mod log_chopper;
-mod options;
 mod raw_log;
 mod snapshot_formatter;
 mod snapshot_tree;
@@ -104,6 +103,11 @@ fn open(path: &str) -> anyhow::Result<BufReader<File>> {
         anyhow::bail!("{path} is a directory, not a file");
     }
     Ok(BufReader::with_capacity(OUTPUT_BYTES, file))
+}
+
+/// Parses an `int` as Java does.
+fn int(text: &str) -> ToolResult<i32> {
+    text.parse().map_err(|_| ToolExit::Other(anyhow::anyhow!("{text:?} is no number")))
 }
 
 /// The last part of a path.

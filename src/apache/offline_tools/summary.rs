@@ -4,9 +4,8 @@ use std::io::Write;
 
 use anyhow::Context;
 
-use super::options::int;
 use super::snapshot_tree::{Node, SnapshotTree};
-use super::{INVALID, ToolResult, apache};
+use super::{INVALID, ToolResult, apache, int};
 
 const USAGE: &str = "\
 USAGE:

@@ -8,10 +8,10 @@ use anyhow::Context;
 use jiff::tz::TimeZone;
 
 use super::java_text::decode_long;
-use super::options::{ToolOption, parse};
 use super::raw_log::{FileHeader, RawLog, checksum};
 use super::txn_text::txn_line;
 use super::{FAILED, INVALID, ToolExit, ToolResult, apache, file_name, log_chopper};
+use crate::apache::commons_cli::{CommandOption, OptionGroup, flag, parse, value};
 
 pub(super) const USAGE: &str = "\
 usage: TxnLogToolkit [-dhrvc] <txn_log_file_name> (-z <zxid>)
@@ -24,24 +24,20 @@ usage: TxnLogToolkit [-dhrvc] <txn_log_file_name> (-z <zxid>)
  -z,--zxid <arg>   Used with chop. Zxid to which to chop.
 ";
 
-const fn flag(short: char, long: &'static str) -> ToolOption {
-    ToolOption { short, long, takes_value: false, required: false }
-}
-
-const OPTIONS: [ToolOption; 7] = [
-    flag('h', "help"),
-    flag('r', "recover"),
-    flag('v', "verbose"),
-    flag('d', "dump"),
-    flag('y', "yes"),
-    flag('c', "chop"),
-    ToolOption { short: 'z', long: "zxid", takes_value: true, required: false },
+const OPTIONS: [CommandOption; 7] = [
+    flag("h").with_long("help"),
+    flag("r").with_long("recover"),
+    flag("v").with_long("verbose"),
+    flag("d").with_long("dump"),
+    flag("y").with_long("yes"),
+    flag("c").with_long("chop"),
+    value("z").with_long("zxid"),
 ];
 
 pub(super) fn run(args: &[String], out: &mut dyn Write) -> ToolResult {
-    let parsed = parse(&OPTIONS, args)
-        .map_err(|message| ToolExit::Usage { message: Some(format!("{message}\n")), code: FAILED })?;
-    if parsed.has('h') {
+    let parsed = parse(&OPTIONS, OptionGroup::Any, args)
+        .map_err(|error| ToolExit::Usage { message: Some(format!("{}\n", error.message)), code: FAILED })?;
+    if parsed.has("h") {
         return Err(ToolExit::Usage { message: None, code: 0 });
     }
     let Some(path) = parsed.words.first() else { return Err(ToolExit::Usage { message: None, code: FAILED }) };
@@ -49,20 +45,20 @@ pub(super) fn run(args: &[String], out: &mut dyn Write) -> ToolResult {
     if File::open(path).is_err() {
         return Err(apache(format!("File doesn't exist or not readable: {path}"), FAILED));
     }
-    if let Some(zxid) = parsed.value('z').filter(|_| parsed.has('c')) {
+    if let Some(zxid) = parsed.value("z").filter(|_| parsed.has("c")) {
         let zxid = decode_long(zxid).filter(|zxid| *zxid >= 0);
         let zxid =
-            zxid.with_context(|| format!("-z: expected a zxid such as 0x100000003, found {:?}", parsed.value('z')))?;
+            zxid.with_context(|| format!("-z: expected a zxid such as 0x100000003, found {:?}", parsed.value("z")))?;
         return log_chopper::run(path, zxid, out);
     }
     let fixed = format!("{path}.fixed");
-    if parsed.has('r') && Path::new(&fixed).exists() {
+    if parsed.has("r") && Path::new(&fixed).exists() {
         return Err(apache(format!("Recovery file {fixed} already exists or not writable"), FAILED));
     }
     let mut log = RawLog::open(path)?;
-    let recovery = parsed.has('r').then(|| Recovery::begin(&fixed, parsed.has('y'))).transpose()?;
+    let recovery = parsed.has("r").then(|| Recovery::begin(&fixed, parsed.has("y"))).transpose()?;
     let mut dump =
-        Dump { zone: TimeZone::system(), path, prints_all: recovery.is_none() || parsed.has('v'), recovery, out };
+        Dump { zone: TimeZone::system(), path, prints_all: recovery.is_none() || parsed.has("v"), recovery, out };
     let dumped = dump.run(&mut log);
     let Some(recovery) = &mut dump.recovery else { return dumped };
     recovery.file.flush().with_context(|| fixed.clone())?;

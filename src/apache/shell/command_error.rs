@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::apache::commons_cli::OptionError;
 use crate::client::ClientError;
 use crate::wire::proto::ErrorCode;
 
@@ -43,6 +44,13 @@ impl From<ClientError> for CommandError {
             ClientError::Code { code, path } => Self::Code(code, path),
             ClientError::InvalidPath(_) | ClientError::MalformedAnswer(_) => Self::Text(error.to_string()),
         }
+    }
+}
+
+/// Apache's shell prints the exception's class name, and programs look for it.
+impl From<OptionError> for CommandError {
+    fn from(OptionError { class, message }: OptionError) -> Self {
+        Self::Text(format!("org.apache.commons.cli.{class}: {message}"))
     }
 }
 
@@ -122,5 +130,7 @@ mod tests {
         assert_eq!(text(ErrorCode::RECONFIG_DISABLED, Some("")), "KeeperErrorCode = Reconfig is disabled");
         assert_eq!(text(ErrorCode::CONNECTION_LOSS, Some("/")), "KeeperErrorCode = ConnectionLoss for /");
         assert_eq!(CommandError::UnknownCommand("x".to_owned()).exit_code(), 127);
+        let option = OptionError { class: "ParseException", message: "x".to_owned() };
+        assert_eq!(CommandError::from(option).to_string(), "org.apache.commons.cli.ParseException: x");
     }
 }

@@ -1,9 +1,9 @@
 //! The table of commands: their usage texts, options and numbers of arguments (TO-13 to TO-25).
 
 use super::command_error::CommandError;
-use super::options::{CommandOption, OptionGroup, ParsedCommand, flag, parse, value};
 use super::print::print_line;
 use super::{Shell, quota, read, session, write};
+use crate::apache::commons_cli::{CommandOption, OptionGroup, ParsedCommand, flag, parse, value};
 use crate::terminal::print_error_line;
 
 /// A command that needs a session.

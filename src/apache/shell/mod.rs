@@ -9,7 +9,6 @@ mod commands;
 mod completion;
 mod editor;
 mod line;
-mod options;
 pub(crate) mod print;
 mod quota;
 mod read;

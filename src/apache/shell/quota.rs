@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::command_error::CommandError;
-use super::options::ParsedCommand;
 use super::print::print_line;
 use super::{Shell, tree};
+use crate::apache::commons_cli::ParsedCommand;
 use crate::client::{Client, ClientError, CreateMode, Watch, validate};
 use crate::database::tree::{QUOTA_LIMITS, QUOTA_STATS};
 use crate::terminal::print_error_line;

@@ -4,9 +4,9 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
 use super::command_error::CommandError;
-use super::options::ParsedCommand;
 use super::print::{self, print_line};
 use super::{Shell, tree};
+use crate::apache::commons_cli::ParsedCommand;
 use crate::client::Watch;
 use crate::config::DynamicConfig;
 use crate::wire::proto::ErrorCode;

@@ -2,8 +2,8 @@
 
 use super::Shell;
 use super::command_error::CommandError;
-use super::options::ParsedCommand;
 use super::print::print_line;
+use crate::apache::commons_cli::ParsedCommand;
 use crate::client::ClientError;
 use crate::server::admin::VERSION;
 use crate::wire::proto::{AddWatchMode, ErrorCode, WatcherType};

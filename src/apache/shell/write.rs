@@ -6,9 +6,9 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::{Engine, alphabet};
 
 use super::command_error::{self, CommandError};
-use super::options::ParsedCommand;
 use super::print::{self, print_line};
 use super::{Shell, tree};
+use crate::apache::commons_cli::ParsedCommand;
 use crate::client::{ClientError, CreateMode, Watch};
 use crate::config::DynamicConfig;
 use crate::database::tree::TTL_MAX_MS;
