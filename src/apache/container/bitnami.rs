@@ -250,12 +250,13 @@ fn section(name: &str, options: &[(String, String)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::apache::container::image;
     use crate::config::{AcceptedLogins, Config, OwnLogin};
 
     const OPEN: (&str, &str) = ("ALLOW_ANONYMOUS_LOGIN", "yes");
 
     fn container_config(all: &[(&str, &str)]) -> Result<ContainerConfig, String> {
-        Variables::of(all).container_config()
+        image::container_config(&mut Variables::of(all))
     }
 
     /// The configuration as the server reads it.

@@ -81,9 +81,10 @@ fn numbered(kind: &str, number: usize, item: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::apache::container::image;
 
     fn lines(all: &[(&str, &str)]) -> Vec<String> {
-        Variables::of(all).container_config().expect("understood").lines
+        image::container_config(&mut Variables::of(all)).expect("understood").lines
     }
 
     #[test]
@@ -127,8 +128,8 @@ mod tests {
         let servers = ["server.1=zk1:2888:3888", "server.2=zk2:2888:3888", "server.7=zk7:2888:3888"];
         let expected = [&["clientPort=22181", "syncLimit=3", "initLimit=10"][..], &servers].concat();
         assert_eq!(lines(&set), expected);
-        assert_eq!(Variables::of(&set).container_config().expect("understood").my_id.as_deref(), Some("2"));
-        let refused = |all: &[(&str, &str)]| Variables::of(all).container_config().expect_err("refused");
+        assert_eq!(image::container_config(&mut Variables::of(&set)).expect("understood").my_id.as_deref(), Some("2"));
+        let refused = |all: &[(&str, &str)]| image::container_config(&mut Variables::of(all)).expect_err("refused");
         assert!(refused(&set[..2]).contains("needs ZOOKEEPER_SERVER_ID"));
         assert!(refused(&set[2..]).contains("no port for clients"));
     }
@@ -136,7 +137,7 @@ mod tests {
     #[test]
     fn flags_for_java_come_from_kafka_opts() {
         let set = [("ZOOKEEPER_CLIENT_PORT", "1"), ("KAFKA_OPTS", "-Djava.security.auth.login.config=/j")];
-        let flags = Variables::of(&set).container_config().expect("understood").flags;
+        let flags = image::container_config(&mut Variables::of(&set)).expect("understood").flags;
         assert_eq!(flags.as_deref(), Some("-Djava.security.auth.login.config=/j"));
     }
 }

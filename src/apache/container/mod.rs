@@ -5,6 +5,7 @@
 
 mod bitnami;
 mod confluent;
+mod image;
 mod official;
 mod variables;
 
@@ -20,7 +21,8 @@ use std::process::{Command, ExitCode};
 use anyhow::Context;
 use clap::Args;
 
-use self::variables::{ContainerConfig, Image, Variables, line_protects};
+use self::image::{Image, container_config, line_protects};
+use self::variables::{ContainerConfig, Variables};
 use super::script::setting;
 use super::script_names;
 
@@ -52,11 +54,11 @@ fn write_files_and_execute(command: &[OsString]) -> anyhow::Result<std::convert:
         return execute_as_user(user, words);
     }
     let mut variables = Variables::from_environment();
-    let settings = variables.container_config().map_err(anyhow::Error::msg)?;
+    let settings = container_config(&mut variables).map_err(anyhow::Error::msg)?;
     for warning in &settings.warnings {
         crate::terminal::report_error(&anyhow::anyhow!("{warning}"));
     }
-    let image = variables.image();
+    let image = Image::of(&variables);
     let conf_dir = conf_dir(image);
     let config = Path::new(&conf_dir).join("zoo.cfg");
     let (data_dir, log_dir) = directories(image);
@@ -207,7 +209,7 @@ fn user_named(name: &str) -> Option<User> {
 
 /// Makes the user the owner of the directories, then executes this program again as that user.
 fn execute_as_user(user: User, words: &[OsString]) -> anyhow::Result<std::convert::Infallible> {
-    let (data_dir, log_dir) = directories(Variables::from_environment().image());
+    let (data_dir, log_dir) = directories(Image::of(&Variables::from_environment()));
     for dir in [Some(data_dir), log_dir, Some(variable("ZOO_LOG_DIR"))].into_iter().flatten() {
         fs::create_dir_all(&dir).with_context(|| format!("create {dir}"))?;
         change_owner(Path::new(&dir), user).with_context(|| format!("make the user zookeeper the owner of {dir}"))?;
