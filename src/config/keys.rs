@@ -558,23 +558,12 @@ fn most_similar(key: &str) -> Option<String> {
         .map(str::to_owned)
         .chain(super::tls::keys());
     let differences_max = 2 + key.len() / 16;
-    let near = known.map(|name| (edit_distance(key, &name), name)).filter(|(distance, _)| *distance <= differences_max);
+    // Case is ignored. Comparing only the first 64 characters bounds the work for a very long key.
+    let folded = |text: &str| text.to_lowercase().chars().take(64).collect::<String>();
+    let key = folded(key);
+    let distances = known.map(|name| (strsim::levenshtein(&key, &folded(&name)), name));
+    let near = distances.filter(|(distance, _)| *distance <= differences_max);
     near.min().map(|(_, name)| name)
-}
-
-/// The edit distance: how many letters to change, add or remove to turn one text into the other. Case does not matter.
-fn edit_distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<_>, Vec<_>) =
-        (a.to_lowercase().chars().take(64).collect(), b.to_lowercase().chars().take(64).collect());
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.iter().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-        for (j, y) in b.iter().enumerate() {
-            let cost = (diagonal + usize::from(x != y)).min(row[j] + 1).min(row[j + 1] + 1);
-            diagonal = std::mem::replace(&mut row[j + 1], cost);
-        }
-    }
-    row[b.len()]
 }
 
 /// The number of keys, for tests.
