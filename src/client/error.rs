@@ -25,7 +25,7 @@ pub enum ClientError {
     #[error(transparent)]
     InvalidPath(#[from] InvalidPath),
     /// The server's response is not the record that belongs to the request.
-    #[error("cannot read the server's answer: {0}")]
+    #[error("cannot decode the server's response: {0}")]
     MalformedAnswer(JuteError),
 }
 
@@ -58,7 +58,7 @@ pub enum ConnectionError {
     #[error("TLS: {0}")]
     Tls(String),
     /// The client cannot get a Kerberos ticket for the server.
-    #[error("there is no ticket of Kerberos for the server: {0}")]
+    #[error("cannot get a Kerberos ticket for the server: {0}")]
     NoTicket(String),
     /// The server does not accept the client's login.
     #[error("the login has failed: {0}")]
@@ -67,19 +67,19 @@ pub enum ConnectionError {
     #[error("the server closed the connection")]
     Closed,
     /// The server did not respond in time.
-    #[error("the server takes too long")]
+    #[error("the server did not respond in time")]
     Silent,
     /// The server does not open the session: it has expired, or its password is wrong.
-    #[error("the server refuses the session")]
+    #[error("the server refused the session")]
     SessionRefused,
     /// A reply is longer than any that a server sends.
-    #[error("a reply of {0} bytes")]
+    #[error("the server sent an oversized reply of {0} bytes")]
     ReplyTooLong(usize),
     /// A reply cannot be read.
-    #[error("a malformed reply: {0}")]
+    #[error("the server sent a malformed reply: {0}")]
     MalformedReply(JuteError),
     /// A reply does not belong to the oldest request, although replies come in the order of requests.
-    #[error("the reply to xid {found} where {expected} was due")]
+    #[error("expected the reply to xid {expected}, but received xid {found}")]
     WrongXid {
         /// The xid of the oldest request without a reply.
         expected: i32,
@@ -87,10 +87,10 @@ pub enum ConnectionError {
         found: i32,
     },
     /// A reply has come, but no request waits for one.
-    #[error("a reply without a request")]
+    #[error("the server sent a reply without a request")]
     UnexpectedReply,
     /// The server has refused a request that should have succeeded.
-    #[error("the server answers with error {code} ({0:?})", code = .0.0)]
+    #[error("the server returned error {code} ({0:?})", code = .0.0)]
     Refused(ErrorCode),
 }
 

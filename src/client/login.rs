@@ -110,11 +110,13 @@ fn refused(error: SaslError) -> ConnectionError {
 }
 
 fn no_sasl() -> ConnectionError {
-    ConnectionError::LoginRefused("the server has no section for clients in its login file".to_owned())
+    ConnectionError::LoginRefused(
+        "the server's JAAS configuration has no section for authenticating clients".to_owned(),
+    )
 }
 
 const WRONG_PASSWORD: &str = "unknown user or wrong password";
-const WRONG_TICKET: &str = "the server does not accept the ticket; its log says why";
+const WRONG_TICKET: &str = "the server rejected the ticket; see the server's log for the reason";
 
 /// Sends a token and waits for the server's, which may be null. `refusal` is the reason if the server refuses the token.
 async fn exchange(

@@ -40,7 +40,7 @@ pub enum SecurityError {
     #[error("Kerberos: {0}")]
     Kerberos(String),
     /// The system cannot provide random numbers for the login.
-    #[error("the system has no random numbers")]
+    #[error("cannot get random numbers from the operating system")]
     Random,
 }
 
@@ -59,8 +59,8 @@ impl Security {
         let Some(own) = config.sasl.login(&name, &decode(&text))? else {
             let section = &config.sasl.section;
             config.warnings.push(format!(
-                "{name}: there is no section {section}, so this client does not log in; add it, or name another one with \
-                 zookeeper.sasl.clientconfig"
+                "{name}: there is no section {section}, so this client does not authenticate; add it, or select another \
+                 section with zookeeper.sasl.clientconfig"
             ));
             return Ok(Self { tls, login: None });
         };

@@ -80,7 +80,7 @@ fn malformed_replies_break_the_connection_and_not_the_session() {
         b"\xff\xff\xff\xff",
         // Too short for a header.
         b"\0\0\0\x02ab",
-        // Another request's answer.
+        // Another request's response.
         b"\0\0\0\x10\0\0\x77\x77\0\0\0\0\0\0\0\0\0\0\0\0",
         // An event of no type.
         b"\0\0\0\x1d\xff\xff\xff\xff\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x63\0\0\0\x03\0\0\0\x01/",

@@ -39,7 +39,7 @@ pub(super) fn check(
         };
         let is_empty = !has_data(dir);
         let (dir, other) = (dir.display(), other.display());
-        let reason = format!("because {reader} accents in this file differently");
+        let reason = format!("because {reader} non-ASCII characters in this file differently");
         anyhow::ensure!(
             !is_empty,
             "{key}: {dir} is empty, and the data are in {other}, {reason}; zkd does not start; move everything in {other} \

@@ -17,7 +17,7 @@ pub(crate) fn run(own_session: bool, configure: impl FnOnce() -> anyhow::Result<
     let early = match StartupSignals::listen(hang_up) {
         Ok(early) => early,
         Err(error) => {
-            report_error(&anyhow::Error::new(error).context("listen to signals"));
+            report_error(&anyhow::Error::new(error).context("install signal handlers"));
             return ExitCode::FAILURE;
         }
     };
@@ -63,7 +63,7 @@ fn raise_descriptor_limit() {
 /// (docs/performance.md).
 fn disable_huge_pages() {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::debug!(%error, "cannot switch huge pages off");
+        tracing::debug!(%error, "cannot disable transparent huge pages");
     }
 }
 

@@ -39,10 +39,10 @@ pub async fn ask(endpoint: &Endpoint) -> Result<MemberInfo, NoAnswer> {
     };
     if answer.starts_with('{') {
         return serde_json::from_str(&answer)
-            .map_err(|error| NoAnswer::Other(format!("its answer cannot be read: {error}")));
+            .map_err(|error| NoAnswer::Other(format!("its response cannot be parsed: {error}")));
     }
     let info = parse_srvr(&four_letter_word(endpoint, b"srvr", TIMEOUT).await?);
-    info.ok_or_else(|| NoAnswer::Other("its answer is not that of a ZooKeeper server".to_owned()))
+    info.ok_or_else(|| NoAnswer::Other("the response is not from a ZooKeeper server".to_owned()))
 }
 
 /// Sends a four-letter word and returns the response. The whole exchange may take as long as `time_limit`.

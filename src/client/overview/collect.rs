@@ -87,7 +87,7 @@ async fn find(member: &KnownMember, from: &Endpoint, from_id: Option<u8>) -> Ask
         }
     }
     silent.unwrap_or_else(|| {
-        let answer = Err("its port for clients is not known: name its address as well".to_owned());
+        let answer = Err("its client port is unknown: add its address to the list of servers".to_owned());
         Asked { endpoint: at(&member.host, from.port), id, answer }
     })
 }

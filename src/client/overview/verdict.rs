@@ -44,15 +44,17 @@ pub(super) fn judge(members: &[Member]) -> Verdict {
     let follows = infos().any(|(_, info)| ["follower", "observer"].contains(&&*info.role));
     let (level, end) = match leader {
         _ if infos().any(|(member, info)| info.disk_full && (alone || member.info.as_ref() == leader)) => {
-            (Level::Failed, "Writes wait for space on the disk.")
+            (Level::Failed, "Writes are blocked until there is free disk space.")
         }
-        None if alone && members.len() == 1 => (Level::Healthy, "Healthy: this server runs alone."),
+        None if alone && members.len() == 1 => (Level::Healthy, "Healthy: this is a standalone server."),
         None if !follows => (Level::Failed, "No quorum: writes are not possible."),
         // The followers have a leader, but it cannot be reached from here.
-        None => (Level::AtRisk, "The leader does not answer here, although others follow it."),
-        Some(leader) if !survives(leader, members) => (Level::AtRisk, "One more failure stops writes."),
-        Some(_) if problems.is_empty() => (Level::Healthy, "Healthy: all members are there."),
-        Some(_) => (Level::Degraded, "Writes go on, also after one more failure."),
+        None => (Level::AtRisk, "The leader cannot be reached from here, but other servers are following it."),
+        Some(leader) if !survives(leader, members) => {
+            (Level::AtRisk, "Writable, but one more failure would lose the quorum.")
+        }
+        Some(_) if problems.is_empty() => (Level::Healthy, "Healthy: all members are up."),
+        Some(_) => (Level::Degraded, "Writable, and the ensemble can tolerate one more failure."),
     };
     let level = if level == Level::Healthy && !problems.is_empty() { Level::Degraded } else { level };
     let end = if level == Level::Degraded && alone { "" } else { end };
@@ -88,8 +90,8 @@ fn problems(member: &Member) -> Vec<String> {
         say(format!("hangs: {why}"));
     }
     match &*info.role {
-        "looking" => say("is looking for a leader, or loads its data".to_owned()),
-        "read-only" => say("has lost the quorum and only answers reads".to_owned()),
+        "looking" => say("is looking for a leader or loading its data".to_owned()),
+        "read-only" => say("has lost the quorum and is read-only".to_owned()),
         _ => {}
     }
     if info.disk_full {
@@ -106,7 +108,7 @@ fn problems(member: &Member) -> Vec<String> {
         && free < DISK_FREE_MIN.1
         && free.saturating_mul(100) < total.saturating_mul(DISK_FREE_MIN.0)
     {
-        say(format!("has {} % of its disk left", free.saturating_mul(100) / total.max(1)));
+        say(format!("has {} % of its disk space left", free.saturating_mul(100) / total.max(1)));
     }
     problems
 }
@@ -136,26 +138,26 @@ mod tests {
     fn the_verdict_says_what_is_wrong_and_what_it_means() {
         let away = "Server 3 does not answer (connection refused).";
         for (members, level, text) in [
+            (ensemble(["follower", "leader", "follower"]), Level::Healthy, "Healthy: all members are up.".to_owned()),
             (
-                ensemble(["follower", "leader", "follower"]),
-                Level::Healthy,
-                "Healthy: all members are there.".to_owned(),
+                ensemble(["follower", "leader", "away"]),
+                Level::AtRisk,
+                format!("{away} Writable, but one more failure would lose the quorum."),
             ),
-            (ensemble(["follower", "leader", "away"]), Level::AtRisk, format!("{away} One more failure stops writes.")),
             (
                 ensemble(["follower", "leader", "away", "follower", "follower"]),
                 Level::Degraded,
-                format!("{away} Writes go on, also after one more failure."),
+                format!("{away} Writable, and the ensemble can tolerate one more failure."),
             ),
             (
                 ensemble(["looking", "away", "away"]),
                 Level::Failed,
                 format!(
-                    "Server 1 is looking for a leader, or loads its data. Server 2 does not answer (connection refused). {away} \
+                    "Server 1 is looking for a leader or loading its data. Server 2 does not answer (connection refused). {away} \
                      No quorum: writes are not possible."
                 ),
             ),
-            (ensemble(["standalone"]), Level::Healthy, "Healthy: this server runs alone.".to_owned()),
+            (ensemble(["standalone"]), Level::Healthy, "Healthy: this is a standalone server.".to_owned()),
         ] {
             assert_eq!(judge(&members), Verdict { level, text });
         }
@@ -176,7 +178,7 @@ mod tests {
             (info.flush_ms, info.disk_free_bytes, info.disk_total_bytes) = (Some(250.4), Some(5), Some(100));
         }
         let text = "Server 1 is 10001 transactions behind. Server 3 has a slow disk: a flush of the log takes 250 ms. \
-                    Server 3 has 5 % of its disk left. Writes go on, also after one more failure.";
+                    Server 3 has 5 % of its disk space left. Writable, and the ensemble can tolerate one more failure.";
         assert_eq!(judge(&members), Verdict { level: Level::Degraded, text: text.to_owned() });
     }
 }

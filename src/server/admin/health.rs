@@ -22,15 +22,15 @@ impl Checks {
     /// Should it get clients?
     pub(super) fn ready(view: Option<&ServerView>) -> Self {
         let Some(view) = view else {
-            return Self { name: "readyz", results: vec![("data", Err("the server loads its data".to_owned()))] };
+            return Self { name: "readyz", results: vec![("data", Err("the server is loading its data".to_owned()))] };
         };
         let quorum = match view.mode() {
             Mode::Looking => Err("the server is looking for a leader".to_owned()),
-            Mode::ReadOnly => Err("there is no quorum: only reads are answered".to_owned()),
+            Mode::ReadOnly => Err("there is no quorum: the server is read-only".to_owned()),
             Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer => Ok(()),
         };
         let disk = if view.metrics.pulse.disk_is_full() {
-            Err("writes wait for space on the disk".to_owned())
+            Err("the disk is full: writes are blocked".to_owned())
         } else {
             Ok(())
         };

@@ -40,7 +40,7 @@ pub fn old_files(disk: &dyn Disk, keep: usize) -> io::Result<Purge> {
         let is_complete = looks_complete(disk, &file).unwrap_or_else(|error| {
             tracing::warn!(
                 name = file.name, %error,
-                "cannot read this snapshot; it does not count as one of those to keep"
+                "cannot read this snapshot; it does not count towards autopurge.snapRetainCount"
             );
             false
         });

@@ -68,7 +68,7 @@ impl BackupService for ServerBackups {
         let new_database = self.read(source)?;
         tracing::warn!(
             zxid = %new_database.last_zxid(),
-            "replacing the database of this server, as the admin command restore asks"
+            "replacing the database of this server, as requested by the admin command restore"
         );
         let _one_at_a_time = self.restoring.lock();
         // Whether a restore is under way, and how many there have been.
@@ -80,7 +80,9 @@ impl BackupService for ServerBackups {
                 None => return Err(is_stopping()),
                 Some((true, _)) => thread::sleep(CHECK_INTERVAL),
                 Some((false, restored)) if restored == before => {
-                    return Err(BackupCommandError::NotNow("the server takes no database now: it stops".to_owned()));
+                    return Err(BackupCommandError::NotNow(
+                        "the server is stopping and cannot restore a database".to_owned(),
+                    ));
                 }
                 Some((false, _)) => break,
             }
@@ -143,7 +145,8 @@ impl ServerBackups {
                 None => return Err(is_stopping()),
                 Some((Some(start), _)) => return Ok(start),
                 Some((None, false)) => {
-                    let why = "this server has no snapshot to give: it does not serve with a quorum, or keeps nothing on disk";
+                    let why = "this server cannot take a snapshot: it is not serving with a quorum, or does not store its \
+                        data on disk";
                     return Err(BackupCommandError::NotNow(why.to_owned()));
                 }
                 Some((None, true)) if Instant::now() > deadline => {
@@ -159,7 +162,7 @@ impl ServerBackups {
     fn read(&self, source: Box<dyn Read + Send>) -> Result<DatabaseBuilder, BackupCommandError> {
         let mut builder = DatabaseBuilder::new(self.tree);
         let source = Compression::detect(source).map_err(unusable)?;
-        let trailer = read_snapshot(source, Compression::Plain, "what was sent", &mut builder).map_err(unusable)?;
+        let trailer = read_snapshot(source, Compression::Plain, "the request body", &mut builder).map_err(unusable)?;
         let zxid = trailer.last_zxid.or_else(|| trailer.end_zxid()).unwrap_or(Zxid::ZERO);
         if zxid.0 < 0 || zxid.epoch() == Epoch::MAX {
             return Err(unusable(format!("its last zxid is {zxid}, and there is no epoch after it")));
@@ -174,7 +177,7 @@ impl ServerBackups {
             tracing::warn!(
                 said = expected.tree,
                 found,
-                "the restored snapshot has another digest than its tree; check the data"
+                "the digest in the restored snapshot does not match its tree; check the data"
             );
         }
         Ok(builder)
@@ -186,7 +189,7 @@ fn unusable(error: impl ToString) -> BackupCommandError {
 }
 
 fn is_stopping() -> BackupCommandError {
-    BackupCommandError::NotNow("the server stops".to_owned())
+    BackupCommandError::NotNow("the server is stopping".to_owned())
 }
 
 fn failed(error: impl ToString) -> BackupCommandError {

@@ -35,7 +35,7 @@ impl HttpPorts {
         let admin = match settings.admin.clone().map(open).transpose() {
             Err(error) if settings.ensemble.is_some() => {
                 tracing::warn!(
-                    "no admin server: {error}; the server goes on without it; to have one, set another admin.serverPort"
+                    "no admin server: {error}; the server continues without it; set admin.serverPort to a free port"
                 );
                 None
             }

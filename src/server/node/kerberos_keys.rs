@@ -23,7 +23,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 pub enum KerberosKeysError {
     /// `krb5.conf` cannot be read.
     #[error(
-        "cannot read the configuration of Kerberos: {0}; correct it, or name another file with java.security.krb5.conf"
+        "cannot read the Kerberos configuration: {0}; correct it, or select another file with java.security.krb5.conf"
     )]
     Configuration(String),
     /// The principal has no realm, or is not valid.
@@ -51,7 +51,7 @@ pub enum KerberosKeysError {
     },
     /// The keytab has no key for the principal.
     #[error(
-        "{place}: the keytab {} has no key of {principal} (it has keys of {others}); correct the principal, or export its key \
+        "{place}: the keytab {} has no key for {principal} (it has keys for {others}); correct the principal, or export its key \
          with kadmin (ktadd)",
         .keytab.display()
     )]
@@ -191,7 +191,7 @@ impl ServiceKeytab {
         *known = version;
         let keys = read_keytab(&self.file).and_then(|keys| {
             let has_key = !keys.newest_keys(&self.principal).is_empty();
-            has_key.then_some(keys).ok_or_else(|| format!("it has no key of {}", self.principal))
+            has_key.then_some(keys).ok_or_else(|| format!("it has no key for {}", self.principal))
         });
         let keytab = self.file.display();
         match keys {
@@ -225,7 +225,7 @@ impl FileVersion {
 fn read_keytab(file: &Path) -> Result<Keytab, String> {
     let bytes = fs::metadata(file).map_err(|error| error.to_string())?.len();
     if bytes > KEYTAB_BYTES_MAX as u64 {
-        return Err(format!("it has {bytes} bytes, which is too much for a keytab"));
+        return Err(format!("it has {bytes} bytes, which is too large for a keytab"));
     }
     Keytab::parse(&fs::read(file).map_err(|error| error.to_string())?).map_err(|error| error.to_string())
 }

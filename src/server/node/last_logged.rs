@@ -59,7 +59,7 @@ impl LastLoggedFile {
         if let Err(error) = thread::Builder::new().name("last-logged".to_owned()).spawn(move || this.write()) {
             tracing::warn!(
                 %error,
-                "the system has no thread to write {LAST_LOGGED_FILE}; until it is written, a start may not notice \
+                "cannot start a thread to write {LAST_LOGGED_FILE}; until it is written, a start may not notice \
                  that logs are missing"
             );
         }

@@ -157,7 +157,7 @@ impl LogFiles {
                     read_txns_between(&*disk, from, until, max, body_bytes_max).map_err(|error| error.to_string())
                 })
                 .unwrap_or_else(|error| {
-                    tracing::warn!(error, "cannot read the log for a learner; it gets the whole database");
+                    tracing::warn!(error, "cannot read the log for a learner; sending it a snapshot instead");
                     None
                 });
             handle.send(Input::LogRead(link, txns));
@@ -165,7 +165,7 @@ impl LogFiles {
         if let Err(error) = thread::Builder::new().name("log-reader".to_owned()).spawn(work) {
             tracing::error!(
                 %error,
-                "the system has no thread to read the log for a learner; it gets the whole database"
+                "cannot start a thread to read the log for a learner; sending it a snapshot instead"
             );
             event_loop.send(Input::LogRead(link, None));
         }
@@ -225,13 +225,13 @@ pub(super) fn log_reports(
             event_loop.send(Input::DiskFull(true));
         }
         LogReport::SpaceAgain => {
-            tracing::warn!("there is space on the disk again: writes go on");
+            tracing::warn!("there is space on the disk again: accepting writes");
             metrics.pulse.set_disk_full(false);
             event_loop.send(Input::DiskFull(false));
         }
         LogReport::Failed(reason) => {
             let _already_failed =
-                failures.try_send(format!("the transaction log failed, so that nothing can be made durable: {reason}"));
+                failures.try_send(format!("the transaction log failed, so no write can be made durable: {reason}"));
         }
     })
 }

@@ -58,7 +58,7 @@ impl MemberFiles {
         // Decoded as at the start.
         let text = decode(&self.read()?);
         let dynamic = fs::canonicalize(&dynamic).with_context(|| format!("find {}", dynamic.display()))?;
-        let dynamic = dynamic.to_str().with_context(|| format!("{} is no UTF-8", dynamic.display()))?;
+        let dynamic = dynamic.to_str().with_context(|| format!("{} is not valid UTF-8", dynamic.display()))?;
         let client_port_moves = members.server(self.me).is_some_and(|own| own.client.is_some());
         let text = with_dynamic_file(&self.config.display().to_string(), &text, dynamic, client_port_moves)?;
         self.write(&self.config, text.as_bytes())
@@ -100,7 +100,7 @@ fn beside(config: &Path, what: &str) -> PathBuf {
 fn log_error(done: anyhow::Result<()>) {
     if let Err(error) = done {
         tracing::error!(
-            "cannot write the members of the ensemble: {error:#}; make the file and its directory writable for this server"
+            "cannot save the ensemble's membership: {error:#}; make the file and its directory writable for this server"
         );
     }
 }

@@ -14,9 +14,11 @@ pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> Stri
     let dirs = Dirs { data: absolute(&settings.data_dir), logs: absolute(&settings.data_log_dir) };
     let is_member = settings.ensemble.is_some();
     match error {
-        RecoveryError::Io(_) => "see that the server may read and write there".to_owned(),
+        RecoveryError::Io(_) => "check that the server has permission to read and write there".to_owned(),
         RecoveryError::Log(LogError { file, offset, fault }) => match fault {
-            LogFault::Io(_) => "see that the server may read the file and that the disk is sound".to_owned(),
+            LogFault::Io(_) => {
+                "check that the server has permission to read the file and that the disk is healthy".to_owned()
+            }
             LogFault::Length { .. } => format!(
                 "if jute.maxbuffer was lowered, raise it again; otherwise the log is damaged: {}",
                 dirs.repair(is_member, file, *offset)
@@ -33,15 +35,15 @@ pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> Stri
         },
         RecoveryError::Apply { file, offset, .. } => dirs.repair(is_member, file, *offset),
         RecoveryError::Missing(_) => format!(
-            "see that the right directories are mounted, and that dataDir and dataLogDir name them: now they are {} and {}; \
-             or restore the missing files from a backup. To go on without these txns for ever, create an empty file {} and \
-             start again",
+            "check that the right directories are mounted, and that dataDir and dataLogDir point to them: they are set to \
+             {} and {}; or restore the missing files from a backup. To continue and lose these transactions permanently, \
+             create an empty file {} and start again",
             dirs.data.display(),
             dirs.logs.display(),
             dirs.marker()
         ),
         RecoveryError::LogWithoutSnapshot { .. } => format!(
-            "only right after an upgrade from 3.4, start once with zookeeper.snapshot.trust.empty=true; otherwise {}",
+            "if you have just upgraded from ZooKeeper 3.4, start once with zookeeper.snapshot.trust.empty=true; otherwise {}",
             if is_member { dirs.copy() } else { "restore the snapshots from a backup".to_owned() }
         ),
         RecoveryError::LostWithSnapshot { .. } | RecoveryError::NoGoodSnapshot { .. } if is_member => dirs.copy(),
@@ -66,7 +68,7 @@ impl Dirs {
         let (snapshots, logs) = (self.data.join("version-2"), self.logs.join("version-2"));
         format!(
             "restore the files from a backup; or move all snapshot.* out of {} and all log.* out of {}, and start once with \
-             db.autocreate=false: then this server copies everything from the leader, and does not vote before",
+             db.autocreate=false: then this server copies everything from the leader, and does not vote until it has finished",
             snapshots.display(),
             logs.display()
         )
@@ -79,9 +81,9 @@ impl Dirs {
         }
         let dir = self.logs.join("version-2");
         format!(
-            "restore the file from a backup: a standalone server has no other copy of its data. To go on without this txn and \
-             everything after it, keep a copy of {}, run `truncate -s {offset} {}`, move all newer log.* away, create an empty \
-             file {}, and start again",
+            "restore the file from a backup: a standalone server has no other copy of its data. To continue without this \
+             transaction and everything after it, keep a copy of {}, run `truncate -s {offset} {}`, move all newer log.* \
+             away, create an empty file {}, and start again",
             dir.display(),
             dir.join(file).display(),
             self.marker()

@@ -28,8 +28,8 @@ pub(super) fn read_restart_files(disk: &dyn Disk) -> io::Result<(Zxid, Option<En
     let record = EnsembleRecord::load(disk)?.inspect_err(|why| {
         tracing::warn!(
             why,
-            "ensembleRecord in the version-2 directory of dataDir is damaged: in an ensemble this server does not vote before a \
-             leader has sent it the database"
+            "ensembleRecord in the version-2 directory of dataDir is damaged: in an ensemble this server does not vote \
+             until a leader has sent it the database"
         );
     });
     Ok((committed, record.ok()))
@@ -90,8 +90,8 @@ impl CommittedZxidFile {
             tracing::warn!(
                 %error,
                 file = %self.dir.join(COMMITTED_FILE).display(),
-                "cannot write up to which zxid the log is committed; after a restart this server notices later if others \
-                 have lost transactions"
+                "cannot record the last committed zxid; after a restart, this server may take longer to detect that other \
+                 servers have lost transactions"
             );
         }
     }

@@ -115,7 +115,7 @@ impl Server {
     pub async fn run(mut self, asked_to_stop: impl Future<Output = ()>) -> Result<(), ServerError> {
         tokio::select! {
             failure = self.failures.recv() => {
-                return Err(ServerError::Failed(failure.unwrap_or_else(|| "its thread is gone".to_owned())));
+                return Err(ServerError::Failed(failure.unwrap_or_else(|| "the event loop has exited".to_owned())));
             }
             () = asked_to_stop => {}
         }
@@ -130,7 +130,7 @@ impl Server {
         self.client_port.stop_all();
         self.event_loop.stop();
         if self.event_loop_task.await.is_err() {
-            tracing::error!("the owner task has failed while the server stopped");
+            tracing::error!("the event loop failed while the server was stopping");
         }
         self.view.connections.close_all();
         let deadline = Instant::now() + CLOSE_CONNECTIONS_MAX;

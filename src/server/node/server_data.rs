@@ -110,8 +110,8 @@ fn warn_of_member_data(epochs: Epochs, last: Zxid, record: Option<&EnsembleRecor
     if epochs.current > 0 && !is_epoch_of_restore(epochs.current) && !has_forked {
         tracing::warn!(
             epoch = epochs.current,
-            "this standalone server has the data of a member of an ensemble. With its first write they become a history of \
-             their own, which cannot rejoin that ensemble. If it should be a member, stop it and add the server.N entries"
+            "this standalone server has the data of a member of an ensemble. After its first write its history diverges, \
+             and it cannot rejoin that ensemble. If it should be a member, stop it and add the server.N entries"
         );
     }
 }

@@ -53,7 +53,7 @@ pub enum ServerError {
     #[error("cannot provide metrics: {0}; set another metricsProvider.httpPort or httpsPort")]
     Metrics(#[source] HttpError),
     /// The system refuses a thread or a signal handler.
-    #[error("the system refuses what a server needs: {0}")]
+    #[error("cannot get a resource from the operating system: {0}")]
     System(#[from] io::Error),
 }
 

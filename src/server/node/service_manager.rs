@@ -57,7 +57,10 @@ impl ServiceManager {
         let Some(name) = env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return Self::default() };
         let connection = NotifyConnection::open(&name, watchdog_interval())
             .inspect_err(|error| {
-                tracing::warn!(%error, socket = %name.display(), "cannot tell systemd how the server is; it may restart the server")
+                tracing::warn!(
+                    %error, socket = %name.display(),
+                    "cannot report the server's status to systemd; it may restart the server"
+                )
             })
             .ok();
         Self { connection }
@@ -127,7 +130,7 @@ impl NotifySocket {
 
     fn send(&self, message: &str) {
         if let Err(error) = self.socket.send_to_addr(message.as_bytes(), &self.address) {
-            tracing::debug!(%error, message, "systemd has not got a message");
+            tracing::debug!(%error, message, "cannot send a message to systemd");
         }
     }
 }
@@ -189,7 +192,7 @@ fn health(server: &ServerView) -> Health {
         return Health { hangs: true, status: format!("hangs: {why}") };
     }
     let role = match server.role_status.read().mode {
-        Mode::Looking => "looking for a leader; clients are not served until a quorum of the members runs",
+        Mode::Looking => "looking for a leader; clients are not served until a quorum of the members is running",
         Mode::ReadOnly => "without a quorum; clients can only read",
         Mode::Standalone => "standalone; serves clients",
         Mode::Leader => "leader; serves clients",

@@ -122,7 +122,7 @@ pub struct EnsembleSettings {
     /// `myid`.
     pub me: Sid,
     /// The peer's configuration.
-    pub config: EnsembleConfig,
+    pub rules: EnsembleConfig,
     /// `snapshotSizeFactor`; 0 if learners get no txns from the log.
     pub log_sync_factor: f64,
     /// This server's `server.N` entry, if the configuration has one that is not among the members.
@@ -148,8 +148,8 @@ pub struct EnsembleSettings {
 pub enum SettingsError {
     /// No `server.N` entry matches this server's myid.
     #[error(
-        "no server line names this server, whose myid is {0}; correct myid, or add its line; if a reconfiguration has \
-         rewritten the file, the lines from before are beside it, in zoo.cfg.bak"
+        "myid is {0}, but the configuration has no server.{0} entry; correct myid, or add the entry; if a reconfiguration \
+         has rewritten the file, the original entries are next to it, in zoo.cfg.bak"
     )]
     NotAMember(u8),
     /// A member of an ensemble has no myid.
@@ -162,7 +162,7 @@ pub enum SettingsError {
     #[error("neither clientPort nor secureClientPort is set")]
     NoClientPort,
     /// The system cannot provide random numbers for the challenges of SASL.
-    #[error("the system has no random numbers: {0}")]
+    #[error("cannot get random numbers from the operating system: {0}")]
     Random(String),
     /// A file for Kerberos is missing or not valid.
     #[error(transparent)]
@@ -271,7 +271,7 @@ impl ServerSettings {
 
     /// How many txns the server keeps in memory for learners.
     pub(super) fn history_txns(&self) -> usize {
-        self.ensemble.as_ref().map_or(0, |ensemble| ensemble.config.history_txns)
+        self.ensemble.as_ref().map_or(0, |ensemble| ensemble.rules.history_txns)
     }
 }
 
@@ -351,7 +351,7 @@ fn ensemble(config: &Config, kerberos: &mut KerberosKeys) -> Result<EnsembleSett
             sasl,
         },
         oracle: quorum.oracle.clone(),
-        config: EnsembleConfig {
+        rules: EnsembleConfig {
             membership: Membership::with_proposed(ensemble, proposed.filter(|_| config.reconfig)),
             standalone_enabled: config.standalone,
             several_addresses: config.quorum.multi_address,

@@ -45,7 +45,7 @@ impl SnapshotTask {
             handle.send(Input::SnapshotWritten(walk, written.map(|(durable, _)| durable)));
         };
         if let Err(error) = thread::Builder::new().name("snapshot".to_owned()).spawn(work) {
-            tracing::error!(%error, "the system has no thread to write a snapshot; the server tries again later");
+            tracing::error!(%error, "cannot start a thread to write a snapshot; the server tries again later");
             event_loop.send(Input::SnapshotWritten(walk, None));
         }
     }
@@ -112,7 +112,9 @@ impl SnapshotTask {
                     WalkProgress::More if is_awaited => {}
                     WalkProgress::More => thread::sleep(pace.rest_after(step.len(), Instant::now())),
                     WalkProgress::Done => return Ok(trailer),
-                    WalkProgress::Lost => return Err(io::Error::other("another database took the place of this one")),
+                    WalkProgress::Lost => {
+                        return Err(io::Error::other("the database was replaced while the snapshot was being written"));
+                    }
                 }
             }
         })

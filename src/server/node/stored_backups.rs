@@ -84,8 +84,9 @@ impl StoredBackups {
                 Ok(TxnsAfter::Nothing) => return Ok(None),
                 Ok(TxnsAfter::Gap) => return Err(BackupCommandError::LogGap(after)),
                 Ok(TxnsAfter::Unknown) => {
-                    let why =
-                        format!("the history of this server does not contain {after}: it is that of another database");
+                    let why = format!(
+                        "the history of this server does not contain {after}: that zxid belongs to another database"
+                    );
                     return Err(BackupCommandError::NotInHistory(why));
                 }
                 Err(LogError { fault: LogFault::Io(error), .. }) if error.kind() == ErrorKind::NotFound => {}
@@ -114,8 +115,8 @@ impl StoredBackups {
     fn extent(&self) -> Result<HistoryExtent, BackupCommandError> {
         let not_now = |why: &str| BackupCommandError::NotNow(why.to_owned());
         let extent =
-            self.event_loop.inspect(|peer| peer.history_extent()).ok_or_else(|| not_now("the server stops"))?;
-        extent.ok_or_else(|| not_now("this server does not serve with a quorum, or keeps nothing on disk"))
+            self.event_loop.inspect(|peer| peer.history_extent()).ok_or_else(|| not_now("the server is stopping"))?;
+        extent.ok_or_else(|| not_now("this server is not serving with a quorum, or does not store its data on disk"))
     }
 }
 

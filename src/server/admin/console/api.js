@@ -16,7 +16,7 @@ async function call(method, path, body) {
   if (token) headers["X-Console-Token"] = token;
   const response = await fetch(`console/${path}`, { method, headers, body: body && JSON.stringify(body) });
   const answer = await response.json().catch(() => ({}));
-  if (!response.ok) throw new Error(answer.error || `The server answers ${response.status}.`);
+  if (!response.ok) throw new Error(answer.error || `The server returned HTTP status ${response.status}.`);
   return answer;
 }
 

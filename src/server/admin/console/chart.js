@@ -23,7 +23,7 @@ export function chart(title, values, endMs, stepMs, words) {
     if (value !== null) line += `${index && values[index - 1] !== null ? "L" : "M"}${x(index)} ${y(value)}`;
   });
   const pointer = drawing("line", { class: "pointer", y1: 0, y2: HEIGHT, visibility: "hidden" });
-  const label = `${title}: now ${last}, at most ${words(most)}`;
+  const label = `${title}: latest ${last}, maximum ${words(most)}`;
   const picture = drawing("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": label },
     drawing("path", { class: "line", d: line }), pointer);
   const shown = element("span", { class: "value" }, last);
@@ -42,5 +42,5 @@ export function chart(title, values, endMs, stepMs, words) {
   });
   picture.addEventListener("pointerleave", showLast);
   return element("figure", { class: "card" }, element("figcaption", {}, element("span", {}, title), shown), picture,
-    element("p", { class: "quiet most" }, `at most ${words(most)}`));
+    element("p", { class: "quiet most" }, `maximum ${words(most)}`));
 }

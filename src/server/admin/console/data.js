@@ -23,7 +23,7 @@ export function dataPage(main, path, access, logIn) {
   if (!access.may_read) {
     const button = element("button", { class: "main", onclick: logIn }, "Log in");
     main.replaceChildren(element("section", { class: "card narrow" }, element("h1", {}, "Data"),
-      element("p", {}, "Log in to see the data. ACLs decide what you see."), element("p", {}, button)));
+      element("p", {}, "Log in to see the data. ACLs determine which znodes you can read."), element("p", {}, button)));
     return;
   }
   const details = element("section", { id: "znode", "aria-label": "Znode" });
@@ -113,7 +113,7 @@ function hex(data) {
     const text = part.map((byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte) : ".")).join("");
     lines.push(`${at.toString(16).padStart(8, "0")}  ${codes}  ${text}`);
   }
-  if (data.length > HEX_BYTES_MAX) lines.push(`… and ${number(data.length - HEX_BYTES_MAX)} bytes more`);
+  if (data.length > HEX_BYTES_MAX) lines.push(`… and ${number(data.length - HEX_BYTES_MAX)} more bytes`);
   return lines.join("\n");
 }
 
@@ -125,7 +125,7 @@ function words({ stat, owner, watches }) {
     ["Data changed", stat.version ? `${times(stat.version)}, last ${time(stat.mtime)}, zxid ${stat.mzxid}` : "never"],
     ["Children", stat.children ? `${number(stat.children)}; last created or deleted at zxid ${stat.pzxid}` : "none"],
     ["ACL changed", stat.aversion ? times(stat.aversion) : "never"],
-    ["Lives", lifetime(owner)],
+    ["Lifetime", lifetime(owner)],
     ["Watches", `${number(watches)} on this server`],
   ];
   return element("dl", { class: "card" }, ...facts.flatMap(([name, value]) => [element("dt", {}, name), element("dd", {}, value)]));
@@ -135,7 +135,7 @@ function words({ stat, owner, watches }) {
 function lifetime({ kind, session, ttl_ms }) {
   if (kind === "ephemeral") return `until session ${session} ends`;
   if (kind === "container") return "until its last child is deleted (container)";
-  if (kind === "ttl") return `until it has no children and was not changed for ${duration((ttl_ms ?? 0) / 1000)}`;
+  if (kind === "ttl") return `until it has no children and has not been modified for ${duration((ttl_ms ?? 0) / 1000)}`;
   return "until it is deleted";
 }
 
@@ -143,10 +143,10 @@ function lifetime({ kind, session, ttl_ms }) {
 function acl(znode) {
   /** @type {import("./dom.js").Column<AclEntry>[]} */
   const columns = [
-    ["Who", (entry) => `${entry.scheme}:${entry.id}`],
-    ["May", (entry) => [...entry.perms].map((letter) => PERMS[letter]).join(", ")],
+    ["Identity", (entry) => `${entry.scheme}:${entry.id}`],
+    ["Permissions", (entry) => [...entry.perms].map((letter) => PERMS[letter]).join(", ")],
   ];
-  const list = znode.acl ? table("ACL", columns, znode.acl) : element("p", { class: "quiet" }, "You may not read it.");
+  const list = znode.acl ? table("ACL", columns, znode.acl) : element("p", { class: "quiet" }, "You do not have permission to read the ACL.");
   return element("div", { class: "card" }, element("h3", {}, "ACL"), list);
 }
 

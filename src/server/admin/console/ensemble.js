@@ -23,12 +23,12 @@ const EVERY_MS = 2000;
 const MEMBERS = [
   ["Server", (member) => element("span", {}, element("strong", {}, member.id), ` ${member.address}`)],
   ["Role", (member) => element("span", { class: `role ${member.error ? "away" : member.role}` }, member.error ? "no answer" : member.role)],
-  ["Behind", (member) => (member.behind ? `${number(member.behind)} txns` : member.error ? "" : "–")],
+  ["Lag", (member) => (member.behind ? `${number(member.behind)} txns` : member.error ? "" : "–")],
   ["Clients", (member) => number(member.clients)],
   ["Latency", (member) => milliseconds(member.latency_ms)],
   ["Disk free", (member) => bytes(member.disk_free_bytes)],
   ["Version", (member) => member.version],
-  ["Runs for", (member) => duration(member.uptime_seconds)],
+  ["Uptime", (member) => duration(member.uptime_seconds)],
 ];
 
 /** @type {[title: string, name: keyof Series, words: (value: number) => string][]} */
@@ -48,7 +48,7 @@ const LISTS = [
   ["Busiest clients", "clients", [["Client", client], ["Requests/s", (row) => number(row.requests)], ["Latency", (row) => `${row.latency_ms} ms`]]],
   ["Busiest paths", "paths", [["Path", path], ["Requests/s", (row) => number(row.requests)], ["Data/s", (row) => bytes(row.bytes)]]],
   ["Slow requests", "slow", [["When", (row) => clock(row.time_ms)], ["Request", (row) => `${row.operation} ${row.path ?? ""}`],
-    ["Took", (row) => `${number(row.ms)} ms`], ["Slow in", (row) => row.stage]]],
+    ["Took", (row) => `${number(row.ms)} ms`], ["Time spent", (row) => row.stage]]],
   ["Largest znodes", "largest", [["Path", path], ["Size", (row) => bytes(row.bytes)]]],
   ["Most children", "children", [["Path", path], ["Children", (row) => number(row.children)]]],
   ["Most watches", "watches", [["Client", client], ["Watches", (row) => number(row.count)]]],
@@ -78,11 +78,11 @@ export function ensemblePage(main) {
       replace(members, overview.members, () => [element("h2", {}, "Members"), table("Members", MEMBERS, overview.members)]);
       replace(history, past.series, () => [element("h2", {}, "The last hour"), charts(past)]);
       replace(events, past.events, () => [element("h2", {}, "Recent events"), eventList(past.events)]);
-      replace(lists, top, () => [element("h2", {}, "Who asks for most"), element("div", { class: "lists" }, ...topLists(top))]);
+      replace(lists, top, () => [element("h2", {}, "Top clients and paths"), element("div", { class: "lists" }, ...topLists(top))]);
     } catch {
       if (isLeft) return;
       lostAt ||= Date.now();
-      offline.textContent = `This server has not answered since ${clock(lostAt)}. What you see is older. Trying again …`;
+      offline.textContent = `This server has not answered since ${clock(lostAt)}. The data shown is out of date. Retrying …`;
     }
     offline.hidden = !lostAt;
     main.classList.toggle("old", lostAt > 0);

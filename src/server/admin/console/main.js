@@ -41,7 +41,7 @@ function showAccount(access) {
 function logIn() {
   const name = element("input", { name: "name", required: true, autocomplete: "username", autofocus: true, spellcheck: "false" });
   const password = element("input", { name: "password", type: "password", required: true, autocomplete: "current-password" });
-  const hint = "Any name will do, as with addauth in zkd cli. ACLs decide what it may read and change.";
+  const hint = "Log in with any digest user name and password, as with addauth in zkd cli. ACLs determine what you can read and change.";
   const fields = [element("p", { class: "quiet" }, hint), labelled("Name", name), labelled("Password", password)];
   ask("Log in", fields, "Log in", async (form) => {
     await change("login", form);

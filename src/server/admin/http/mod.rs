@@ -67,7 +67,7 @@ impl MetricsServer {
     pub fn serve(self, view: ServerView) -> io::Result<()> {
         let address = self.port.address()?;
         self.port.serve("metrics-http", Arc::new(MetricsService { view }))?;
-        tracing::info!(%address, "metrics for Prometheus at /metrics");
+        tracing::info!(%address, "serving metrics for Prometheus at /metrics");
         Ok(())
     }
 }

@@ -100,7 +100,7 @@ impl AdminServer {
     pub fn serve(self, view: ServerView, backups: Arc<dyn BackupService>) {
         let Self { address, config, counts_insecure, clients, admin } = self;
         let now = view.clock.now();
-        tracing::info!(%address, url = config.command_url, "the admin server answers");
+        tracing::info!(%address, url = config.command_url, "the admin server is ready");
         // As in Apache, the interval is in microseconds for snapshots, and in milliseconds for restores.
         let snapshots = RateLimiter::new(config.interval_ms / 1000, now);
         let restores = RateLimiter::new(config.interval_ms, now);
@@ -127,9 +127,11 @@ impl HttpHandler for Starting {
         }
         match admin {
             Some(admin) => admin.answer(request, caller).await,
-            None => {
-                reply(StatusCode::SERVICE_UNAVAILABLE, Some("text/plain; charset=utf-8"), "the server loads its data\n")
-            }
+            None => reply(
+                StatusCode::SERVICE_UNAVAILABLE,
+                Some("text/plain; charset=utf-8"),
+                "the server is loading its data\n",
+            ),
         }
     }
 }
@@ -147,9 +149,9 @@ struct Admin {
 }
 
 /// The refusal of a caller from another machine who has presented no identity that this server knows.
-const ANONYMOUS: &str = "Not authenticated: from another machine this command needs the super user's password, a digest login \
-                         that the ACL of / names, or a client certificate. admin.backup.allowAnonymous=true switches \
-                         this rule off, for snapshot, restore and shed_connections alike";
+const ANONYMOUS: &str = "Not authenticated: from another machine this command needs the super user's password, a digest \
+    identity listed in the ACL of /, or a client certificate. admin.backup.allowAnonymous=true disables this check for \
+    snapshot, restore and shed_connections";
 
 /// If a restore fails early, the server still reads the rest of the request body for this time: a client that is sending does not
 /// read the response.
@@ -269,7 +271,7 @@ impl Admin {
         } else {
             (self.config.snapshot, "admin.snapshot.enabled")
         };
-        let why = || format!("{} is switched off; {setting}=true in the configuration enables it", command.primary());
+        let why = || format!("{} is disabled; set {setting}=true to enable it", command.primary());
         (!is_enabled).then(|| BackupRefusal { status: StatusCode::SERVICE_UNAVAILABLE, why: why(), wait_seconds: None })
     }
 
@@ -292,7 +294,7 @@ impl Admin {
             self.view.metrics.count(limited, 1);
             let seconds = wait_ms.div_ceil(1000);
             let why = format!(
-                "another {name} is running or was successful a short time ago; try again in {seconds} s \
+                "another {name} is running or has completed recently; try again in {seconds} s \
                  (admin.rateLimiterIntervalInMS={})",
                 self.config.interval_ms
             );
@@ -367,7 +369,7 @@ impl Admin {
             Ok(permit) => permit,
             Err(refusal) => return refusal.answer(command),
         };
-        tracing::info!(from = %caller.from, "a caller of the admin server restores a snapshot, which replaces the database");
+        tracing::info!(from = %caller.from, "received a snapshot restore request, which will replace the database");
         let (reader, pieces, is_whole) = RequestBodyReader::new();
         let backups = Arc::clone(&self.backups);
         let restored = tokio::spawn(run(permit, move || backups.restore(Box::new(reader))));
@@ -448,7 +450,7 @@ async fn run<T: Send + 'static>(
     let work = move || drop(sender.send(permit.run(act)));
     match thread::Builder::new().name("backup".to_owned()).spawn(work) {
         Ok(_detached) => done.await.unwrap_or_else(|error| Err(BackupCommandError::Failed(error.to_string()))),
-        Err(error) => Err(BackupCommandError::Failed(format!("the system has no thread for it: {error}"))),
+        Err(error) => Err(BackupCommandError::Failed(format!("cannot start a thread: {error}"))),
     }
 }
 

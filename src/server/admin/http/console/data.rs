@@ -46,16 +46,16 @@ impl From<ClientError> for ConsoleError {
         match *code {
             ErrorCode::NO_NODE => Self::new(StatusCode::NOT_FOUND, format!("{path} does not exist.")),
             ErrorCode::NO_AUTH => {
-                Self::new(StatusCode::FORBIDDEN, format!("The ACL of {path} does not allow you this."))
+                Self::new(StatusCode::FORBIDDEN, format!("The ACL of {path} does not permit this operation."))
             }
             ErrorCode::BAD_VERSION => {
-                Self::new(StatusCode::CONFLICT, "Somebody has changed this znode in the meantime. Load the page again.")
+                Self::new(StatusCode::CONFLICT, "This znode has changed since it was loaded. Reload the page.")
             }
-            ErrorCode::NODE_EXISTS => Self::new(StatusCode::CONFLICT, format!("{path} exists already.")),
+            ErrorCode::NODE_EXISTS => Self::new(StatusCode::CONFLICT, format!("{path} already exists.")),
             ErrorCode::NOT_EMPTY => Self::new(StatusCode::CONFLICT, format!("{path} has children. Delete them first.")),
-            ErrorCode::AUTH_FAILED => Self::new(StatusCode::FORBIDDEN, "The server refuses this name or password."),
+            ErrorCode::AUTH_FAILED => Self::new(StatusCode::FORBIDDEN, "The server rejected this name or password."),
             ErrorCode::CONNECTION_LOSS | ErrorCode::REQUEST_TIMEOUT | ErrorCode::SESSION_EXPIRED => {
-                Self::new(StatusCode::SERVICE_UNAVAILABLE, "This server takes no clients at the moment.")
+                Self::new(StatusCode::SERVICE_UNAVAILABLE, "This server is not serving clients at the moment.")
             }
             _ => Self::new(StatusCode::BAD_REQUEST, error.to_string()),
         }
@@ -75,7 +75,7 @@ pub(super) async fn open(view: &ServerView, name: String, password: String) -> R
         return Err(ConsoleError::new(StatusCode::SERVICE_UNAVAILABLE, text));
     };
     if name.is_empty() || name.contains(':') {
-        return Err(ConsoleError::new(StatusCode::BAD_REQUEST, "A name has at least one character, and no colon."));
+        return Err(ConsoleError::new(StatusCode::BAD_REQUEST, "The name must not be empty or contain a colon."));
     }
     blocking(move || {
         let server: ConnectString = own

@@ -108,7 +108,7 @@ impl Console {
             (&Method::POST, "login") => return self.log_in(view, request, caller).await,
             (&Method::POST, "logout" | "create" | "set" | "delete") => match login {
                 Some(login) if has_token(&request, &login) => self.change(name, &login, request, caller).await,
-                Some(_) => Err(ConsoleError::new(StatusCode::FORBIDDEN, "This page is too old. Load it again.")),
+                Some(_) => Err(ConsoleError::new(StatusCode::FORBIDDEN, "This page has expired. Reload it.")),
                 None => Err(ConsoleError::new(StatusCode::UNAUTHORIZED, "Log in first.")),
             },
             _ => return not_found(),
@@ -148,7 +148,7 @@ impl Console {
         };
         let logged_in = opened.and_then(|(user, client)| {
             let id = self.logins.add(user.clone(), client).map_err(|error| {
-                let text = format!("The server's system has no random numbers: {error}");
+                let text = format!("Cannot get random numbers from the operating system: {error}");
                 ConsoleError::new(StatusCode::INTERNAL_SERVER_ERROR, text)
             })?;
             Ok((user, id))
@@ -156,11 +156,11 @@ impl Console {
         let (user, id) = match logged_in {
             Ok(logged_in) => logged_in,
             Err(failure) => {
-                tracing::warn!(from = %caller.from, reason = failure.text, "a login at the console has failed");
+                tracing::warn!(from = %caller.from, reason = failure.text, "console login failed");
                 return answer(Err(failure));
             }
         };
-        tracing::info!(from = %caller.from, user, "somebody has logged in at the console");
+        tracing::info!(from = %caller.from, user, "a user logged in to the console");
         let mut response = answer(Ok(json!({})));
         set_cookie(&mut response, &format!("{COOKIE_NAME}={id}; Path=/; HttpOnly; SameSite=Strict"));
         response
@@ -180,11 +180,14 @@ impl Console {
         if self.access != ConsoleAccess::Write {
             return Err(ConsoleError::new(
                 StatusCode::FORBIDDEN,
-                "Changes need admin.console=write in the server's configuration.",
+                "Changes require admin.console=write in the server's configuration.",
             ));
         }
         let change = body::<data::ConsoleEdit>(request).await?;
-        tracing::info!(from = %caller.from, user = login.user, change = name, path = ?change.path, "a change by the console");
+        tracing::info!(
+            from = %caller.from, user = login.user, change = name, path = ?change.path,
+            "change requested through the console"
+        );
         data::change(login, name, change).await
     }
 }
