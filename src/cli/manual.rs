@@ -1,4 +1,4 @@
-//! `zkd manual`: man pages and shell completions, for packages. Both are made from the definitions of the command line.
+//! `zkd manual`: generates man pages and shell completions from the clap definitions, for packages.
 
 use std::fs;
 use std::path::PathBuf;
@@ -27,7 +27,7 @@ pub(super) fn run(args: &ManualArgs) -> anyhow::Result<()> {
         clap_complete::generate_to(shell, &mut command, "zkd", &completions)
             .with_context(|| format!("write into {}", completions.display()))?;
     }
-    // A new one, because the first one has got a subcommand `help` for each other.
+    // A fresh command, because generating the completions added `help` subcommands to the first.
     clap_mangen::generate_to(Cli::command(), &man).with_context(|| format!("write into {}", man.display()))
 }
 

@@ -26,7 +26,7 @@ pub(super) struct ServeArgs {
     /// Arguments as for Apache ZooKeeper: a configuration file, or `PORT DATADIR [TICKTIME] [MAXCNXNS]`.
     #[arg(value_name = "CONFIG | PORT DATADIR", num_args = 0..=4)]
     positional: Vec<String>,
-    /// Runs as a daemon, in a session of its own: `zkd server start` sets it.
+    /// Run as a daemon, in a new process session. Set by `zkd server start`.
     #[arg(long, hide = true)]
     own_session: bool,
     #[command(flatten)]
@@ -43,7 +43,7 @@ fn configure(args: &ServeArgs) -> anyhow::Result<Config> {
         (file, []) => file.clone(),
         (None, [file]) => Some(file.into()),
         (None, positional) => {
-            // Without a file, Apache has a tick of 3 s and no limit of connections per address (CF-02).
+            // Without a file, Apache uses a tick of 3 s and does not limit connections per address (CF-02).
             overrides.push(("tickTime".to_owned(), "3000".to_owned()));
             overrides.push(("maxClientCnxns".to_owned(), "0".to_owned()));
             let keys = ["clientPort", "dataDir", "tickTime", "maxClientCnxns"];

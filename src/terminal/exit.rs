@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use super::interrupt;
 
-/// The exit code for an invalid command line or configuration (CF-01).
+/// The exit status for an invalid command line or configuration (CF-01).
 pub(crate) const INVOCATION_ERROR: u8 = 2;
 
 pub(crate) fn exit_code(outcome: anyhow::Result<ExitCode>) -> ExitCode {

@@ -1,4 +1,4 @@
-//! Ctrl-C during a long operation: it stops at the next place where nothing is half written.
+//! Handles Ctrl-C during a long operation, which stops at the next point where nothing is half written.
 
 use std::io;
 use std::process;
@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::signals::runtime;
 
-/// Shells report a process that SIGINT has ended with this code.
+/// The exit status that shells report for a process killed by SIGINT.
 pub(crate) const INTERRUPTED: u8 = 130;
 
 /// The error of an operation that a signal has stopped.
@@ -17,13 +17,13 @@ pub(crate) const INTERRUPTED: u8 = 130;
 #[error("stopped by a signal")]
 pub(crate) struct Interrupted;
 
-/// Whether an operation has failed because of a signal. Readers and writers can only report it inside of an [`io::Error`].
+/// Whether an operation has failed because of a signal. Readers and writers can only report it inside an [`io::Error`].
 pub(crate) fn is_interrupted(error: &anyhow::Error) -> bool {
     let is_inside = |error: &io::Error| error.get_ref().is_some_and(|inner| inner.is::<Interrupted>());
     error.is::<Interrupted>() || error.chain().any(|cause| cause.downcast_ref().is_some_and(is_inside))
 }
 
-/// Whether SIGINT or SIGTERM has come. A second signal ends the process at once.
+/// Whether SIGINT or SIGTERM has been received. A second signal terminates the process immediately.
 #[derive(Clone, Debug)]
 pub(crate) struct Interrupt {
     came: watch::Receiver<bool>,
@@ -54,7 +54,7 @@ impl Interrupt {
     }
 
     /// # Errors
-    /// [`Interrupted`] if a signal has come.
+    /// [`Interrupted`] if a signal has been received.
     pub(crate) fn check(&self) -> Result<(), Interrupted> {
         if *self.came.borrow() { Err(Interrupted) } else { Ok(()) }
     }

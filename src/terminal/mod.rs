@@ -1,4 +1,4 @@
-//! What all commands need of their terminal: printing, tables, progress, escaping users' text, signals and exit statuses.
+//! Terminal support for all commands: printing, tables, progress, escaping untrusted text, signals and exit statuses.
 
 mod exit;
 pub(crate) mod interrupt;

@@ -23,12 +23,12 @@ pub(crate) struct Progress {
     total: Option<u64>,
     done: u64,
     next_line: Instant,
-    /// `None` if standard error is no terminal.
+    /// `None` if standard error is not a terminal.
     bar: Option<ProgressBar>,
 }
 
 impl Progress {
-    /// Starts to show an operation. `total` is `None` if nobody knows how much there is to do.
+    /// Starts showing progress. `total` is `None` if the amount of work is unknown.
     pub(crate) fn start(action: &str, unit: Unit, total: Option<u64>) -> Self {
         let bar = io::stderr().is_terminal().then(|| {
             let (count, rate) = match unit {

@@ -1,4 +1,4 @@
-//! Users' text on its way to a terminal: paths and data must not contain what a terminal would obey.
+//! Escapes untrusted text, such as paths and znode data, so that it cannot send control sequences to a terminal.
 
 use std::fmt::{self, Write};
 

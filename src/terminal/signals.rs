@@ -11,7 +11,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
-/// While this exists, a signal ends the process at once: a server that still starts has nothing to finish.
+/// While this exists, a signal terminates the process immediately: a server that is still starting has nothing to finish.
 pub(crate) struct StartupSignals {
     _dropped_when_serving: oneshot::Sender<()>,
 }
@@ -25,7 +25,7 @@ impl StartupSignals {
         let (sender, serving) = oneshot::channel::<()>();
         let wait = async move {
             tokio::select! {
-                // A signal that came just before the server serves has reached nobody else.
+                // A signal that arrived just before the server started serving has reached no other handler.
                 biased;
                 () = signals.asked_to_stop() => process::exit(0),
                 _ = serving => {}

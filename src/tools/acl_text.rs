@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crate::wire::proto::{Acl, Perms};
 
-/// Why a text is no ACL.
+/// Why a text is not a valid ACL.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum AclTextError {
     #[error("\"{0}\" does not have the form SCHEME:ID:PERMISSIONS, for example world:anyone:cdrwa")]
@@ -24,7 +24,7 @@ pub(super) fn entry_text(entry: &Acl<'_>) -> String {
     if entry.perms.0 & !Perms::ALL.0 == 0 {
         text.extend(entry.perms.letters());
     } else {
-        // Servers also store bits that stand for nothing. A number keeps them.
+        // Servers also store undefined bits. A number preserves them.
         text.push_str(&entry.perms.0.to_string());
     }
     text

@@ -12,7 +12,7 @@ use crate::client::{ConnectString, Options, Security};
 use crate::config::{ClientConfig, decode, jvm_properties};
 use crate::terminal::print_error_line;
 
-/// The variables with flags for the JVM of zkCli.sh. Those in the second one count more.
+/// The environment variables with JVM flags for zkCli.sh. The second takes precedence.
 pub(crate) const FLAGS: [&str; 2] = ["CLIENT_JVMFLAGS", "JVMFLAGS"];
 
 /// Options of tools that connect to the client port of servers.
@@ -59,7 +59,7 @@ pub(crate) fn flags_of_environment() -> Vec<(String, String)> {
     FLAGS.iter().flat_map(|name| jvm_properties(&env::var(name).unwrap_or_default())).collect()
 }
 
-/// Reads the settings of a client. Those of the file count more than the flags.
+/// Reads a client's settings. Those in the file take precedence over the flags.
 ///
 /// # Errors
 /// When the file cannot be read, or a setting is invalid.

@@ -1,4 +1,4 @@
-//! `zkd status TARGET`: a table of all members, and one sentence about the ensemble.
+//! `zkd status TARGET`: a table of all members and a summary of the ensemble's health.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -69,7 +69,7 @@ impl Targets {
     }
 }
 
-/// Asks the servers and prints the result. The exit code depends on the verdict.
+/// Asks the servers and prints the result. The exit status depends on the verdict.
 pub(super) fn run(targets: &Targets, display: Display) -> anyhow::Result<ExitCode> {
     let began = Instant::now();
     loop {
@@ -153,7 +153,7 @@ mod tests {
     use crate::client::overview::{MemberInfo, Verdict};
 
     #[test]
-    fn members_stand_in_columns_and_the_verdict_below() {
+    fn members_are_shown_in_columns_above_the_verdict() {
         let info = MemberInfo {
             role: "leader".into(),
             clients: 12,

@@ -14,7 +14,7 @@ use crate::replication::peer::DatabaseLoader;
 use crate::terminal::report_error;
 use crate::wire::ids::Zxid;
 
-/// Loads the database as it was at a moment.
+/// Loads the database as it was at a position in the log.
 pub(super) fn load_database(disk: &dyn Disk, position: &LogPosition) -> anyhow::Result<(Database, ReadDatabase)> {
     let mut loader = DatabaseLoader::new(TreeOptions::default(), 0);
     let Some(read) = load_database_until(disk, position.until, &mut loader)? else {
@@ -34,7 +34,8 @@ pub(super) fn load_database(disk: &dyn Disk, position: &LogPosition) -> anyhow::
     }
     let (_, wrong) = loader.digests();
     if wrong > 0 && read.replayed == 0 {
-        // An Apache server goes on writing while it writes a snapshot. Only the log after it, which is missing here, corrects that.
+        // Apache's snapshots are fuzzy: it keeps applying writes while it takes one. Only the log after it, which is missing
+        // here, makes it consistent.
         let warning = "the snapshot's digest does not match its data; this can be normal if an Apache server wrote the snapshot, \
              otherwise check the data";
         report_error(&anyhow::anyhow!(warning));
@@ -46,7 +47,7 @@ pub(super) fn load_database(disk: &dyn Disk, position: &LogPosition) -> anyhow::
     Ok((loader.finish(std::sync::Arc::new(AuthConfig::default())).0, read))
 }
 
-/// Fails if the log ends before `until`. There can be later txns all the same, since zxids have gaps between epochs.
+/// Fails if the log ends before `until`. Zxids have gaps between epochs, so the log may skip `until` and still continue.
 fn refuse_missing(disk: &dyn Disk, until: Zxid, read: &ReadDatabase) -> anyhow::Result<()> {
     let mut goes_on = false;
     each_txn(disk, Zxid(read.last_zxid.0 + 1), |_| {

@@ -1,4 +1,4 @@
-//! zkd's own subcommands, each with its options, and what they share.
+//! zkd's own subcommands, each with its options, and the code that they share.
 
 mod acl_text;
 mod admin_client;

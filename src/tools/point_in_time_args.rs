@@ -1,4 +1,4 @@
-//! Options that name a moment in the history of a database: a time, a transaction, or the deletion of a znode.
+//! Options that select a point in time in a database's history: a time, a transaction, or the deletion of a znode.
 
 use clap::Args;
 
@@ -6,7 +6,7 @@ use super::values::{path, time, zxid};
 use crate::tools::offline::Moment;
 use crate::wire::ids::Zxid;
 
-/// The moment that a user asks for; without an option, the latest.
+/// The point in time that the user requests; by default, the latest.
 #[derive(Debug, Default, Args)]
 #[group(multiple = false)]
 pub(super) struct PointInTimeArgs {
@@ -25,7 +25,7 @@ pub(super) struct PointInTimeArgs {
 }
 
 impl PointInTimeArgs {
-    /// The moment.
+    /// The selected point in time.
     pub(super) fn point(&self) -> Moment {
         match self {
             Self { time: Some(time_ms), .. } => Moment::Time(*time_ms),

@@ -1,4 +1,4 @@
-//! `zkd probe`: the exec probes of Kubernetes and Docker, where images have no curl.
+//! `zkd probe`: liveness and readiness checks for Kubernetes and Docker exec probes, for images without curl.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -29,7 +29,7 @@ enum Kind {
     Ready,
 }
 
-/// Prints the checks. The exit code is 0 if all pass, otherwise 1.
+/// Prints the checks. The exit status is 0 if all pass, otherwise 1.
 pub(crate) fn run(args: &ProbeArgs) -> anyhow::Result<ExitCode> {
     let address = match &args.config {
         None => Some(args.admin.clone()),

@@ -1,4 +1,4 @@
-//! `zkd recover`: when a majority of an ensemble's disks is lost for good, continues with the newest surviving data.
+//! `zkd recover`: disaster recovery from the newest surviving data, after a majority of an ensemble's disks is permanently lost.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::path::Path;
@@ -42,10 +42,10 @@ pub(crate) struct RecoverArgs {
     yes: bool,
 }
 
-/// What one directory has.
+/// The state of one surviving data directory.
 struct Survivor {
     target: RestoreTarget,
-    /// The epoch that the member has joined, and its last txn: whoever has more is newer, as in an election.
+    /// The member's current epoch and last txn. The greater pair is newer, as in leader election.
     history: (Epoch, Zxid),
     last_time_ms: Option<i64>,
     /// The member knew that txns up to this one were logged or committed.
@@ -61,7 +61,7 @@ impl Survivor {
         let newest_snapshot = list_snapshots(&disk)?.first().map(|file| file.zxid);
         let newest_snapshot = newest_snapshot.context("there is no snapshot")?;
         let (mut last, mut last_time_ms) = (newest_snapshot, None);
-        // One txn before the snapshot tells its time if there is none after it.
+        // If no txn follows the snapshot, the snapshot's last txn provides the time.
         each_txn(&disk, newest_snapshot, |entry| {
             (last, last_time_ms) = (entry.header.zxid.max(last), Some(entry.header.time_ms));
             std::ops::ControlFlow::Continue(())
@@ -142,7 +142,7 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Says which database goes on, and what may be missing in it.
+/// Describes which database is kept and what may be missing from it.
 fn what_is_kept(newest: &Survivor, survivors: &[Survivor]) -> String {
     let last = newest.history.1;
     let known = survivors.iter().map(|survivor| survivor.known).max().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Where a command reads a database without a server: a data directory, a configuration file that names one, or a backup.
+//! The source of a database for offline commands: a data directory, a server's configuration file, or a backup location.
 
 use std::fs::File;
 use std::io::Read;
@@ -28,7 +28,7 @@ pub(super) struct SourceArgs {
 }
 
 impl SourceArgs {
-    /// Opens the source for reading, with its whole log. Nothing in it changes. If it holds backups, these are all of them.
+    /// Opens the source read-only, with its whole log. For a backup location, this includes all its backups.
     ///
     /// # Errors
     /// If there is no database.
@@ -36,8 +36,8 @@ impl SourceArgs {
         self.open_with(Location::disk_of_all)
     }
 
-    /// Opens the source to read the database as it was at a moment. If it holds backups, only the log is there that is needed to
-    /// find the moment.
+    /// Opens the source to read the database at a point in time. For a backup location, this includes only the logs needed to
+    /// find that point.
     ///
     /// # Errors
     /// If there is no database that is old enough.
@@ -71,7 +71,7 @@ impl SourceArgs {
     }
 }
 
-/// A snapshot or a log alone is no database, nor a configuration.
+/// Rejects a single snapshot or log file, which is neither a database nor a configuration file.
 fn refuse_single_file(path: &Path) -> anyhow::Result<()> {
     let mut head = Vec::new();
     File::open(path)
@@ -99,7 +99,7 @@ fn files_of(path: &Path) -> Option<PathBuf> {
     (path.is_dir() && (path.ends_with(VERSION_DIR) || has_files(&path))).then_some(path)
 }
 
-/// Whether snapshots or logs lie in a directory that is not the folder of a backup.
+/// Whether a directory contains snapshots or logs and is not a backup folder.
 fn has_files(dir: &Path) -> bool {
     let Ok(entries) = dir.read_dir() else { return false };
     let names: Vec<_> = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();

@@ -76,7 +76,7 @@ pub(crate) fn run(args: &StatusArgs) -> ExitCode {
             print_text(&format!("{mode}\n"));
             if args.config.is_none() && args.server.is_none() {
                 print_text("\n");
-                // Without arguments the exit code only says whether this server serves.
+                // Without arguments the exit status only says whether this server serves.
                 let _code = ensemble_status(args, Display::default());
             }
             ExitCode::SUCCESS
@@ -124,8 +124,8 @@ fn client_port_of(config: &Config) -> anyhow::Result<Endpoint> {
     secure_port_of(config)
 }
 
-/// The TLS settings for asking the server that `file` and the settings `own` configure. The stores that the settings `client`
-/// name come first. For the rest the server's own stores are used, but its key is not shown to a server that asks for none.
+/// The TLS settings for querying the server configured by `file` and the overrides `own`. Stores specified in `client` take
+/// precedence. Otherwise the server's own stores are used, but its key is not presented to a server that does not request one.
 pub(crate) fn tls_for_status(file: &Path, mut own: Overrides, client: Overrides) -> anyhow::Result<Tls> {
     let is_tls = |(key, _): &(String, String)| key.strip_prefix("zookeeper.").unwrap_or(key).starts_with("ssl.");
     let client: Overrides = client.into_iter().filter(is_tls).collect();
@@ -163,7 +163,7 @@ fn here(host: &Option<String>) -> String {
     host.clone().unwrap_or_else(|| "localhost".to_owned())
 }
 
-/// Asks a server for its mode. Returns the line `Mode: …`, or `None` if the answer has none.
+/// Asks a server for its mode. Returns the line `Mode: …`, or `None` if the response has none.
 pub(crate) fn ask_mode(server: &Endpoint) -> anyhow::Result<Option<String>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let answer = runtime.block_on(four_letter_word(server, b"srvr", TIMEOUT));

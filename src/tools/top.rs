@@ -1,4 +1,4 @@
-//! `zkd top`: the clients, paths and znodes that cost a server most, and its slow requests.
+//! `zkd top`: a server's busiest clients and paths, largest znodes and slow requests.
 
 use std::fmt::Write;
 use std::io::{IsTerminal, stdout};
@@ -36,7 +36,7 @@ pub(crate) struct TopArgs {
     rows: usize,
 }
 
-/// A list of the answer: its name, its title, and its columns by name and title.
+/// A list of the response: its name, its title, and its columns by name and title.
 type TopSection = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
 
 const CLIENT: &[(&str, &str)] = &[("address", "CLIENT"), ("session", "SESSION"), ("user", "USER")];
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_stand_one_below_the_other_and_empty_ones_are_left_out() {
+    fn lists_are_stacked_and_empty_ones_are_left_out() {
         let answer = json!({
             "clients": [{ "address": "10.0.0.1:5", "session": "0x1", "requests": 812, "latency_ms": 3 }],
             "paths": [],

@@ -16,7 +16,7 @@ pub(super) fn zxid(text: &str) -> anyhow::Result<Zxid> {
     Zxid::from_digits(digits).with_context(|| format!("invalid zxid {text:?}: expected for example 0x100000003"))
 }
 
-/// Parses a time, and returns it in ms since the Unix epoch. Without an offset it is a time on the clock of this machine.
+/// Parses a time, and returns it in ms since the Unix epoch. A time without an offset is in the local time zone.
 pub(super) fn time(text: &str) -> anyhow::Result<i64> {
     let text = text.trim();
     if let Ok(time) = text.parse::<Timestamp>() {
@@ -27,7 +27,7 @@ pub(super) fn time(text: &str) -> anyhow::Result<i64> {
     Ok(local.to_zoned(TimeZone::system())?.timestamp().as_millisecond())
 }
 
-/// One end of a part of the log.
+/// The start or end of a range of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TimeOrZxid {
     /// In ms since the Unix epoch.
@@ -35,7 +35,7 @@ pub(super) enum TimeOrZxid {
     Zxid(Zxid),
 }
 
-/// Parses a time or a zxid. Digits without `0x` are a date if they can be one.
+/// Parses a time or a zxid. Digits without `0x` are read as a date if they form a valid one.
 pub(super) fn time_or_zxid(text: &str) -> anyhow::Result<TimeOrZxid> {
     let is_zxid = text.trim_start().starts_with(['0', 'x', 'X']) && text.to_ascii_lowercase().contains('x');
     match time(text) {
@@ -52,7 +52,7 @@ pub(super) fn show_time(time_ms: i64) -> String {
     time.map_or_else(|_| format!("{time_ms} ms"), |time| time.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string())
 }
 
-/// Parses a time such as 24h, 30d or 90s.
+/// Parses a duration such as 90s, 24h or 30d.
 pub(super) fn duration(text: &str) -> anyhow::Result<Duration> {
     let expected = || format!("invalid duration {text:?}: expected for example 90s, 24h or 30d");
     let span: Span = text.parse().with_context(expected)?;

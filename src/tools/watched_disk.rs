@@ -1,4 +1,4 @@
-//! Shows how much of a database was read, and stops reading when a signal comes.
+//! A disk wrapper that shows read progress and stops reading when a signal arrives.
 
 use std::io;
 

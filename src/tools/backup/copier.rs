@@ -15,13 +15,13 @@ use crate::tools::backup::store::{BackupPart, BackupWriter, SnapshotOrigin, Writ
 use crate::wire::ids::Zxid;
 use crate::wire::txn::TxnHeader;
 
-/// How long the beginning of an answer with txns may take, besides the time that the server was asked to wait.
+/// Timeout for the start of a response with txns, in addition to the time that the server was asked to wait.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// If all members say for this time that their history lacks the last txn of the backup, it is another history. A member that has
-/// just started may lack it for a moment.
+/// If all members report for this long that they lack the backup's last txn, the histories have diverged. A member that has just
+/// started may lack it briefly.
 const OTHER_HISTORY_AFTER: Duration = Duration::from_secs(10);
 
-/// The pause before members are asked again that may be behind.
+/// The pause before retrying members that may be lagging.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Copies from any member into one location.
@@ -30,17 +30,17 @@ pub(super) struct Copier {
     pub(super) writer: BackupWriter,
     /// The member that answered last, as an index.
     preferred: usize,
-    /// Whether the servers can have another history than the backup, because the connection was lost. Their database may have been
-    /// replaced meanwhile.
+    /// Whether the servers' history may differ from the backup's: their database may have been replaced while the connection was
+    /// down.
     is_history_unsure: bool,
-    /// Since when all members say that they have another history.
+    /// When all members first reported a different history.
     other_history_since: Option<Instant>,
-    /// Whether the user knows already that the current backup cannot go on.
+    /// Whether the user has been told that the current backup cannot be continued.
     pub(super) is_gap_reported: bool,
     shows_progress: bool,
 }
 
-/// What became of a request for more txns.
+/// The outcome of a request for more txns.
 #[derive(Debug)]
 pub(super) enum Followed {
     /// They were added.
@@ -49,9 +49,9 @@ pub(super) enum Followed {
     Nothing,
     /// No member can send its log. Apache servers cannot.
     NoLog,
-    /// No member has the last txn of the backup, and this can still change.
+    /// No member has the backup's last txn, but one may still catch up.
     NotYet(String),
-    /// The log does not lead on from the backup, for this reason. A new backup must begin.
+    /// The log does not continue the backup, for this reason. A new backup must begin.
     NeedsSnapshot(String),
 }
 
@@ -111,11 +111,11 @@ impl Copier {
             return Ok(Copied { from, zxid, znodes: Some(znodes) });
         }
         let made = self.servers.make_snapshot(url)?;
-        // Only the headers are needed: they tell the zxid if the server has refused to make another one.
+        // Only the headers are needed: they give the zxid if the server declined to take another snapshot.
         let zxid = self.servers.snapshot_file(url, made)?.zxid;
         let now = Timestamp::now();
         let time = self.txn_time(url, zxid);
-        // The backup before this one must reach to the new snapshot. Otherwise no moment between them can be restored.
+        // The previous backup must extend to the new snapshot. Otherwise no point in time between them can be restored.
         self.finish_log(zxid);
         let is_stored = self.writer.current().is_some_and(|backup| {
             let (snapshot, end) = (backup.manifest().snapshot(), backup.manifest().log_end());

@@ -1,4 +1,4 @@
-//! The two ways to run: once, or until a signal comes.
+//! The two modes of `zkd backup`: once, or continuously until a signal arrives.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 const REPEAT_AFTER: Duration = Duration::from_secs(600);
 const NO_LOG: &str =
     "the servers cannot send their log, so snapshots can be restored, but no point in time between them";
-/// If an answer has fewer bytes of txns, it has all that were committed.
+/// A response with fewer bytes of txns than this contains all committed txns.
 const FULL_ANSWER_BYTES: u64 = 8 << 20;
 
 /// What [`copy_log`] has done.
@@ -28,7 +28,7 @@ enum CopiedLog {
     Whole,
     /// No member can send its log.
     None,
-    /// The log does not lead on from the backup.
+    /// The log does not continue the backup.
     NeedsSnapshot,
 }
 
@@ -74,19 +74,19 @@ fn summary(copier: &Copier, znodes: Option<u64>, log: CopiedLog) -> String {
     format!("backup {name}: {znodes}transactions up to {last}, {bytes}{note}")
 }
 
-/// Copies until a signal comes. Failures are logged, and it goes on.
+/// Copies until a signal arrives. Failures are logged and retried.
 pub(super) fn follow(copier: &mut Copier, snapshot_every: Duration, log_every: Duration, keep: &RetentionConfig) {
     let mut follower = Follower {
         copier,
         snapshot_every,
         log_every,
         keep,
-        // Whatever is there, its log may go on.
+        // Assume at first that the servers can send their log.
         has_log: true,
         needs_snapshot: false,
-        looked: None,
+        last_snapshot: None,
     };
-    let mut trouble: Option<Trouble> = None;
+    let mut failures: Option<FailureStreak> = None;
     if let Err(error) = follower.copier.writer.remove_leftovers() {
         tracing::warn!("cannot remove the incomplete files of an earlier backup: {error}");
     }
@@ -98,15 +98,15 @@ pub(super) fn follow(copier: &mut Copier, snapshot_every: Duration, log_every: D
         }
         match step {
             Ok(()) => {
-                if let Some(trouble) = trouble.take() {
-                    tracing::info!("the backup continues after {} s", trouble.since.elapsed().as_secs());
+                if let Some(failures) = failures.take() {
+                    tracing::info!("the backup continues after {} s", failures.since.elapsed().as_secs());
                 }
             }
             Err(error) => {
-                let trouble = trouble.get_or_insert_with(Trouble::new);
-                trouble.log(&format!("{error:#}"));
+                let failures = failures.get_or_insert_with(FailureStreak::new);
+                failures.log(&format!("{error:#}"));
                 // After a signal, the next step ends the loop.
-                let _signal = follower.copier.servers.pause(trouble.pause());
+                let _signal = follower.copier.servers.pause(failures.pause());
             }
         }
     }
@@ -120,18 +120,18 @@ struct Follower<'a> {
     has_log: bool,
     needs_snapshot: bool,
     /// When the last snapshot was taken. It is not stored if nothing had changed.
-    looked: Option<Instant>,
+    last_snapshot: Option<Instant>,
 }
 
 impl Follower<'_> {
     fn step(&mut self) -> anyhow::Result<()> {
         let is_due = is_due(self.copier.writer.current(), self.snapshot_every)
-            && self.looked.is_none_or(|looked| looked.elapsed() >= self.snapshot_every);
+            && self.last_snapshot.is_none_or(|last_snapshot| last_snapshot.elapsed() >= self.snapshot_every);
         if is_due || self.needs_snapshot {
             return self.copy_snapshot();
         }
         if !self.has_log {
-            // There is nothing to do before the next snapshot. Clocks can jump, so it looks from time to time.
+            // There is nothing to do until the next snapshot. Clocks can jump, so check periodically.
             self.copier.servers.pause(Duration::from_secs(WAIT_SECONDS).min(self.snapshot_every))?;
             return Ok(());
         }
@@ -158,7 +158,7 @@ impl Follower<'_> {
     fn copy_snapshot(&mut self) -> anyhow::Result<()> {
         self.copier.writer.remove_leftovers()?;
         let copied = self.copier.copy_snapshot()?;
-        (self.needs_snapshot, self.has_log, self.looked) = (false, true, Some(Instant::now()));
+        (self.needs_snapshot, self.has_log, self.last_snapshot) = (false, true, Some(Instant::now()));
         let Copied { from, zxid, znodes } = copied;
         match znodes {
             Some(znodes) => tracing::info!(
@@ -196,14 +196,14 @@ fn remove_outdated(copier: &Copier, keep: &RetentionConfig) -> Result<(), WriteE
     Ok(())
 }
 
-/// Failures without a success between them.
-struct Trouble {
+/// A run of consecutive failures.
+struct FailureStreak {
     since: Instant,
     pause: Duration,
     logged: Option<(String, Instant)>,
 }
 
-impl Trouble {
+impl FailureStreak {
     fn new() -> Self {
         Self { since: Instant::now(), pause: PAUSE_FIRST, logged: None }
     }

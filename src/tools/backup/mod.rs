@@ -29,9 +29,9 @@ use crate::tools::values::duration;
 
 /// The environment variable for `--auth`.
 const AUTH_VARIABLE: &str = "ZKD_BACKUP_AUTH";
-/// What `zkd backup` sends if nothing else is given. It is enough on the same machine, unless the ACL of / forbids it.
+/// The default for `--auth`. It is sufficient on the server's own machine, unless the ACL of / forbids it.
 const AUTH_DEFAULT: &str = "ip";
-/// The priority of the process: packing must not slow down a server on the same machine.
+/// The process's niceness: compression must not slow down a server on the same machine.
 const NICENESS: i32 = 10;
 /// `--snapshot-every` of a continuous backup.
 const SNAPSHOT_EVERY_DEFAULT: Duration = Duration::from_secs(24 * 3600);
@@ -40,7 +40,7 @@ const SNAPSHOT_EVERY_DEFAULT: Duration = Duration::from_secs(24 * 3600);
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(crate) struct BackupArgs {
     #[command(subcommand)]
-    other: Option<Other>,
+    command: Option<BackupCommand>,
     /// The backup location: a directory or s3://BUCKET/PREFIX. S3 credentials come from the usual AWS_* environment variables.
     #[arg(value_name = "LOCATION", required = true)]
     location: Option<String>,
@@ -75,7 +75,7 @@ pub(crate) struct BackupArgs {
 }
 
 #[derive(Debug, Subcommand)]
-enum Other {
+enum BackupCommand {
     /// List the backups in a location.
     List(ListArgs),
     /// Verify the checksums of backups, and report missing and damaged files.
@@ -84,9 +84,9 @@ enum Other {
 
 pub(crate) fn run(args: &BackupArgs) -> anyhow::Result<ExitCode> {
     keep_files_private();
-    match &args.other {
-        Some(Other::List(args)) => list::list(args),
-        Some(Other::Verify(args)) => list::verify(args),
+    match &args.command {
+        Some(BackupCommand::List(args)) => list::list(args),
+        Some(BackupCommand::Verify(args)) => list::verify(args),
         None => copy(args),
     }
 }

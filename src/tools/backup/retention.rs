@@ -1,4 +1,4 @@
-//! Which old backups stay.
+//! The retention policy for backups.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use crate::tools::backup::store::Backup;
 use crate::tools::values::duration;
 
-/// Without an option, all backups stay. With both, a backup goes if neither keeps it.
+/// Without either option, all backups are kept. With both, a backup is removed only if neither keeps it.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct RetentionConfig {
     /// Keep the newest COUNT backups, and remove older ones once a new one is complete.
@@ -26,7 +26,7 @@ impl RetentionConfig {
     pub(super) fn outdated<'a>(&self, backups: &'a [Backup], now: Timestamp) -> Vec<&'a Backup> {
         let is_kept = |index: usize| {
             let is_new = self.count.is_some_and(|count| index < count as usize);
-            // A backup is needed for all moments until the next one began.
+            // A backup is needed for every point in time until the next one began.
             let next = index.checked_sub(1).map(|next| backups[next].manifest().created);
             let age = |begin: Timestamp| Duration::try_from(now.duration_since(begin)).unwrap_or_default();
             let is_young = self.time.is_some_and(|time| next.is_none_or(|next| age(next) <= time));

@@ -1,4 +1,4 @@
-//! Asks the admin servers of an ensemble for snapshots and txns. All calls block, and Ctrl-C ends them.
+//! Downloads snapshots and txns from an ensemble's admin servers. All calls block, and Ctrl-C interrupts them.
 
 use std::fs;
 use std::future::Future;
@@ -25,7 +25,7 @@ const COMMANDS: &str = "/commands";
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a server may take to write a snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1800);
-/// A download that breaks off is continued so many times without getting any further.
+/// How many times in a row an interrupted download is resumed without making progress.
 const ATTEMPTS_MAX: u32 = 30;
 /// The pause before a download is continued.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -41,7 +41,7 @@ pub(super) struct Servers {
     urls: Vec<String>,
 }
 
-/// An answer without an error. Its body is read while it arrives.
+/// A response without an error. Its body is read while it arrives.
 pub(super) struct AdminResponse<'a> {
     servers: &'a Servers,
     pub(super) status: StatusCode,
@@ -79,7 +79,7 @@ impl Servers {
         ca: Option<&Path>,
         interrupt: Interrupt,
     ) -> anyhow::Result<Self> {
-        // A proxy is for the way to a bucket. The admin server is near, and no proxy may see the password.
+        // Proxy variables are meant for reaching a bucket. The admin server is nearby, and a proxy must not see the password.
         let mut http = Client::builder().no_proxy().connect_timeout(TIMEOUT);
         if let Some(file) = ca {
             let read = || format!("read the certificates in {}", file.display());
@@ -96,7 +96,7 @@ impl Servers {
         Ok(Self { http: http.build()?, runtime, interrupt, authorization, urls })
     }
 
-    /// Where the commands of each server are.
+    /// The URL of each server's commands.
     pub(super) fn urls(&self) -> &[String] {
         &self.urls
     }
@@ -108,12 +108,12 @@ impl Servers {
     }
 
     /// # Errors
-    /// [`Interrupted`] if a signal has come.
+    /// [`Interrupted`] if a signal has been received.
     pub(super) fn check_interrupt(&self) -> Result<(), Interrupted> {
         self.interrupt.check()
     }
 
-    /// Sends a request, and waits at most `time_limit` for the beginning of the answer.
+    /// Sends a request, and waits at most `time_limit` for the beginning of the response.
     pub(super) fn get(&self, url: &str, time_limit: Duration) -> Result<AdminResponse<'_>, AskError> {
         self.get_from(url, 0, time_limit)
     }
@@ -227,7 +227,7 @@ impl AdminResponse<'_> {
     /// The text in the JSON document with which admin servers report an error.
     fn error_text(&mut self) -> Option<String> {
         let mut text = Vec::new();
-        // What has come is better than nothing.
+        // A truncated body is better than none.
         let _broken_off = self.take(ERROR_BYTES_MAX).read_to_end(&mut text);
         let document: Value = serde_json::from_slice(&text).ok()?;
         document["error"].as_str().map(|error| error.escape_debug().to_string())
@@ -248,7 +248,7 @@ impl Read for AdminResponse<'_> {
     }
 }
 
-/// A snapshot file on its way. If the connection is lost, the download continues where it was.
+/// A snapshot download. If the connection is lost, it resumes where it stopped.
 pub(super) struct Download<'a> {
     servers: &'a Servers,
     answer: AdminResponse<'a>,
@@ -258,7 +258,7 @@ pub(super) struct Download<'a> {
     /// In bytes.
     pub(super) size: u64,
     read: u64,
-    /// How often it was continued since the last byte came.
+    /// The number of attempts to resume since the last byte arrived.
     attempts: u32,
 }
 
@@ -287,7 +287,7 @@ impl Download<'_> {
     }
 }
 
-/// Whether an answer has the bytes of the same file from `offset` on.
+/// Whether a response has the bytes of the same file from `offset` on.
 fn continues(answer: &AdminResponse<'_>, offset: u64, size: u64) -> bool {
     let range = answer.headers.get(CONTENT_RANGE).and_then(|range| range.to_str().ok());
     offset == 0 || range == Some(&*format!("bytes {offset}-{}/{size}", size - 1))

@@ -1,8 +1,8 @@
-//! `floor`: a server that only pretends to work. On one thread, it splits the input into requests and makes up each answer from the
-//! request itself; writes wait for a shared fdatasync. No real server can be cheaper, so this is the floor for comparisons.
+//! `floor`: a stub server. On one thread, it splits the input into requests and builds each response from the request alone;
+//! writes wait for a shared fdatasync. No real server can do less work, so this is the baseline for comparisons.
 //!
 //! It answers the requests of the load generator, well enough for the generator's checks, and no others. From the creates before a
-//! load it learns the length of its answers.
+//! load it learns the length of its responses.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -63,7 +63,7 @@ pub(super) async fn serve(listener: TcpListener, args: &BenchArgs) -> anyhow::Re
 
 /// The state that all connections share.
 struct Floor {
-    /// The znodes that the answers describe. Connections of a load read them once: the connection that creates the znodes is closed
+    /// The znodes that the responses describe. Connections of a load read them once: the connection that creates the znodes is closed
     /// before.
     znodes: Mutex<Arc<Znodes>>,
     watches: FloorWatches,

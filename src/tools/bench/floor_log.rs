@@ -56,7 +56,7 @@ impl FloorLog {
     /// Writes and flushes whenever there are bytes. All tasks that are ready run before it, so their writes share a flush.
     ///
     /// # Errors
-    /// When a write or a flush fails. After that, writes get no answer.
+    /// When a write or a flush fails. After that, writes get no response.
     pub(super) async fn flush_always(self: Arc<Self>) -> anyhow::Result<()> {
         loop {
             self.wanted.notified().await;

@@ -70,9 +70,9 @@ fn measure(args: &BenchArgs, znodes: Znodes) -> anyhow::Result<BenchReport> {
     });
     let (sender, events) = channel();
     let threads = args.threads.min(args.connections);
-    for seats in deal_seats(args, threads)? {
+    for connection_plans in plan_connections(args, threads)? {
         let (plan, sender) = (plan.clone(), sender.clone());
-        std::thread::Builder::new().name("load".into()).spawn(move || run_thread(&plan, &seats, &sender))?;
+        std::thread::Builder::new().name("load".into()).spawn(move || run_thread(&plan, &connection_plans, &sender))?;
     }
     drop(sender);
     let result = watch(args, &plan, &events, threads);
@@ -81,22 +81,22 @@ fn measure(args: &BenchArgs, znodes: Znodes) -> anyhow::Result<BenchReport> {
 }
 
 /// Distributes the connections to the threads, the servers to the connections, and `--count` to the connections.
-fn deal_seats(args: &BenchArgs, threads: usize) -> anyhow::Result<Vec<Vec<ConnectionPlan>>> {
+fn plan_connections(args: &BenchArgs, threads: usize) -> anyhow::Result<Vec<Vec<ConnectionPlan>>> {
     let routes = args.routes()?;
-    let mut seats = vec![Vec::new(); threads];
+    let mut connection_plans = vec![Vec::new(); threads];
     for i in 0..args.connections {
         let connections = args.connections as u64;
         let extra = |count: u64| u64::from((i as u64) < count % connections);
         let quota = args.count.map_or(u64::MAX, |count| count / connections + extra(count));
         let delay = args.interval().unwrap_or_default() * i as u32 / args.connections as u32;
-        seats[i % threads].push(ConnectionPlan {
+        connection_plans[i % threads].push(ConnectionPlan {
             number: i as u64,
             route: routes[i % routes.len()].clone(),
             quota,
             delay,
         });
     }
-    Ok(seats)
+    Ok(connection_plans)
 }
 
 fn watch(args: &BenchArgs, plan: &LoadPlan, events: &Receiver<Event>, threads: usize) -> anyhow::Result<BenchReport> {

@@ -4,8 +4,7 @@
 //! checks all replies that one read has returned, then sends as many new requests in one write. It checks the order of the xids,
 //! the error code, the length and the data of each get. One wrong reply ends the run.
 //!
-//! Its connections are those of [`crate::client::Connection`]. Nothing connects again or retries, except where a mode is about
-//! that.
+//! It uses [`crate::client::Connection`] directly. It never reconnects or retries, except in modes that measure that.
 
 mod args;
 mod fill;

@@ -69,7 +69,7 @@ pub(super) fn thread_time(pids: &[u32]) -> anyhow::Result<Duration> {
 /// Descriptors that the process needs in addition to those of the connections.
 const DESCRIPTORS_SPARE: u64 = 64;
 
-/// Raises the soft limit of open files if so many connections need more.
+/// Raises the soft limit of open files if this many connections need more.
 ///
 /// # Errors
 /// When the hard limit is too low.

@@ -1,4 +1,4 @@
-//! From which address to which server a connection goes.
+//! The source address and the server of a benchmark connection.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;

@@ -18,9 +18,9 @@ pub enum Shape {
     Real,
 }
 
-/// In the real shape, one in so many znodes is in the large parent.
+/// In the real shape, one in this many znodes is in the large parent.
 const LARGE_SHARE: u64 = 10;
-/// In the real shape, one in so many znodes is ephemeral.
+/// In the real shape, one in this many znodes is ephemeral.
 const EPHEMERAL_SHARE: u64 = 1000;
 /// The most bytes of data, and the most letters after the digits of a name.
 const DATA_BYTES_MAX: u64 = 94;

@@ -1,5 +1,5 @@
-//! `slow`: clients that send as many requests as they can, and read few of the replies or none. A good server limits its memory
-//! then, and goes on serving other clients.
+//! `slow`: clients that send requests as fast as they can, and read few or none of the responses. A good server limits its memory
+//! use and keeps serving other clients.
 
 use std::io::{ErrorKind, Write as _};
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ const BATCH: u64 = 64;
 /// Sends requests until the time is over, or the server has closed all connections.
 ///
 /// # Errors
-/// When the server cannot be reached. Connections that it closes later are no error.
+/// When the server cannot be reached. Connections that it closes later are not an error.
 pub(super) fn run(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     raise_descriptors(args.connections)?;
     single_thread()?.block_on(hold(args))

@@ -26,7 +26,7 @@ const SECOND_DIGITS: u8 = 2;
 const SECONDS_MAX: usize = 3600;
 
 impl Tally {
-    /// Records one answer. `second` is set if seconds are reported separately.
+    /// Records one response. `second` is set if seconds are reported separately.
     pub(super) fn add(&mut self, op: BenchOp, latency: Duration, second: Option<usize>) {
         if let Some(second) = second.filter(|second| *second < SECONDS_MAX) {
             self.add_to_second(second, latency);
@@ -66,7 +66,7 @@ impl Tally {
         }
     }
 
-    /// The number of answers.
+    /// The number of responses.
     pub(super) fn count(&self) -> u64 {
         self.latencies.iter().flatten().map(Histogram::len).sum()
     }

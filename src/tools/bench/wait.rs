@@ -1,4 +1,4 @@
-//! `wait`: tries until the server answers a read. Scripts measure with it how long a restart takes.
+//! `wait`: retries until the server responds to a read. Scripts use it to measure restart time.
 
 use std::time::{Duration, Instant};
 
@@ -17,10 +17,10 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// How long one try may take. While Apache 3.8 starts, it may accept a connection and never answer it.
 const TRY_MAX: Duration = Duration::from_millis(500);
 
-/// Waits for the first answer to an exists of the root.
+/// Waits for the first response to an exists of the root.
 ///
 /// # Errors
-/// The error of the last try, if there was no answer within `--seconds`.
+/// The error of the last try, if there was no response within `--seconds`.
 pub(super) fn run(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     let route = args.first_route()?;
     let start = Instant::now();
@@ -44,7 +44,7 @@ pub(super) fn run(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     Ok(report)
 }
 
-/// Reads the root in a session of its own, and returns when the answer came.
+/// Reads the root in a session of its own, and returns when the response came.
 async fn read(route: &Route, args: &BenchArgs) -> anyhow::Result<Instant> {
     let mut connection = route.open_session(args.timeout_ms).await?;
     let read = connection.call(|xid, out| request::read_path(out, xid, OpCode::EXISTS, &args.root)).await;

@@ -90,8 +90,8 @@ fn next_step(cues: &mut impl BufRead) -> anyhow::Result<bool> {
     Ok(cues.read_line(&mut String::new()).context("wait for the next step")? > 0)
 }
 
-/// A moment on the system clock, in µs since 1970.
-fn unix_us(moment: Instant) -> u128 {
+/// A time on the system clock, in µs since 1970.
+fn unix_us(instant: Instant) -> u128 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    since.saturating_sub(moment.elapsed()).as_micros()
+    since.saturating_sub(instant.elapsed()).as_micros()
 }

@@ -23,9 +23,9 @@ use crate::wire::proto::{OpCode, ReplyHeader};
 /// The phase of a load run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum LoadPhase {
-    /// The load runs, but answers do not count.
+    /// The load runs, but responses are not measured.
     Warmup = 0,
-    /// Answers count.
+    /// Responses are measured.
     Measure = 1,
     /// No more requests are sent.
     Stop = 2,
@@ -80,7 +80,7 @@ pub(super) struct ConnectionPlan {
     pub(super) number: u64,
     /// The server, and the local address.
     pub(super) route: Route,
-    /// The number of answers to count; `u64::MAX` in a run by time.
+    /// The number of responses to count; `u64::MAX` in a run by time.
     pub(super) quota: u64,
     /// The time from the start to the first operation, with `--rate`.
     pub(super) delay: Duration,

@@ -19,7 +19,7 @@ pub(super) struct LoggedChange<'a> {
 }
 
 impl LoggedChange<'_> {
-    /// The operation by the name that users know. Clients send two kinds of create, which only differ in their answers.
+    /// The operation by the name that users know. Clients send two kinds of create, which only differ in their responses.
     pub(super) fn operation(&self) -> Cow<'static, str> {
         match self.op {
             OpCode::CREATE2 => "create".into(),
@@ -131,7 +131,7 @@ fn of_one<'a>(header: &'a TxnHeader, txn: &'a Txn<'a>) -> LoggedChange<'a> {
     LoggedChange { header, op: header.op, path, part: None, what }
 }
 
-/// Why a multi has failed. In a failed one all parts are errors: the code of those before the culprit is 0.
+/// Why a multi failed. All parts of a failed multi are errors; those before the failing operation have code 0.
 fn first_error(parts: &[(OpCode, Txn<'_>)]) -> Option<ErrorCode> {
     let codes = || parts.iter().filter_map(|(_, txn)| if let Txn::Error(code) = txn { Some(*code) } else { None });
     codes().find(|code| *code != ErrorCode::OK).or_else(|| codes().next())

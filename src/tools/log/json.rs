@@ -38,7 +38,7 @@ struct JsonLine<'a> {
     bytes: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     data: Option<&'a str>,
-    /// Instead of `data`, if the data are not UTF-8.
+    /// Instead of `data`, if the data is not UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
     data_base64: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,4 +1,4 @@
-//! `zkd log`: who changed what, when, and from which session.
+//! `zkd log`: shows what changed in the transaction log, when, and in which session.
 
 mod change;
 mod json;
@@ -57,7 +57,7 @@ pub(crate) fn run(args: &LogArgs) -> anyhow::Result<ExitCode> {
     };
     let read = each_txn(&*disk, from, |entry| report.next(entry));
     match report.finish() {
-        // Whoever read the output has seen enough.
+        // The reader closed the pipe, as `head` does.
         Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(ExitCode::SUCCESS),
         ended => ended.context("write the output")?,
     }
@@ -105,8 +105,9 @@ impl<'a, W: Write> LogPrinter<'a, W> {
         if matches!(self.args.since, Some(TimeOrZxid::Time(since)) if time_ms < since) {
             return ControlFlow::Continue(());
         }
-        let told = self.tell(entry, (!is_first && !follows(after, zxid)).then_some(LogGap { after, before: zxid }));
-        let written = told.and_then(|()| self.out.write_all(self.lines.as_bytes()));
+        let appended =
+            self.append_changes(entry, (!is_first && !follows(after, zxid)).then_some(LogGap { after, before: zxid }));
+        let written = appended.and_then(|()| self.out.write_all(self.lines.as_bytes()));
         self.lines.clear();
         match written {
             Ok(()) if self.is_at_limit() => ControlFlow::Break(()),
@@ -119,7 +120,7 @@ impl<'a, W: Write> LogPrinter<'a, W> {
     }
 
     /// Appends the changes of a txn to `lines`.
-    fn tell(&mut self, entry: &LogEntry<'_>, gap: Option<LogGap>) -> io::Result<()> {
+    fn append_changes(&mut self, entry: &LogEntry<'_>, gap: Option<LogGap>) -> io::Result<()> {
         let Self { args, table, lines, shown, .. } = self;
         if let Some(gap) = gap {
             match args.json {
@@ -128,18 +129,18 @@ impl<'a, W: Write> LogPrinter<'a, W> {
             }
         }
         self.unnamed += u64::from(matches!(entry.txn, Txn::CloseSession(None)));
-        let mut told = Ok(());
+        let mut appended = Ok(());
         self.filter.each_change(entry, &mut |change| {
-            if told.is_err() || args.limit.is_some_and(|limit| *shown >= limit) {
+            if appended.is_err() || args.limit.is_some_and(|limit| *shown >= limit) {
                 return;
             }
             *shown += 1;
-            told = match args.json {
+            appended = match args.json {
                 true => json::change(change, args.data).map(|line| lines.push_str(&line)).map_err(io::Error::from),
                 false => table.change(change, lines).map_err(io::Error::other),
             };
         });
-        told
+        appended
     }
 
     fn is_at_limit(&self) -> bool {
@@ -156,7 +157,7 @@ impl<'a, W: Write> LogPrinter<'a, W> {
         self.out.flush()
     }
 
-    /// Tells what the log cannot tell.
+    /// Prints notes about what the log does not contain.
     fn print_notes(&self, args: &LogArgs) {
         let Some(first) = self.first else {
             print_error_line(format!(

@@ -1,4 +1,4 @@
-//! The changes as a table, one line each. The columns have fixed widths, because nobody knows what is still to come.
+//! Formats changes as a table, one per line. The output is streamed, so the columns have fixed widths.
 
 use std::fmt::{self, Display, Formatter, Write};
 
@@ -15,7 +15,7 @@ use crate::wire::txn::CreateKind;
 
 pub(super) const HEAD: &str = "TIME                     ZXID           SESSION             OPERATION        PATH                            DETAILS\n";
 
-/// Writes lines of the table. Formatting a time takes longer than all the rest, so the last second is kept.
+/// Writes lines of the table. Formatting a time is the slowest part, so the text of the last second is cached.
 pub(super) struct TableWriter {
     with_data: bool,
     zone: TimeZone,
@@ -108,7 +108,7 @@ impl Display for AclText<'_> {
     }
 }
 
-/// Fills up the text of a value to the width of a column, without a copy of the text.
+/// Pads a value to the width of a column, without allocating.
 struct Padded<T>(T);
 
 impl<T: Display> Display for Padded<T> {
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_head_stands_above_the_columns() {
+    fn the_header_is_aligned_with_the_columns() {
         let places = [("TIME", 0), ("ZXID", 25), ("SESSION", 40), ("OPERATION", 60), ("PATH", 77), ("DETAILS", 109)];
         for (name, at) in places {
             assert_eq!(HEAD.find(name), Some(at), "{name}");

@@ -1,5 +1,5 @@
-//! Data directories and backups without a running server: finding a moment in the log, loading the database as it was then, and
-//! writing a database into new directories.
+//! Offline access to data directories and backups: finding a point in time in the log, and writing a database into new
+//! directories.
 //!
 //! Everything here reads through [`crate::database::storage::Disk`], so that a data directory and a backup look the same.
 

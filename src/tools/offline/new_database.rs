@@ -1,7 +1,7 @@
 //! Writes a restored database into new data directories.
 //!
-//! Its history goes on above every zxid that a client can have seen. Otherwise servers would refuse the clients that have seen
-//! later txns than the restored ones, and the same zxid would soon stand for two different txns.
+//! Its zxids continue above every zxid that a client may have seen. Otherwise servers would refuse clients that have seen later
+//! txns than the restored ones, and the same zxid would soon identify two different txns.
 
 use std::io;
 
@@ -30,8 +30,8 @@ pub const fn zxid_after_restore(seen: Zxid) -> Option<Zxid> {
 
 /// Writes a database as a snapshot at `zxid`, with the epoch files that belong to it.
 ///
-/// `history` tells the epochs before, if they are known: a member that was not restored follows only if its committed txns are
-/// in this history. `progress` gets the number of bytes after each step, and can end the work with an error.
+/// `history` lists the earlier epochs, if known: a member that was not restored follows only if its committed txns are in this
+/// history. `progress` receives the number of bytes after each step, and can abort by returning an error.
 ///
 /// # Errors
 /// Errors of the disk and of `progress`.
@@ -42,7 +42,7 @@ pub fn write_new_database(
     mut history: EnsembleRecord,
     progress: &mut dyn FnMut(u64) -> io::Result<()>,
 ) -> io::Result<()> {
-    // Without a mark: members that are restored one by one would draw different ones.
+    // No mark: members that are restored separately would choose different random ones.
     history.epochs.begin(EpochStart { epoch: zxid.epoch(), after: database.last_zxid(), mark: 0 });
     history.save(disk)?;
     for file in [EpochFile::Accepted, EpochFile::Current] {

@@ -1,4 +1,4 @@
-//! Moments in the history of a database, as an operator names them, and the last txn before each.
+//! Points in time in a database's history, and how to find them in the transaction log.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -10,10 +10,10 @@ use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::path::is_inside;
 use crate::wire::txn::{LogEntry, Txn, TxnHeader};
 
-/// A session that deletes a subtree pauses less than this between two znodes, ms. After a longer pause, it is another deletion.
+/// The longest pause between two deletions that belong to the same subtree deletion, in ms.
 pub const PAUSE_MAX_MS: i64 = 10_000;
 
-/// A moment in the history of a database.
+/// A point in time in the history of a database.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Moment {
     /// After the last txn.
@@ -28,12 +28,12 @@ pub enum Moment {
     BeforeDelete(String),
 }
 
-/// Where a moment is in the log.
+/// Where a point in time is in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogPosition {
-    /// No txn after this one belongs to the database at that moment. `None`: all do.
+    /// The upper bound of the txns that are included. `None` includes all.
     pub until: Option<Zxid>,
-    /// The first txn that does not belong to it, if the log was searched for it.
+    /// The first txn that is excluded, if the log was searched for it.
     pub next: Option<TxnHeader>,
     /// How many znodes the deletion has removed, for [`Moment::BeforeDelete`].
     pub deleted: u64,
@@ -50,7 +50,7 @@ impl LogPosition {
     }
 }
 
-/// Why a moment was not found.
+/// Why a point in time was not found.
 #[derive(Debug, thiserror::Error)]
 pub enum PointInTimeError {
     /// The log is damaged.
@@ -64,7 +64,7 @@ pub enum PointInTimeError {
     NotDeleted(String),
 }
 
-/// Finds the last txn before a moment.
+/// Finds the last txn before a point in time.
 ///
 /// # Errors
 /// See [`PointInTimeError`].
@@ -150,7 +150,7 @@ impl<'a> DeletionSearch<'a> {
                     self.by_session.clear();
                 }
             }
-            // A session that creates znodes there is at work, and does not clear the subtree.
+            // A session that creates znodes in the subtree is using it, not deleting it.
             Txn::Create(create) if is_inside(&create.path, self.path) => {
                 self.by_session.remove(&header.session);
             }

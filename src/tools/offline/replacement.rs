@@ -9,10 +9,10 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::disk::{Directories, OpenError, RealDisk, VERSION_DIR, is_same, sync_dir};
 
-/// The new database is written here, inside of `dataDir`.
+/// The new database is written here, inside `dataDir`.
 const STAGING: &str = "version-2.new";
 
-/// New data directories for a server that does not run. If this is dropped before [`finish`](Self::finish), nothing has changed.
+/// New data directories for a stopped server. If this is dropped before [`finish`](Self::finish), nothing changes.
 #[derive(Debug)]
 pub struct Replacement {
     directories: Directories,
@@ -26,7 +26,7 @@ impl Replacement {
     /// Locks the directories, which are created if they are missing, and begins an empty new one.
     ///
     /// # Errors
-    /// If a zkd uses the directories, and errors of the file system.
+    /// If a zkd server is using the directories, or the file system fails.
     pub fn begin(directories: &Directories) -> Result<Self, OpenError> {
         let old = RealDisk::lock(&Directories { autocreate: true, ..directories.clone() })?;
         let staging = directories.data_dir.join(STAGING);
@@ -79,7 +79,7 @@ impl Drop for Replacement {
     }
 }
 
-/// Exchanges two directories in one step, if the file system can do that.
+/// Swaps two directories, atomically if the file system supports it.
 fn exchange(current: &Path, new: &Path) -> io::Result<()> {
     if renameat_with(CWD, current, CWD, new, RenameFlags::EXCHANGE).is_ok() {
         return Ok(());

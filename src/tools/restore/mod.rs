@@ -1,4 +1,4 @@
-//! `zkd restore`: writes the database of an earlier moment into the data directories of servers that do not run.
+//! `zkd restore`: point-in-time restore into the data directories of stopped servers.
 
 mod target;
 

@@ -1,4 +1,4 @@
-//! The servers whose data directories `zkd restore` and `zkd recover` write.
+//! The data directories that `zkd restore` and `zkd recover` write to.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -80,7 +80,7 @@ impl Existing {
     pub(crate) fn of(disk: &dyn Disk) -> io::Result<Self> {
         let snapshots = list_snapshots(disk)?.into_iter().map(|file| file.zxid);
         let zxids: Vec<_> = snapshots.chain(list_logs(disk)?.into_iter().map(|file| file.zxid)).collect();
-        // Epoch files that cannot be read say nothing; the names of logs and snapshots do.
+        // Unreadable epoch files are ignored: the names of logs and snapshots also reveal the epoch.
         let epochs = [EpochFile::Accepted, EpochFile::Current].map(|file| read_epoch(disk, file).ok().flatten());
         let logged = read_last_logged(disk)?.last.map(|last| last.zxid);
         let epoch = zxids.iter().copied().chain(logged).map(Zxid::epoch).chain(epochs.into_iter().flatten()).max();
@@ -107,8 +107,8 @@ impl Existing {
     }
 }
 
-/// Writes a database into the directories of all `targets`, and returns the directories in which their old files are kept. The
-/// first server gets its new database only after all of them were written.
+/// Writes a database into the directories of all `targets`, and returns the directories that hold their old files. No database is
+/// put in place until all have been written.
 pub(crate) fn write_to_all(
     targets: &[RestoreTarget],
     database: &mut Database,
@@ -142,8 +142,8 @@ pub(crate) fn write_to_all(
     Ok(kept)
 }
 
-/// Writes the members into the tree, where clients find them. The version 0 says that they come from the configuration files: a
-/// server must not take the members of an earlier time for a reconfiguration that it has to finish.
+/// Writes the membership into the tree, where clients read it. Version 0 marks it as static configuration: a server must not
+/// mistake an earlier membership for a reconfiguration that it has to finish.
 fn set_members(database: &mut Database, configured: Option<&Ensemble>) {
     let znode = database.tree().find(CONFIG);
     let earlier = znode.and_then(|znode| Ensemble::parse(std::str::from_utf8(znode.data()?).ok()?).ok());

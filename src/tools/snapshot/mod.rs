@@ -1,4 +1,4 @@
-//! `zkd snapshot`: what takes the space in a database, at any moment of its log.
+//! `zkd snapshot`: shows what uses the space in a database, at any point in time that its log covers.
 
 mod usage;
 
@@ -50,7 +50,7 @@ pub(crate) struct SnapshotArgs {
     json: bool,
 }
 
-/// The answer as JSON.
+/// The report as JSON.
 #[derive(Serialize)]
 struct SnapshotReport<'a> {
     zxid: String,

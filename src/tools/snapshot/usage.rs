@@ -1,4 +1,4 @@
-//! How much of a tree each subtree takes.
+//! Computes the space that each subtree uses.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -10,7 +10,7 @@ use crate::database::tree::{Tree, ZnodeOwner};
 /// A znode with everything below it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 pub(super) struct Subtree {
-    /// The data of all its znodes, in bytes. The largest subtrees have most of them.
+    /// The total data size of its znodes, in bytes. Subtrees are ranked by this.
     pub(super) bytes: u64,
     pub(super) znodes: u64,
     pub(super) ephemerals: u64,

@@ -225,7 +225,7 @@ fn without_hash<'a>(entry: &'a Acl<'a>, hides_hashes: bool) -> Cow<'a, Acl<'a>> 
     }
 }
 
-/// Whether this entry lets an unfinished import go on.
+/// Whether this is the temporary entry that lets an interrupted import resume.
 fn is_import_entry(entry: &Acl<'_>) -> bool {
     let user = entry.id.as_deref().and_then(|id| id.split_once(':')).map(|(user, _)| user);
     entry.scheme.as_deref() == Some("digest") && user == Some(IMPORT_USER)

@@ -1,4 +1,4 @@
-//! Connects to a running ensemble, and explains the errors of its answers.
+//! Connects to a running ensemble, and turns error codes into advice for the user.
 
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ use crate::wire::proto::ErrorCode;
 
 /// How long the first connection may take. An ensemble elects a new leader in less time.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(20);
-/// The same if a server was reached, and the settings for TLS are wrong.
+/// The shorter timeout that applies if a server was reached but the TLS settings are wrong.
 const LASTING_FAILURE_MAX: Duration = Duration::from_secs(2);
 /// How soon Ctrl-C has an effect while there is no connection.
 const INTERRUPT_INTERVAL: Duration = Duration::from_millis(100);

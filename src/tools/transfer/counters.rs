@@ -1,7 +1,7 @@
 //! Raises the versions and sequence numbers of imported znodes to those of the file.
 //!
-//! A new znode numbers its children from 0. If it has got children with higher numbers, later sequential znodes would sort before
-//! them, and at last fail because their name is taken.
+//! A new znode numbers its sequential children from 0. If it has imported children with higher numbers, new sequential znodes
+//! would sort before them, and eventually fail because their name is taken.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -19,7 +19,7 @@ use crate::terminal::progress::{Progress, Unit};
 use crate::wire::path::RAISE_COUNTER;
 use crate::wire::proto::{ErrorCode, Stat};
 
-/// What became of the znodes whose counters were lower than in the file.
+/// The outcome for the znodes whose counters were lower than in the file.
 #[derive(Default, Debug)]
 pub(super) struct RaisedCounters {
     pub(super) raised: u64,
@@ -81,7 +81,7 @@ struct AskedCounters {
 
 struct Raiser<'a> {
     client: &'a Client,
-    /// Transactions without an answer, one for each znode.
+    /// Transactions without a response, one for each znode.
     sent: VecDeque<Pending<()>>,
     read_ahead: ReadAhead,
     /// Until the server has shown that it cannot raise counters.
@@ -118,7 +118,7 @@ impl Raiser<'_> {
         self.wait_until(self.read_ahead.limit())
     }
 
-    /// Waits until at most so many transactions have no answer.
+    /// Waits until at most `left` transactions are in flight.
     fn wait_until(&mut self, left: usize) -> anyhow::Result<()> {
         while self.sent.len() > left
             && let Some(oldest) = self.sent.pop_front()

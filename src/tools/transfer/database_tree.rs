@@ -1,4 +1,4 @@
-//! Goes through a subtree of a database on disk, in the same order as through that of a running server.
+//! Walks a subtree of a database on disk, in the same order as for a running server.
 
 use super::{SYSTEM_NAME, child_path};
 use crate::database::pipeline::Database;
@@ -10,17 +10,18 @@ use crate::tools::offline::{Moment, find_position};
 use crate::tools::watched_disk::watch_disk;
 use crate::wire::ids::Zxid;
 
-/// Loads the database as it was at a moment. Returns its last txn as well.
+/// Loads the database as it was at a point in time. Returns its last txn as well.
 ///
 /// # Errors
-/// If the files are damaged or have no such moment.
+/// If the files are damaged or have no such point in time.
 pub(super) fn load(disk: &dyn Disk, point: &Moment, interrupt: &Interrupt) -> anyhow::Result<(Database, Zxid)> {
     let disk = watch_disk(disk, "reading", interrupt);
     let (database, read) = load_database(&disk, &find_position(&disk, point)?)?;
     Ok((database, read.last_zxid))
 }
 
-/// The owner of a znode. The settings of the server are not known. A server without TTLs stores no owner that looks like one.
+/// The owner of a znode. The server's settings are unknown, but a server without TTLs never stores an owner that looks like a
+/// TTL.
 pub(super) fn owner(znode: ZnodeRef<'_>) -> ZnodeOwner {
     ZnodeOwner::from_stored(znode.stored_stat().owner, TtlEncoding::TopByte)
 }

@@ -1,4 +1,4 @@
-//! Znodes that the server has and the file does not, for `--delete`.
+//! Finds and deletes the znodes that are on the server but not in the file, for `--delete`.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -12,10 +12,11 @@ use crate::terminal::interrupt::Interrupt;
 use crate::wire::path::ancestors;
 use crate::wire::proto::ErrorCode;
 
-/// Deletions that may wait for their answers.
+/// The maximum number of deletions in flight.
 const DELETIONS_IN_FLIGHT: usize = 1000;
 
-/// Finds them, parents before children. Ephemeral znodes belong to clients that are at work, so they and their parents stay.
+/// Finds the extra znodes, parents before children. Ephemeral znodes belong to live clients, so they and their ancestors are
+/// kept.
 ///
 /// # Errors
 /// If the server cannot be read, or the user stops the command.

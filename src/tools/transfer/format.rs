@@ -41,7 +41,7 @@ pub(super) struct Header {
     pub(super) source: String,
     /// The exported znode.
     pub(super) path: String,
-    /// The last txn that the export contains. An export from a running server has none, because it is not one moment.
+    /// The last txn that the export contains. An export from a running server has none, because it is not a consistent snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) zxid: Option<String>,
     /// When the export began.
@@ -65,7 +65,7 @@ pub(super) enum Lifetime {
     Persistent,
     /// The server deletes it some time after its last child.
     Container,
-    /// The server deletes it if it has no children and was not changed for so many milliseconds.
+    /// The server deletes it if it has no children and has not changed for this many milliseconds.
     TtlMs(i64),
     /// It was ephemeral where it was exported. An import makes it persistent.
     Ephemeral,
@@ -279,8 +279,8 @@ fn json_error(error: &serde_json::Error) -> LineError {
 
 /// Decodes base64. The padding may be missing.
 fn decode_base64(text: &str) -> Result<Vec<u8>, base64::DecodeError> {
-    let rules = GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
-    GeneralPurpose::new(&alphabet::STANDARD, rules).decode(text.trim())
+    let config = GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
+    GeneralPurpose::new(&alphabet::STANDARD, config).decode(text.trim())
 }
 
 #[cfg(test)]

@@ -71,7 +71,7 @@ pub(crate) struct ImportArgs {
     client: ClientArgs,
 }
 
-/// The exit code of `--diff` if it has failed, as that of diff.
+/// The exit status of `--diff` if it has failed, as that of diff.
 const DIFF_FAILED: u8 = 2;
 /// How many conflicts are listed.
 const CONFLICTS_SHOWN: usize = 10;

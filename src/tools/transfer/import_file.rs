@@ -1,5 +1,5 @@
-//! The file of an import. It is read several times, so that a file of any size fits into memory. What comes through a pipe is therefore
-//! copied to a temporary file first.
+//! The input file of an import. It is read in several passes instead of being held in memory, so input from a pipe is first
+//! copied to a temporary file.
 
 use std::env;
 use std::fs::{self, File};

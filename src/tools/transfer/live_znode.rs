@@ -16,7 +16,7 @@ pub(super) struct LiveZnode {
     pub(super) stat: Stat,
     /// If the client has no ADMIN permission, ids of the scheme `digest` come without their hash.
     pub(super) acl: Vec<Acl<'static>>,
-    /// `None` if the server was not asked, or does not tell containers and TTLs.
+    /// `None` if the server was not asked, or does not report containers and TTLs.
     pub(super) owner: Option<ZnodeOwner>,
 }
 
@@ -36,7 +36,7 @@ impl AskedZnode {
         Self { data: client.get_data(&path, Watch::No), acl: client.get_acl(&path), path, with_owner: false }
     }
 
-    /// Also asks whether it is a container or has a TTL. With a server that does not tell, this costs another round trip.
+    /// Also asks whether it is a container or has a TTL. With a server that does not report, this costs another round trip.
     pub(super) fn ask_with_owner(client: &Client, path: String) -> Self {
         Self {
             data: client.get_data(&path, Watch::No),
@@ -46,7 +46,7 @@ impl AskedZnode {
         }
     }
 
-    /// Waits for the answers. `None`: there is no such znode.
+    /// Waits for the responses. `None`: there is no such znode.
     ///
     /// # Errors
     /// If the server refuses a read, or the connection is lost several times.
@@ -74,7 +74,7 @@ impl AskedZnode {
 /// Whether a znode exists. New servers say that only to clients that may read it; then the refusal shows that it exists.
 ///
 /// # Errors
-/// If there is no answer.
+/// If there is no response.
 pub(super) fn exists(client: &Client, path: &str) -> anyhow::Result<bool> {
     let ask = || client.exists(path, Watch::No);
     match repeat(client, ask(), ask) {
@@ -84,7 +84,7 @@ pub(super) fn exists(client: &Client, path: &str) -> anyhow::Result<bool> {
     }
 }
 
-/// Waits for the answer to a read, and asks again if the connection was lost.
+/// Waits for the response to a read, and asks again if the connection was lost.
 ///
 /// # Errors
 /// Those of the last attempt.
@@ -99,8 +99,8 @@ pub(super) fn repeat<T>(client: &Client, first: Pending<T>, ask: impl Fn() -> Pe
     answer
 }
 
-/// How many znodes may be asked for before their answers are used. Small znodes need many, to keep the server busy. Large ones need
-/// few, because their answers wait in memory.
+/// Limits the number of znode reads in flight. Small znodes need many, to keep the server busy. Large ones need few, because
+/// their responses are buffered in memory.
 #[derive(Debug)]
 pub(super) struct ReadAhead {
     /// The size of recent znodes, in bytes. It follows larger ones at once, and smaller ones slowly.

@@ -5,7 +5,7 @@
 //!
 //! 1. [`survey`] checks every line. A wrong line is reported before anything is written.
 //! 2. [`compare`] reads what the server has, and decides for each znode what to do.
-//! 3. [`write`] creates and changes znodes, raises their [`counters`], then sets ACLs that would have kept the import from its work.
+//! 3. [`write`] creates and changes znodes, raises their [`counters`], then sets ACLs that would have blocked the import.
 
 mod compare;
 mod connect;
@@ -26,7 +26,7 @@ mod write;
 pub(crate) use export::{ExportArgs, run as export};
 pub(crate) use import::{ImportArgs, run as import};
 
-/// The znode of the servers themselves, below the root. Export and import leave it out.
+/// The servers' own top-level znode. Export and import skip it.
 const SYSTEM_NAME: &str = "zookeeper";
 const SYSTEM_PATH: &str = "/zookeeper";
 

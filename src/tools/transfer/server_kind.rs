@@ -22,7 +22,7 @@ impl ServerKind {
         if is_keeper { Self::ClickHouseKeeper } else { Self::ZooKeeper }
     }
 
-    /// The children of the root that belong to the server itself. Keeper has ZooKeeper's as well if its data were converted.
+    /// The children of the root that belong to the server itself. Keeper has ZooKeeper's as well if its data was converted.
     pub(super) const fn system_names(self) -> &'static [&'static str] {
         match self {
             Self::ZooKeeper => &[SYSTEM_NAME],
@@ -30,8 +30,8 @@ impl ServerKind {
         }
     }
 
-    /// Keeper does not tell the next sequence number. If its data were converted from ZooKeeper's, the number can be as high as
-    /// `cversion`. So that is taken: a gap in the numbers does no harm, but a number that comes again does.
+    /// Keeper does not report the next sequence number. If its data was converted from ZooKeeper's, the number can be as high as
+    /// `cversion`, so that is used: a gap in the numbers is harmless, but a repeated number is not.
     pub(super) fn counters(self, stat: &Stat) -> Counters {
         let counters = Counters::of_zookeeper(stat);
         if self == Self::ClickHouseKeeper && (0..=NEXT_SEQUENCE_MAX).contains(&stat.cversion) {

@@ -1,7 +1,7 @@
-//! Goes through a subtree of a running server.
+//! Walks a subtree of a running server.
 //!
-//! The children of a znode come first, sorted by name, then what is below the first of them, and so on. While the children of one znode
-//! are read, those of the next ones are already asked for: so many small families and distant servers do not slow it down.
+//! A znode's children come first, sorted by name, then the subtree of the first child, and so on. While one family (the children
+//! of one znode) is read, the next ones are prefetched, so many small families and distant servers do not slow the walk down.
 
 use std::collections::VecDeque;
 
@@ -58,7 +58,7 @@ impl<'a> ServerTree<'a> {
         Self { client, families: vec![family], read_ahead: ReadAhead::new(), asked: 0, ask_znode: AskedZnode::ask }
     }
 
-    /// Asks for containers and TTLs, too, until a server does not tell them.
+    /// Asks for containers and TTLs, too, until a server does not report them.
     pub(super) fn with_owners(self) -> Self {
         Self { ask_znode: AskedZnode::ask_with_owner, ..self }
     }
@@ -179,7 +179,7 @@ impl ChildList {
     }
 }
 
-/// With so many children, a list can be longer than the answers that a client accepts.
+/// With this many children, the list can exceed the largest response that a client accepts.
 const LONG_LIST: i32 = 200_000;
 const TOO_LONG: &str = "the response may be larger than the 64 MiB that this client accepts; if so, export from the data directory of a server, \
      or from a backup";

@@ -20,9 +20,9 @@ use crate::wire::proto::{AclBytes, OPEN_ACL, Perms, Stat};
 const BATCH_ZNODES: usize = 100;
 /// Servers accept requests of 1 MiB by default. A larger znode is sent alone.
 const BATCH_BYTES: usize = 256 << 10;
-/// Transactions that may wait for their answers.
+/// The maximum number of transactions in flight.
 const BATCHES_IN_FLIGHT: usize = 32;
-/// ACLs that may wait for their answers.
+/// The maximum number of ACL updates in flight.
 const ACLS_IN_FLIGHT: usize = 1000;
 /// With the default jute.maxbuffer, a server closes the connection when a request is longer.
 const REQUEST_BYTES_DEFAULT: usize = 0xf_ffff;
@@ -158,7 +158,7 @@ struct ImportBatch {
     bytes: usize,
 }
 
-/// A transaction without an answer.
+/// A transaction in flight.
 struct SentBatch {
     answer: Pending<()>,
     count: u64,

@@ -1,4 +1,4 @@
-//! A backup as a data directory that is only read. The log is unpacked while it is read.
+//! Presents backups as a read-only data directory. Logs are decompressed as they are read.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -14,7 +14,7 @@ use crate::database::storage::{Dir, Disk};
 
 /// The files of a backup under the names that they have in a data directory.
 ///
-/// A file that is missing, cut short or changed gives an error with its name, and not a single byte.
+/// Opening a missing, truncated or modified file returns an error that names it, and none of its data.
 pub struct BackupDisk {
     objects: Objects,
     files: Vec<File>,
@@ -30,8 +30,8 @@ struct File {
 }
 
 impl BackupDisk {
-    /// The files of these backups, the newest of which comes first. Of an older one, the log up to the next snapshot is
-    /// taken, so that no txn is there twice. Backups of an earlier history, whose zxids were higher, are left out.
+    /// The files of these backups, which are ordered newest first. An older backup contributes its log up to the next snapshot,
+    /// so that no txn appears twice. Backups from an earlier history with higher zxids are omitted.
     pub(super) fn new(objects: &Objects, backups: &[Backup]) -> Self {
         let mut files = Vec::new();
         let mut end = None;

@@ -1,4 +1,4 @@
-//! Chooses the backup from which a moment is restored.
+//! Chooses the backup to use for a point-in-time restore.
 
 use jiff::Timestamp;
 
@@ -8,7 +8,7 @@ use super::location::{BackupError, Location};
 use crate::tools::offline::{LogPosition, Moment, PAUSE_MAX_MS, PointInTimeError, find_position};
 
 impl Location {
-    /// The backup from which the database is restored as it was at a moment.
+    /// The backup from which to restore the database at a point in time.
     ///
     /// # Errors
     /// If no backup is old enough, or a file that must be searched is damaged.
@@ -17,8 +17,8 @@ impl Location {
         backups.pop().ok_or_else(|| BackupError::Empty(self.address().to_owned()))
     }
 
-    /// A disk with the database at a moment and with all txns that are needed to find this moment. If clients deleted a subtree
-    /// while a new backup began, these are the txns of two backups.
+    /// A disk with the database at a point in time and all txns needed to find that point. If clients were deleting a subtree
+    /// when a new backup began, it has the txns of both backups.
     ///
     /// # Errors
     /// As [`backup_for`](Self::backup_for).

@@ -13,7 +13,7 @@ use thread_priority::{
 
 /// A piece of work needs a few milliseconds. If it takes longer than this, the machine is busy.
 const BUSY_AFTER: Duration = Duration::from_millis(50);
-/// Then the caller's thread works so many times as long, before an idle thread is tried again.
+/// After a slow piece, the caller's thread does the work for this multiple of its duration before an idle thread is tried again.
 const BUSY_FACTOR: u32 = 10;
 
 /// Decides on which thread the next piece of work runs.

@@ -1,4 +1,4 @@
-//! The place where backups are kept: which there are, and whether they are whole.
+//! A backup location: listing its backups and verifying their integrity.
 
 use std::io;
 
@@ -44,7 +44,7 @@ pub enum BackupError {
     /// There is no finished backup.
     #[error("{0} holds no finished backup")]
     Empty(String),
-    /// All backups begin later than the moment.
+    /// All backups begin later than the point in time.
     #[error(
         "the oldest backup begins with transaction {first_zxid} at {time}, which is later than the requested point in time"
     )]
@@ -54,13 +54,13 @@ pub enum BackupError {
         /// Its time.
         time: Timestamp,
     },
-    /// The moment cannot be found in the log.
+    /// The point in time cannot be found in the log.
     #[error(transparent)]
     PointInTime(#[from] PointInTimeError),
 }
 
 impl Location {
-    /// Opens a directory, or `s3://BUCKET/PREFIX`. The variables `AWS_*` tell credentials, region and endpoint.
+    /// Opens a directory or `s3://BUCKET/PREFIX`. The `AWS_*` variables provide the credentials, region and endpoint.
     ///
     /// # Errors
     /// If there is no such directory, or the address cannot be parsed.
@@ -117,7 +117,7 @@ impl Location {
         }
     }
 
-    /// A backup as a data directory that is only read.
+    /// A backup as a read-only data directory.
     #[must_use]
     pub fn disk(&self, backup: &Backup) -> BackupDisk {
         BackupDisk::new(&self.objects, std::slice::from_ref(backup))

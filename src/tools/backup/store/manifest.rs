@@ -1,4 +1,4 @@
-//! The manifest of a backup: which files belong to it, and how to tell that they are whole.
+//! The manifest of a backup: its files, with their lengths and checksums.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -65,7 +65,7 @@ pub enum ManifestError {
     /// A later version has written it.
     #[error("it has format {0}, and this version of zkd reads formats up to {FORMAT}; use a newer zkd")]
     Newer(u64),
-    /// It is no JSON text, or has other fields.
+    /// It is not valid JSON, or has unexpected fields.
     #[error("it cannot be parsed: {0}")]
     Json(#[from] serde_json::Error),
     /// The files do not make a backup.
@@ -106,7 +106,7 @@ impl Manifest {
         struct Format {
             format: u64,
         }
-        // First only the format: a later one may have other fields.
+        // Parse only the format number first: a later format may have different fields.
         let Format { format } = serde_json::from_slice(text)?;
         if format > FORMAT {
             return Err(ManifestError::Newer(format));
@@ -119,7 +119,7 @@ impl Manifest {
     /// The text of the file.
     #[must_use]
     pub fn to_text(&self) -> Vec<u8> {
-        // Fails only for maps whose keys are no strings.
+        // Fails only for maps whose keys are not strings.
         let mut text = serde_json::to_vec_pretty(self).unwrap_or_default();
         text.push(b'\n');
         text
@@ -169,7 +169,7 @@ impl Manifest {
         &self.files[1..]
     }
 
-    /// The txn after which the log goes on.
+    /// The txn after which the next part of the log starts.
     #[must_use]
     pub fn log_end(&self) -> Zxid {
         self.log().last().map_or_else(|| self.snapshot().first_zxid, |part| part.last_zxid)

@@ -1,4 +1,4 @@
-//! Merges small parts of a log: a backup that follows a server writes one every few seconds.
+//! Merges small parts of the log: a continuous backup writes one every few seconds.
 //!
 //! Files are never changed, because somebody may be reading them. So a merged part needs a name of its own: it gets one more leading
 //! zero than the parts that it replaces. `log.0100000004` has the same zxid as `log.100000004`, for zkd and for Apache.
@@ -11,7 +11,7 @@ use super::pack::Packer;
 use super::part::{UnpackedLog, open_part};
 use crate::database::storage::txn_log::HEADER_LENGTH;
 
-/// So many parts become one.
+/// The number of parts that are merged into one.
 const MERGED_PARTS: usize = 32;
 /// A merged part is not larger than this, in bytes.
 const MERGED_BYTES_MAX: u64 = 16 << 20;

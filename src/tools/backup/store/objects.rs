@@ -17,7 +17,7 @@ use tokio::runtime::{Builder, Runtime};
 /// The beginning of the address of a bucket.
 const S3: &str = "s3://";
 
-/// Folders with files. A file appears as a whole or not at all.
+/// Folders of files. A file appears atomically.
 ///
 /// The methods must not be called from an async task: they wait on a runtime of their own.
 #[derive(Clone, Debug)]

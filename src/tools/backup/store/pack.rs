@@ -1,4 +1,4 @@
-//! Packs files with gzip, and computes what the manifest says about them.
+//! Compresses files with gzip, and computes their lengths and checksums for the manifest.
 
 use std::io::{self, Write};
 
@@ -11,9 +11,9 @@ use super::idle_work::IdleWork;
 use super::manifest::BackupPart;
 use crate::wire::ids::Zxid;
 
-/// Packing must keep up with a disk, and higher levels save little with such data.
+/// Compression must keep up with a disk, and higher levels save little on this data.
 const LEVEL: Compression = Compression::fast();
-/// So many bytes are packed at a time: enough that starting a thread for them costs little.
+/// Bytes compressed at a time: enough that the cost of starting a thread is negligible.
 const PIECE_BYTES: usize = 128 << 10;
 
 /// Packs what is written to it.

@@ -1,4 +1,4 @@
-//! Reads the files of a backup, and refuses those that are missing, cut short or changed.
+//! Reads the files of a backup, and rejects those that are missing, truncated or modified.
 
 use std::io::{self, Cursor, ErrorKind, Read};
 
@@ -66,7 +66,7 @@ impl CheckedFile {
     fn open(objects: &Objects, folder: &str, part: &BackupPart) -> io::Result<Self> {
         let name = format!("{folder}/{}", part.name);
         let (size, source) = objects.read(folder, &part.name).map_err(|error| match error.kind() {
-            // Not the kind `NotFound`: for a disk this means that nobody has ever written the file.
+            // Not `NotFound`: to the users of a disk, that means that the file was never written.
             ErrorKind::NotFound => damaged(&name, "the file is missing"),
             kind => io::Error::new(kind, format!("cannot read {name}: {error}")),
         })?;

@@ -8,7 +8,6 @@ use sha2::{Digest, Sha256};
 use tempfile::TempDir;
 
 use super::manifest::MANIFEST;
-use super::part::hexadecimal;
 use super::*;
 use crate::database::storage::compression::Compression;
 use crate::database::storage::disk::temporary_name;
@@ -79,7 +78,7 @@ fn put(folder: &Path, name: &str, unpacked: &[u8], after: Option<i64>, zxids: (i
         name: name.to_owned(),
         bytes: packed.len() as u64,
         unpacked_bytes: unpacked.len() as u64,
-        sha256: hexadecimal(&Sha256::digest(&packed)),
+        sha256: hex::encode(Sha256::digest(&packed)),
         after: after.map(Zxid),
         first_zxid: Zxid(zxids.0),
         last_zxid: Zxid(zxids.1),

@@ -65,7 +65,7 @@ impl Objects {
         Ok(named.collect())
     }
 
-    /// Removes a file. It is no error if there is none.
+    /// Removes a file. It is not an error if there is none.
     pub(super) fn remove(&self, folder: &str, name: &str) -> io::Result<()> {
         match self.runtime.block_on(self.store.delete(&self.path(folder, name))) {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
@@ -73,8 +73,7 @@ impl Objects {
         }
     }
 
-    /// Removes what a killed process has left of files that it was writing. In a bucket, they are invisible, and the bucket's
-    /// lifecycle rules remove them.
+    /// Removes partial files left by a killed process. In a bucket they are invisible, and its lifecycle rules remove them.
     pub(super) fn remove_unfinished_files(&self, folder: &str) -> io::Result<()> {
         let Some(directory) = &self.directory else { return Ok(()) };
         for entry in fs::read_dir(directory.join(folder))? {
@@ -87,7 +86,7 @@ impl Objects {
                 fs::remove_file(entry.path())?;
             }
         }
-        // The folder goes with its last file. An error says that there are others.
+        // Remove the folder if it is empty. An error means that it still has files.
         let _not_empty = fs::remove_dir(directory.join(folder));
         Ok(())
     }
@@ -117,7 +116,7 @@ impl Upload {
         Ok(Self::File { file, folder: folder.to_owned(), name: name.to_owned() })
     }
 
-    /// Makes the file visible, as a whole.
+    /// Makes the file visible, atomically.
     pub(super) fn finish(self) -> io::Result<()> {
         match self {
             Self::File { file, folder, name } => {

@@ -27,9 +27,9 @@ use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::AclBytes;
 use crate::wire::txn::{LogEntry, TxnHeader};
 
-/// A part of the log ends after about as many bytes.
+/// The approximate maximum size of a part of the log, in bytes.
 const LOG_BYTES_MAX: u64 = 32 << 20;
-/// For how long files stay that a merge has replaced: a reader may have begun with an older manifest.
+/// How long to keep files that a merge has replaced: a reader may still be using an older manifest.
 const REPLACED_FILES_STAY: Duration = Duration::from_secs(3600);
 
 /// Writes backups into a location.
@@ -156,7 +156,7 @@ impl BackupWriter {
         for folder in self.location.folders()? {
             let manifest = match self.location.backup(folder.clone()) {
                 Ok(backup) => backup.map(|backup| backup.manifest().clone()),
-                // Nobody knows which files belong to it.
+                // Without a readable manifest, it is unknown which files belong to the backup.
                 Err(_) => continue,
             };
             let is_named = |name: &str| {
