@@ -1,5 +1,5 @@
-//! The names of Apache's scripts and of its image's entry point. If the binary is called by one of them, it does what that script
-//! does.
+//! Dispatches on the name by which the binary was called. Under the name of one of Apache's scripts, or of its image's entry
+//! point, zkd behaves like that script.
 
 use std::env::args_os;
 use std::ffi::OsStr;

@@ -7,9 +7,9 @@ use super::TlsSettings;
 pub enum ConsoleAccess {
     /// There is no console.
     Off,
-    /// It shows, and changes nothing.
+    /// The console is read-only.
     Read,
-    /// Users who are logged in also change data, as far as ACLs allow it.
+    /// Authenticated users can also change data, subject to ACLs.
     Write,
 }
 
@@ -22,7 +22,7 @@ pub struct AdminConfig {
     pub host: Option<String>,
     /// `admin.serverPort`; 0 is any free port.
     pub port: u16,
-    /// `admin.commandURL`, without a slash at its end.
+    /// `admin.commandURL`, without a trailing slash.
     pub command_url: String,
     /// `admin.idleTimeout`, ms.
     pub idle_ms: u64,
@@ -30,8 +30,7 @@ pub struct AdminConfig {
     pub snapshot: bool,
     /// `admin.restore.enabled`.
     pub restore: bool,
-    /// `admin.backup.allowAnonymous`: callers from other machines need no login for `snapshot`, `restore` and
-    /// `shed_connections`.
+    /// `admin.backup.allowAnonymous`: remote callers need not authenticate for `snapshot`, `restore` and `shed_connections`.
     pub allow_anonymous: bool,
     /// `admin.console`.
     pub console: ConsoleAccess,
@@ -43,7 +42,7 @@ pub struct AdminConfig {
     pub port_unification: bool,
     /// `admin.forceHttps`: the port accepts only HTTPS.
     pub force_https: bool,
-    /// `admin.needClientAuth`: an HTTPS client must show a certificate.
+    /// `admin.needClientAuth`: an HTTPS client must present a certificate.
     pub needs_certificates: bool,
 }
 

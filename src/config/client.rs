@@ -1,4 +1,4 @@
-//! The settings of clients, as Apache's `ZKClientConfig` has them: from a properties file, and from the flags of a JVM.
+//! Client settings, as in Apache's `ZKClientConfig`. They come from a properties file and from JVM flags.
 
 use std::path::PathBuf;
 
@@ -8,18 +8,18 @@ use super::{
     Config, ConfigError, KerberosConfig, OwnLogin, Setting, SettingSource, TlsSettings, kerberos, properties, sasl, tls,
 };
 
-/// How a client connects to a server, and logs in.
+/// How a client connects and authenticates to a server.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ClientConfig {
     /// `client.secure`: the client uses TLS.
     pub secure: bool,
     /// `ssl.*`: the stores and settings for TLS.
     pub tls: TlsSettings,
-    /// `request.timeout`, ms: how long the answer to a request may take. `None` means any time.
+    /// `request.timeout`, ms: how long to wait for a response. `None` means no limit.
     pub request_timeout_ms: Option<u32>,
-    /// Whether the client sets its watches again after it has lost a connection. `disableAutoWatchReset=true` switches it off.
+    /// Whether the client restores its watches after it reconnects. `disableAutoWatchReset=true` disables this.
     pub restores_watches: bool,
-    /// The settings for a login with SASL.
+    /// The settings for SASL authentication.
     pub sasl: ClientSaslConfig,
     /// Warnings about settings without an effect.
     pub warnings: Vec<String>,
@@ -28,15 +28,15 @@ pub struct ClientConfig {
 /// The settings of a client for SASL.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ClientSaslConfig {
-    /// `java.security.auth.login.config`: the login file (JAAS). `None` if the client does not log in.
+    /// `java.security.auth.login.config`: the JAAS configuration. `None` if the client does not authenticate.
     pub file: Option<PathBuf>,
-    /// `sasl.clientconfig`: the section of the login file.
+    /// `sasl.clientconfig`: the section of the JAAS configuration.
     pub section: String,
     /// `java.security.krb5.*`: the configuration of Kerberos.
     pub kerberos: KerberosConfig,
     /// The principal of the servers, with or without a host and a realm: `server.principal`, or else `sasl.client.username`.
     pub service: String,
-    /// `sasl.client`: whether the client logs in if there is a login file.
+    /// `sasl.client`: whether the client authenticates if there is a JAAS configuration.
     enabled: bool,
 }
 
@@ -59,7 +59,7 @@ impl Default for ClientConfig {
     }
 }
 
-/// Keys of Apache's clients that change nothing here: they are about Java, or about what this client always does.
+/// Keys of Apache's clients that have no effect here: they configure Java, or something that this client always does.
 const WITHOUT_EFFECT: [&str; 11] = [
     "clientCnxnSocket",
     "hostProvider.dnsSrvRefreshIntervalSeconds",
@@ -75,7 +75,7 @@ const WITHOUT_EFFECT: [&str; 11] = [
 ];
 
 impl ClientConfig {
-    /// Reads the flags of a JVM, then a properties file, whose settings count more. `variable` names the environment variable with the
+    /// Reads JVM flags, then a properties file, which takes precedence. `variable` names the environment variable that holds the
     /// flags.
     ///
     /// # Errors
@@ -91,13 +91,13 @@ impl ClientConfig {
         if let Some((name, text)) = file {
             settings.extend(properties::parse(name, text)?);
         }
-        let counts =
+        let is_last =
             |(at, setting): &(usize, &Setting)| !settings[at + 1..].iter().any(|later| later.name() == setting.name());
-        let settings = settings.iter().enumerate().filter(counts).map(|(_, setting)| setting);
+        let settings = settings.iter().enumerate().filter(is_last).map(|(_, setting)| setting);
         let is_about_tls = |setting: &&Setting| setting.name().starts_with("ssl.");
         let (tls_settings, others): (Vec<_>, Vec<_>) = settings.partition(is_about_tls);
         let mut client = Self::default();
-        // `server.principal` counts more than `sasl.client.username`, whatever comes first.
+        // `server.principal` takes precedence over `sasl.client.username`, regardless of their order.
         let (principals, others): (Vec<_>, Vec<_>) =
             others.into_iter().partition(|setting| setting.name() == "server.principal");
         others.into_iter().chain(principals).try_for_each(|setting| client.apply(setting))?;
@@ -133,7 +133,7 @@ impl ClientConfig {
                 .map(|ms: u32| self.request_timeout_ms = Some(ms).filter(|ms| *ms > 0)),
             "java.security.auth.login.config" => sasl::file(value).map(|v| self.sasl.file = Some(v)),
             "sasl.client" => flag(value).map(|v| self.sasl.enabled = v),
-            "sasl.clientconfig" if value.is_empty() => expected("the name of a section in the login file"),
+            "sasl.clientconfig" if value.is_empty() => expected("the name of a section in the JAAS configuration"),
             "sasl.clientconfig" => {
                 value.clone_into(&mut self.sasl.section);
                 Ok(())
@@ -147,7 +147,7 @@ impl ClientConfig {
             }
             _ if WITHOUT_EFFECT.contains(&key) => Ok(()),
             _ => {
-                // Flags are for other programs, too. In a file for this client, an unknown key is a mistake.
+                // JVM flags may be meant for other programs. In this client's own file, an unknown key is a mistake.
                 if setting.key.starts_with("zookeeper.") && matches!(setting.place, SettingSource::Line(..)) {
                     let text = format!("{}: {} is unknown, and has no effect", setting.place, setting.key);
                     self.warnings.push(text);
@@ -160,7 +160,7 @@ impl ClientConfig {
 }
 
 impl ClientSaslConfig {
-    /// How the client logs in, by `text`, the content of the login file `file`. `None` if it does not have the section.
+    /// Reads the client's credentials from `text`, the content of the JAAS configuration `file`. `None` if the section is missing.
     ///
     /// # Errors
     /// When the file or the section is invalid.

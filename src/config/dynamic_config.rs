@@ -10,7 +10,7 @@ use crate::wire::ids::Sid;
 /// The servers of an ensemble, and the groups and weights of a hierarchical quorum.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DynamicConfig {
-    /// `version`: the zxid of the reconfiguration that made these the members; 0 if there was none.
+    /// `version`: the zxid of the reconfiguration that produced this membership; 0 if there was none.
     pub version: i64,
     /// `server.N`, in order of their ids.
     pub servers: BTreeMap<Sid, ServerSpec>,

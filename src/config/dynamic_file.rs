@@ -1,10 +1,10 @@
-//! The files that a server writes after a reconfiguration (storage.md 9, EN-25, EN-26): the dynamic file with the members, and
-//! the configuration file, in which `dynamicConfigFile` replaces the server lines.
+//! The files that a server writes after a reconfiguration (storage.md 9, EN-25, EN-26): the dynamic file with the members, and the
+//! configuration file, in which `dynamicConfigFile` replaces the `server.N` entries.
 
 use super::{ConfigError, DynamicConfig, is_toml, properties, tomlfile};
 
-/// The content of a dynamic file: the sorted lines of `text`, a configuration as servers send it to each other, without a line
-/// end after the last one. If the file's name has the version, the content must not have it.
+/// The content of a dynamic file: the sorted lines of `text`, a configuration as servers send it to each other, without a trailing
+/// newline. If the file name contains the version, the content must not.
 #[must_use]
 pub fn dynamic_file_text(text: &str, with_version: bool) -> String {
     let mut lines: Vec<_> = text.lines().filter(|line| with_version || !line.starts_with("version=")).collect();
@@ -12,11 +12,11 @@ pub fn dynamic_file_text(text: &str, with_version: bool) -> String {
     lines.join("\n")
 }
 
-/// Returns `text`, the content of the configuration `file`, with `dynamicConfigFile` instead of the server lines. If
-/// `client_port_moves`, the dynamic file also has this server's client port, and the result does not.
+/// Returns `text`, the content of the configuration `file`, with `dynamicConfigFile` instead of the `server.N` entries. If
+/// `client_port_moves`, this server's client port is in the dynamic file, and is removed from the result.
 ///
 /// # Errors
-/// A syntax error in a TOML file that was edited since the server has read it.
+/// A syntax error in a TOML file that was edited after the server read it.
 pub fn with_dynamic_file(
     file: &str,
     text: &str,

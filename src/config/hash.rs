@@ -46,7 +46,7 @@ const NAMES: &[(&str, DigestAlgorithm)] = &[
     ("MD5", DigestAlgorithm::Md5),
 ];
 
-/// Finds an algorithm by its Java name; upper and lower case do not matter.
+/// Finds an algorithm by its Java name, ignoring case.
 pub(super) fn algorithm(name: &str) -> Result<DigestAlgorithm, Expected> {
     match NAMES.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)) {
         Some((_, algorithm)) => Ok(*algorithm),

@@ -1,4 +1,4 @@
-//! Which member of the ensemble this server is: the file `myid`, and the server line with that id.
+//! Determines which member of the ensemble this server is, from the file `myid` and the matching `server.N` entry.
 
 use super::keys::host;
 use super::{Config, ConfigError, NoteLevel};
@@ -15,21 +15,24 @@ pub fn parse_myid(text: &str) -> Result<u8, MyIdError> {
 
 /// An invalid `myid`, with the beginning of its first line.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("myid has {0:?}, expected a number from 0 to 255")]
+#[error("myid contains {0:?}, expected a number from 0 to 255")]
 pub struct MyIdError(pub String);
 
 impl Config {
-    /// Sets this server's id, and takes the client port from its server line. `my_id` is `None` if the data directory has no
+    /// Sets this server's id, and takes the client port from its `server.N` entry. `my_id` is `None` if the data directory has no
     /// `myid`. `file` names the configuration in errors.
     ///
     /// # Errors
-    /// A member of an ensemble has no id (EN-02), or the client port in its server line differs from `clientPort` (CF-05).
+    /// A member of an ensemble has no id (EN-02), or the client port in its `server.N` entry differs from `clientPort` (CF-05).
     pub fn set_my_id(&mut self, file: &str, my_id: Option<u8>) -> Result<(), ConfigError> {
         let refuse = |reason: String| Err(ConfigError::Combination { file: file.to_owned(), reason });
         let Some(id) = my_id else {
             let path = self.data_dir.join("myid");
             let reason = || {
-                format!("the file {} is missing; write the N of this server's line server.N into it", path.display())
+                format!(
+                    "the file {} is missing; write this server's id into it (the N of its server.N entry)",
+                    path.display()
+                )
             };
             return if self.is_distributed() { refuse(reason()) } else { Ok(()) };
         };
@@ -38,14 +41,15 @@ impl Config {
         }
         self.my_id = Some(Sid(id));
         if self.is_not_a_member(id) {
-            let text = format!("{file}: there is no line server.{id}, so this server has no vote until one is added");
+            let text = format!("{file}: there is no server.{id} entry, so this server has no vote until one is added");
             self.note(NoteLevel::Warning, text);
         }
         let Some(server) = self.members.servers.get(&Sid(id)).or(self.own_server_line.as_ref()).cloned() else {
             return Ok(());
         };
         if let Some(peer_role) = self.quorum.peer_role.filter(|role| *role != server.role) {
-            let text = format!("{file}: peerType={peer_role} has no effect: the line server.{id} says {}", server.role);
+            let text =
+                format!("{file}: peerType={peer_role} has no effect: the server.{id} entry says {}", server.role);
             self.note(NoteLevel::Warning, text);
         }
         let Some(client) = server.client else { return Ok(()) };
@@ -54,7 +58,7 @@ impl Config {
         };
         let is_same_host = self.client_host.is_none() || self.client_host == line_host;
         if self.client_port.is_some_and(|port| port != client.port || !is_same_host) {
-            return refuse(format!("clientPort differs from {client} in the line server.{id}; remove clientPort"));
+            return refuse(format!("clientPort differs from {client} in the server.{id} entry; remove clientPort"));
         }
         (self.client_port, self.client_host) = (Some(client.port), line_host);
         Ok(())
@@ -95,7 +99,10 @@ mod tests {
     #[test]
     fn a_member_needs_an_id() {
         let error = identified(THREE, None).unwrap_err();
-        assert_eq!(error, "zoo.cfg: the file /d/myid is missing; write the N of this server's line server.N into it");
+        assert_eq!(
+            error,
+            "zoo.cfg: the file /d/myid is missing; write this server's id into it (the N of its server.N entry)"
+        );
         assert_eq!(identified("", None).unwrap().my_id, None);
         assert_eq!(three("", 1).unwrap().my_id, Some(Sid(1)));
         assert!(three("", 255).is_ok() && three("extendedTypesEnabled=true", 255).unwrap_err().contains("254"));
@@ -107,13 +114,13 @@ mod tests {
         assert_eq!(client("", 1), Ok((Some(2181), None)));
         assert_eq!(client("clientPort=2181", 2), Ok((Some(2181), Some("127.0.0.1".to_owned()))));
         assert_eq!(client("clientPort=2182", 3), Ok((Some(2182), None)));
-        assert!(client("clientPort=2182", 1).unwrap_err().contains("differs from 0.0.0.0:2181 in the line server.1"));
+        assert!(client("clientPort=2182", 1).unwrap_err().contains("differs from 0.0.0.0:2181 in the server.1 entry"));
         assert!(
             client("clientPort=2181\nclientPortAddress=127.0.0.2", 2).unwrap_err().contains("clientPort differs from")
         );
         assert_eq!(client("clientPortAddress=localhost\nclientPort=2181", 2), client("", 2));
         assert_eq!(client("", 4), Ok((Some(2181), Some("name".to_owned()))));
-        assert!(client("clientPort=2181\nclientPortAddress=other", 4).unwrap_err().contains("in the line server.4"));
+        assert!(client("clientPort=2181\nclientPortAddress=other", 4).unwrap_err().contains("in the server.4 entry"));
         let alone = identified("server.1=a:1:2;2181", Some(1)).unwrap();
         assert_eq!(alone.client_port, Some(2181), "also for a server alone, as in the container image");
     }
@@ -135,9 +142,9 @@ mod tests {
     #[test]
     fn the_role_in_the_server_line_overrides_peer_type() {
         let notes = |text, id| three(text, id).unwrap().notes.into_iter().map(|note| note.text).collect::<Vec<_>>();
-        let other = "zoo.cfg: peerType=observer has no effect: the line server.1 says participant".to_owned();
+        let other = "zoo.cfg: peerType=observer has no effect: the server.1 entry says participant".to_owned();
         assert!(notes("peerType=observer", 1).contains(&other));
         assert_eq!(notes("peerType=observer", 3), notes("", 1));
-        assert!(notes("", 9).iter().any(|note| note.starts_with("zoo.cfg: there is no line server.9, ")));
+        assert!(notes("", 9).iter().any(|note| note.starts_with("zoo.cfg: there is no server.9 entry, ")));
     }
 }

@@ -1,4 +1,4 @@
-//! The JAAS file, which `java.security.auth.login.config` names. It has sections with login modules, which have options
+//! Parses the JAAS configuration that `java.security.auth.login.config` names. Each section lists login modules and their options
 //! (CF-76).
 //!
 //! ```text
@@ -45,15 +45,15 @@ pub(super) struct JaasFile {
 struct Module {
     line: usize,
     class: String,
-    /// If an option occurs twice, the last value counts.
+    /// If an option occurs twice, the last value applies.
     options: BTreeMap<String, Secret>,
     /// An option whose value has `${…}`: Java would insert a system property.
     unknown: Option<String>,
 }
 
 impl JaasFile {
-    /// Parses `text`, the content of the file `name`, as Java does. Unlike Java, it refuses a quoted text without an end on the
-    /// same line, and a comment without an end.
+    /// Parses `text`, the content of the file `name`, as Java does. Unlike Java, it rejects an unterminated comment, and a quoted
+    /// string that does not end on the same line.
     ///
     /// # Errors
     /// [`ConfigError::Syntax`].
@@ -71,15 +71,15 @@ impl JaasFile {
             }
             tokens.expect(';')?;
             if sections.contains_key(&section) {
-                return Err(tokens.fail(&format!("there are two sections {section}; remove one")));
+                return Err(tokens.fail(&format!("the section {section} is defined twice; remove one")));
             }
             sections.insert(section, modules);
         }
         Ok(Self { name: name.to_owned(), sections })
     }
 
-    /// Returns how others log in at this server by a section: with Kerberos if it has a module for that, or else with the options
-    /// `user_NAME` of all its modules. `None` if there is no such section, or if it is empty.
+    /// The credentials that a section accepts on incoming connections: Kerberos if it has that module, or else the `user_NAME`
+    /// options of all its modules. `None` if the section is missing or empty.
     ///
     /// # Errors
     /// [`ConfigError::Syntax`] if a module is unknown, or if its options are not valid.
@@ -99,7 +99,7 @@ impl JaasFile {
         Ok(Some(AcceptedLogins::Passwords(users)))
     }
 
-    /// Returns how this server logs in at others by a section: with Kerberos, or with the options `username` and `password`.
+    /// The credentials that a section provides for outgoing connections: Kerberos, or the options `username` and `password`.
     ///
     /// # Errors
     /// [`ConfigError::Syntax`] if a module is unknown, or if its options are not valid.
@@ -159,7 +159,7 @@ impl JaasFile {
 /// A token of the file.
 #[derive(PartialEq, Eq)]
 enum Token {
-    /// A word, or a quoted text without its quotes.
+    /// A word, or a quoted string without its quotes.
     Word(String),
     Sign(char),
 }
@@ -265,7 +265,7 @@ impl Tokens<'_> {
                 _ => {}
             }
         }
-        Err(self.fail("a comment has no end"))
+        Err(self.fail("unterminated comment"))
     }
 
     fn quoted(&mut self) -> Result<String, ConfigError> {
@@ -277,7 +277,7 @@ impl Tokens<'_> {
                 _ => word.push(letter),
             }
         }
-        Err(self.fail("a quoted text has no end on this line"))
+        Err(self.fail("unterminated quoted string"))
     }
 
     /// Reads the character for an escape, after its backslash. The escapes are those of C, without hexadecimal numbers.
@@ -306,8 +306,8 @@ impl Tokens<'_> {
     }
 }
 
-/// Whether a word without quotes can begin with this character. Digits, points and hyphens can only follow, because Java reads
-/// a token that begins with them as a number.
+/// Whether an unquoted word can start with this character. Digits, dots and hyphens cannot, because Java reads a token that starts
+/// with them as a number.
 const fn begins_word(letter: char) -> bool {
     matches!(letter, 'a'..='z' | 'A'..='Z' | '$' | '_' | '*' | '\u{a0}'..)
 }
@@ -368,7 +368,7 @@ mod tests {
     #[test]
     fn errors_have_a_line_and_no_passwords() {
         let error = |text: &str| users(text).unwrap_err();
-        assert_eq!(error("Server {\n MODULE user_bob=\"b\n; };"), "jaas:2: a quoted text has no end on this line");
+        assert_eq!(error("Server {\n MODULE user_bob=\"b\n; };"), "jaas:2: unterminated quoted string");
         assert_eq!(error("Server {\n\n MODULE user_bob=\"b\" }"), "jaas:3: expected an option or a semicolon, found }");
         assert_eq!(error("Server { MODULE user_bob=b; }"), "jaas:1: expected ;, found the end of the file");
         assert_eq!(error("Server { MODULE user_bob secret; };"), "jaas:1: expected =, found a word");
@@ -377,14 +377,14 @@ mod tests {
         );
         assert!(error("Server { MODULE must user_bob=b; };").contains("expected ="));
         assert!(error("Server { a.B must user_bob=b; };").ends_with("or optional, found must"));
-        assert!(error("/* Server").contains("a comment has no end"));
+        assert!(error("/* Server").contains("unterminated comment"));
         assert!(error("# Server {").contains("expected the name of a section"));
         assert!(error("Server { MODULE user_a='b'; };").ends_with("found '"));
         assert!(
             error("Server { MODULE user_a=\"${user.home}\"; };").contains("user_a refers to a Java system property")
         );
         assert!(error("Server { MODULE user_=\"x\"; };").contains("the name of a user"));
-        assert!(error("Server { MODULE; }; Server { MODULE; };").contains("two sections Server"));
+        assert!(error("Server { MODULE; }; Server { MODULE; };").contains("section Server is defined twice"));
         let kerberos = "Server {\n com.sun.security.auth.module.Krb5LoginModule required\n useKeyTab=true; };";
         assert_eq!(error(kerberos), "jaas:2: there is no principal; add principal=\"service/host@REALM\"");
         assert!(error("Server { com.example.Mine required user_a=b; };").ends_with("found com.example.Mine"));

@@ -21,7 +21,7 @@ pub struct KerberosConfig {
     pub remove_host: bool,
     /// `kerberos.removeRealmFromPrincipal`: the user `bob@REALM` is `bob` in ACLs.
     pub remove_realm: bool,
-    /// `quorum.auth.kerberos.servicePrincipal`: the name of the other servers. `_HOST` stands for the host of each.
+    /// `quorum.auth.kerberos.servicePrincipal`: the principal of the other servers. `_HOST` is replaced by each server's host.
     pub quorum_service: String,
 }
 
@@ -39,7 +39,7 @@ impl Default for KerberosConfig {
     }
 }
 
-/// The service that this server is: others log in at it with tickets for this principal.
+/// The service principal for incoming connections: others authenticate with tickets for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KerberosService {
     /// `principal`: `service/host`, with or without `@REALM`.
@@ -50,7 +50,7 @@ pub struct KerberosService {
     pub place: String,
 }
 
-/// With which credentials this server logs in at other servers.
+/// The Kerberos credentials for outgoing connections.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KerberosClient {
     /// `principal`. `None`: the one in the ticket cache.
@@ -98,7 +98,7 @@ pub(super) fn apply(kerberos: &mut KerberosConfig, key: &str, value: &str) -> Op
         }
         "security.auth_to_local" => NameRules::parse(value).map(|v| kerberos.name_rules = v),
         "kerberos.canonicalizeHostNames" if value.eq_ignore_ascii_case("true") => expected(
-            "false, because zkd does not look up the names of addresses; write the hosts of the principals into the server lines",
+            "false, because zkd does no reverse DNS lookups; use the principals' host names in the server.N entries",
         ),
         "kerberos.canonicalizeHostNames" => Ok(()),
         "kerberos.removeHostFromPrincipal" => exact_flag(value).map(|v| kerberos.remove_host = v),
@@ -115,7 +115,7 @@ pub(super) fn apply(kerberos: &mut KerberosConfig, key: &str, value: &str) -> Op
 }
 
 impl KerberosConfig {
-    /// Finds settings that need each other.
+    /// Checks settings that must be set together.
     pub(super) fn check(&self) -> Result<(), String> {
         match (&self.realm, &self.kdcs) {
             (Some(_), None) => Err("java.security.krb5.realm needs java.security.krb5.kdc".to_owned()),
@@ -125,12 +125,12 @@ impl KerberosConfig {
     }
 }
 
-/// Parses `true` or `false`. Apache compares these two settings with small letters, and they decide who a user is.
+/// Parses `true` or `false`, in lowercase only: Apache compares these two settings exactly, and they determine a user's identity.
 fn exact_flag(text: &str) -> Result<bool, Expected> {
     match text {
         "true" => Ok(true),
         "false" => Ok(false),
-        _ => expected("true or false, in small letters"),
+        _ => expected("true or false, in lowercase"),
     }
 }
 
@@ -138,7 +138,7 @@ fn exact_flag(text: &str) -> Result<bool, Expected> {
 pub(super) struct ModuleOptions<'a>(pub(super) &'a BTreeMap<String, Secret>);
 
 impl ModuleOptions<'_> {
-    /// The service that the options describe. Others log in at it, so it needs keys, but no KDC.
+    /// The service that the options describe. It only accepts connections, so it needs keys but no KDC.
     ///
     /// # Errors
     /// What is wrong with the options, and what to write instead.
@@ -160,21 +160,21 @@ impl ModuleOptions<'_> {
         Ok(KerberosService { principal: principal.to_owned(), keytab, place })
     }
 
-    /// The credentials that the options describe, for logins at other servers.
+    /// The credentials that the options describe, for outgoing connections.
     ///
     /// # Errors
     /// What is wrong with the options, and what to write instead.
     pub(super) fn client(&self, place: String) -> Result<KerberosClient, String> {
         self.check()?;
         if self.text("isInitiator").is_some_and(|value| !value.eq_ignore_ascii_case("true")) {
-            return Err("with isInitiator=false this server cannot log in at others; remove it".to_owned());
+            return Err("with isInitiator=false this server cannot authenticate to other servers; remove it".to_owned());
         }
         let (principal, keytab) = (self.text("principal").map(str::to_owned), self.keytab()?);
         let named = self.text("ticketCache").map(|name| TicketCache::File(without_type(name)));
         let ticket_cache = self.is_set("useTicketCache").then(|| named.unwrap_or(TicketCache::Default));
         match (&principal, &keytab, &ticket_cache) {
             (_, None, None) => {
-                Err("there is neither a keytab nor a ticket cache, so this server cannot log in at others; add \
+                Err("there is neither a keytab nor a ticket cache, so this server cannot authenticate to other servers; add \
                                     useKeyTab=true and keyTab=\"/path/to/the.keytab\""
                     .to_owned())
             }
@@ -186,7 +186,7 @@ impl ModuleOptions<'_> {
         }
     }
 
-    /// Finds options that need another one, as Java does.
+    /// Rejects options that depend on a missing one, as Java does.
     fn check(&self) -> Result<(), String> {
         let needs = [("keyTab", "useKeyTab"), ("ticketCache", "useTicketCache"), ("renewTGT", "useTicketCache")];
         match needs.iter().find(|(option, switch)| self.is_given(option) && !self.is_set(switch)) {
@@ -198,7 +198,7 @@ impl ModuleOptions<'_> {
     fn keytab(&self) -> Result<Option<PathBuf>, String> {
         match (self.is_set("useKeyTab"), self.text("keyTab")) {
             (true, Some(name)) => Ok(Some(without_type(name))),
-            (true, None) => Err("useKeyTab=true needs the file; add keyTab=\"/path/to/the.keytab\"".to_owned()),
+            (true, None) => Err("useKeyTab=true needs a keytab file; add keyTab=\"/path/to/the.keytab\"".to_owned()),
             (false, _) => Ok(None),
         }
     }
@@ -211,7 +211,7 @@ impl ModuleOptions<'_> {
         self.text(option).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// Whether an option is there and not switched off.
+    /// Whether an option is present and not disabled.
     fn is_given(&self, option: &str) -> bool {
         self.text(option).is_some_and(|value| !value.eq_ignore_ascii_case("false"))
     }
@@ -224,7 +224,7 @@ fn is_service(name: &str) -> bool {
     })
 }
 
-/// A file name may begin with its type.
+/// Removes the type prefix that a file name may have.
 fn without_type(name: &str) -> PathBuf {
     name.strip_prefix("FILE:").unwrap_or(name).into()
 }
@@ -294,7 +294,7 @@ mod tests {
         assert_eq!((good.kdcs, good.remove_host, good.remove_realm), (Some("a:b".into()), true, false));
         assert!(parse("java.security.krb5.realm=R").unwrap_err().contains("needs java.security.krb5.kdc"));
         assert!(parse("java.security.krb5.kdc=k").unwrap_err().contains("needs java.security.krb5.realm"));
-        assert!(parse("kerberos.removeRealmFromPrincipal=True").unwrap_err().contains("small letters"));
+        assert!(parse("kerberos.removeRealmFromPrincipal=True").unwrap_err().contains("in lowercase"));
         assert!(parse("quorum.auth.kerberos.servicePrincipal=zk").unwrap_err().contains("zkquorum/_HOST"));
         let rules = parse("tickTime=5\nsecurity.auth_to_local=RULE:[1:$1]x").unwrap_err();
         assert!(rules.starts_with("zoo.cfg:3: ") && rules.contains("in x there is no RULE:["), "{rules}");

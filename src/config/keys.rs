@@ -1,4 +1,4 @@
-//! All keys: the spelling of each, its valid values, and the field of [`Config`] that it sets.
+//! The table of configuration keys: each key's spelling, its valid values, and the field of [`Config`] that it sets.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
@@ -456,7 +456,7 @@ fn console(text: &str) -> Result<ConsoleAccess, Expected> {
     }
 }
 
-/// Parses `admin.commandURL`, and removes slashes at its end.
+/// Parses `admin.commandURL`, and removes trailing slashes.
 fn url(text: &str) -> Result<String, Expected> {
     let url = text.trim_end_matches('/');
     if text.starts_with('/') && !url.contains(['?', '#', ' ', '"', '<']) {
@@ -503,7 +503,7 @@ fn log_sync_factor(text: &str) -> Result<Option<f64>, Expected> {
     }
 }
 
-/// A zkd leader gives up as soon as its quorum cannot come, which is never later than this setting asks for.
+/// Only validated: a zkd leader gives up as soon as it cannot reach a quorum, which is never later than this setting requires.
 fn epoch_wait(_: &mut Config, value: &str) -> Result<(), Expected> {
     number::<i64>(value, ANY).map(drop)
 }
@@ -529,7 +529,7 @@ pub(super) fn list(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
 }
 
-/// Finds the key for an environment variable like `SSL_KEYSTORE_LOCATION`: the one with the same letters and digits.
+/// Finds the key for an environment variable like `SSL_KEYSTORE_LOCATION`, ignoring case and punctuation.
 #[must_use]
 pub fn key_of_variable(name: &str) -> Option<String> {
     let letters =

@@ -81,8 +81,8 @@ pub struct Config {
     pub client_host: Option<String>,
     /// `clientPortListenBacklog`; -1 is the system's default.
     pub listen_backlog: i32,
-    /// `zookeeper.nio.numSelectorThreads`: threads that carry client connections; `None` is half of the cores. If it is 1,
-    /// this thread also does all other work except writing the log.
+    /// `zookeeper.nio.numSelectorThreads`: threads that serve client connections; `None` is half of the cores. If it is 1, that
+    /// thread also does all other work except writing the log.
     pub client_threads: Option<usize>,
     /// `tickTime`, ms.
     pub tick_ms: u64,
@@ -104,7 +104,7 @@ pub struct Config {
     pub large_request_bytes_max: usize,
     /// `largeRequestThreshold`, bytes; `None` is off.
     pub large_request_threshold: Option<usize>,
-    /// `unreadAnswersMaxBytes`: how many bytes of replies all clients together may leave unread.
+    /// `unreadAnswersMaxBytes`: the limit on the total size of responses that clients have not read yet.
     pub unread_bytes_max: usize,
     /// `nio.sessionlessCnxnTimeout`, ms.
     pub sessionless_ms: u64,
@@ -202,7 +202,7 @@ pub struct Config {
     pub standalone: bool,
     /// Settings that only an ensemble uses.
     pub quorum: QuorumConfig,
-    /// `dynamicConfigFile`: the file that has `members` instead; see [`Config::merge_dynamic`].
+    /// `dynamicConfigFile`: the file from which `members` is read; see [`Config::merge_dynamic`].
     pub dynamic_file: Option<PathBuf>,
     /// `server.N`, `group.G`, `weight.N`.
     pub members: DynamicConfig,
@@ -211,9 +211,9 @@ pub struct Config {
     pub proposed: Option<DynamicConfig>,
     /// The id of this server from the file `myid`; see [`Config::set_my_id`].
     pub my_id: Option<Sid>,
-    /// The server line of this server, if `members` has none for it; see [`Config::find_own_server_line`].
+    /// This server's own `server.N` entry, if it is not in `members`; see [`Config::find_own_server_line`].
     pub own_server_line: Option<ServerSpec>,
-    /// The configuration file, if the server may replace its server lines after a reconfiguration.
+    /// The configuration file, if the server may replace its `server.N` entries after a reconfiguration.
     pub file: Option<PathBuf>,
     /// Messages for the log. Parsing happens before logging is set up.
     pub notes: Vec<ConfigNote>,
@@ -264,7 +264,7 @@ impl fmt::Display for SettingSource {
     }
 }
 
-/// Why a configuration is refused. The server exits with code 2 (CF-01).
+/// Why a configuration is rejected. The server exits with status 2 (CF-01).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// An invalid value.
@@ -287,7 +287,7 @@ pub enum ConfigError {
         /// What is wrong.
         reason: String,
     },
-    /// A setting is missing, or settings exclude each other.
+    /// A setting is missing, or settings conflict.
     #[error("{file}: {reason}")]
     Combination {
         /// The file.
@@ -306,7 +306,7 @@ struct Setting {
 }
 
 impl Setting {
-    /// The key without the prefix `zookeeper.`, which system properties have. With and without it, a key means the same.
+    /// The key without the optional prefix `zookeeper.`, which system properties have.
     fn name(&self) -> &str {
         self.key.strip_prefix("zookeeper.").unwrap_or(&self.key)
     }
@@ -406,14 +406,14 @@ impl Config {
         Ok(())
     }
 
-    /// Whether there are server lines, but none for this server. It was removed, or will be added by a reconfiguration.
+    /// Whether there are `server.N` entries, but none for this server: it was removed, or will be added by a reconfiguration.
     #[must_use]
     pub fn is_not_a_member(&self, id: u8) -> bool {
         self.is_distributed() && !self.members.servers.contains_key(&Sid(id))
     }
 
-    /// Looks for the server line of this server in `text`, the content of `file` before a reconfiguration moved the server
-    /// lines to a dynamic file. The other members may not know this server yet.
+    /// Looks for this server's `server.N` entry in `text`, the content of `file` before a reconfiguration moved the entries to a
+    /// dynamic file. The other members may not know this server yet.
     ///
     /// # Errors
     /// A syntax error in `text`.
@@ -425,15 +425,14 @@ impl Config {
         Ok(())
     }
 
-    /// Sets the absolute path of the configuration file. If `overrides`, the settings of the command line, have server lines,
-    /// a reconfiguration cannot be saved in the file.
+    /// Sets the absolute path of the configuration file. If `overrides`, the settings from the command line, contain `server.N`
+    /// entries, a reconfiguration cannot be saved in the file.
     pub fn set_file(&mut self, file: PathBuf, overrides: &[(String, String)]) {
         let names_members = |(key, _): &(String, String)| DynamicConfig::has_key(key.trim_start_matches("zookeeper."));
         if !overrides.iter().any(names_members) {
             self.file = Some(file);
         } else if self.reconfig && self.is_distributed() {
-            let text =
-                "the command line has server lines, so reconfigurations are not saved: a restart undoes them here";
+            let text = "server.N is set on the command line, so reconfigurations are not saved: this server loses them on restart";
             self.note(NoteLevel::Warning, format!("{}: {text}", file.display()));
         }
     }
@@ -537,7 +536,7 @@ impl Config {
         self.apply(overrides.iter().map(setting).collect())
     }
 
-    /// Applies the settings in order. If a key occurs twice, the last value counts.
+    /// Applies the settings in order. If a key occurs twice, the last value applies.
     fn apply(&mut self, settings: Vec<Setting>) -> Result<(), ConfigError> {
         let has_dynamic = self.dynamic_file.is_some() || settings.iter().any(|setting| setting.name() == DYNAMIC_FILE);
         if let Some(setting) = settings.iter().find(|setting| has_dynamic && DynamicConfig::has_key(setting.name())) {
@@ -613,7 +612,7 @@ impl Config {
         if self.is_distributed() && self.quorum.sync_limit.is_none() {
             return fail("an ensemble needs syncLimit; add a line like syncLimit=5");
         }
-        if let Some(reason) = self.missing_login_file() {
+        if let Some(reason) = self.missing_jaas_file() {
             return fail(reason);
         }
         if let Some(server) = self.members.servers.values().find(|server| server.addresses.len() > 1)
@@ -632,16 +631,16 @@ impl Config {
             1 if self.standalone => {
                 self.note(
                     NoteLevel::Info,
-                    format!("{file}: there is only one server line, so this server runs standalone"),
+                    format!("{file}: there is only one server.N entry, so this server runs standalone"),
                 );
             }
             2 if self.quorum.oracle.is_some() => {}
             2 => {
-                let text = "an ensemble of two participants serves only while both run; with three, one may be down";
+                let text = "an ensemble of two participants is available only while both are running; three tolerate one failure";
                 self.note(NoteLevel::Warning, format!("{file}: {text}"));
             }
             even if even > 0 && even.is_multiple_of(2) => {
-                let text = format!("{even} participants survive the loss of no more servers than {} would", even - 1);
+                let text = format!("{even} participants tolerate no more failures than {} would", even - 1);
                 self.note(NoteLevel::Warning, format!("{file}: {text}"));
             }
             _ => {}

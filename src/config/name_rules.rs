@@ -2,14 +2,14 @@
 //!
 //! ```text
 //! RULE:[2:$1@$0](zk.*@EXAMPLE\.COM)s/@.*//     zk1/host.example.com@EXAMPLE.COM ─► zk1@EXAMPLE.COM ─► zk1
-//!       │ │      │                  └ replaced in that text; a g at the end replaces all matches, /L makes letters small
-//!       │ │      └ the rule is for texts that match this as a whole
+//!       │ │      │                  └ replaced in that text; a g at the end replaces all matches, /L converts to lowercase
+//!       │ │      └ the rule applies if the whole text matches this
 //!       │ └ the text: $0 is the realm, $1 and $2 are the components before it
-//!       └ the rule is for names with so many components
+//!       └ the rule is for names with this number of components
 //! DEFAULT                                       bob@REALM ─► bob in the default realm
 //! ```
 //!
-//! The first rule that fits decides.
+//! The first matching rule applies.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ enum Rule {
 struct PatternRule {
     /// How many components a name must have.
     components: usize,
-    /// How to make a text from the name. [`TemplatePart::Group`] is a component, 0 is the realm.
+    /// The template that formats the name. [`TemplatePart::Group`] is a component, 0 is the realm.
     format: Vec<TemplatePart>,
     /// What the whole text must match.
     condition: Option<Regex>,
@@ -62,7 +62,7 @@ struct Substitution {
     is_repeated: bool,
 }
 
-/// A part of a text that is put together.
+/// A part of a template.
 #[derive(Debug)]
 enum TemplatePart {
     Text(String),
@@ -70,9 +70,8 @@ enum TemplatePart {
 }
 
 impl NameRules {
-    /// Parses rules, which stand one after the other, with or without blanks in between. They mean the same as in Java, except for
-    /// `/L` at the end of a rule, which only Hadoop has. Regular expressions with lookahead, back references or possessive
-    /// quantifiers are refused.
+    /// Parses a sequence of rules, optionally separated by spaces. They mean the same as in Java, except for `/L` at the end of a
+    /// rule, which only Hadoop has. Regular expressions with lookahead, backreferences or possessive quantifiers are rejected.
     pub(super) fn parse(text: &str) -> Result<Self, Expected> {
         let mut rest = text.trim();
         let mut rules = Vec::new();
@@ -80,7 +79,7 @@ impl NameRules {
             let (rule, after) = Rule::parse(rest).map_err(|reason| {
                 let rule = rest.split_whitespace().next().unwrap_or_default();
                 Expected(format!(
-                    "rules like RULE:[2:$1@$0](zk.*@EXAMPLE.COM)s/@.*// or DEFAULT, with blanks in between; in {rule} {reason}"
+                    "rules like RULE:[2:$1@$0](zk.*@EXAMPLE.COM)s/@.*// or DEFAULT, separated by spaces; in {rule} {reason}"
                 ))
             })?;
             rules.push(rule);
@@ -89,8 +88,8 @@ impl NameRules {
         Ok(Self { text: text.to_owned(), rules: rules.into() })
     }
 
-    /// Returns the user for a name with these components. `None`: no rule fits, or the first one that fits makes a name with `/` or
-    /// `@`.
+    /// Maps a principal with these components to a user. `None` if no rule matches, or if the first match produces a name with `/`
+    /// or `@`.
     #[must_use]
     pub fn user(&self, components: &[String], realm: &str, default_realm: Option<&str>) -> Option<String> {
         let user = self.rules.iter().find_map(|rule| match rule {
@@ -169,7 +168,7 @@ impl Substitution {
             copied = whole.end();
             from = whole.end();
             if whole.is_empty() {
-                // The next match begins after the next letter.
+                // The next match starts after the next character.
                 let Some(letter) = text[from..].chars().next() else { break };
                 from += letter.len_utf8();
             }
@@ -209,11 +208,10 @@ fn parse_format(format: &str, components: usize) -> Result<Vec<TemplatePart>, St
     Ok(parts)
 }
 
-/// Parses a replacement, in which `$1` or `${name}` stands for a group of the pattern, and a backslash makes the next letter
-/// ordinary.
+/// Parses a replacement, in which `$1` or `${name}` refers to a group of the pattern, and a backslash escapes the next character.
 fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<TemplatePart>, String> {
     const NO_GROUP: &str =
-        "a $ in the replacement is not followed by a group of the pattern; write \\$ for the sign itself";
+        "a $ in the replacement is not followed by a group of the pattern; write \\$ for a literal dollar sign";
     let mut parts = Vec::new();
     let mut letters = text.chars().peekable();
     while let Some(letter) = letters.next() {
@@ -245,10 +243,10 @@ fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<TemplatePart>, S
     Ok(parts)
 }
 
-/// Compiles a regular expression. What Java would understand differently is refused.
+/// Compiles a regular expression. Patterns that Java would interpret differently are rejected.
 fn compile(pattern: &str) -> Result<Regex, String> {
     if repeats_repetition(pattern) {
-        return Err(format!("the pattern {pattern} has a possessive quantifier, which zkd does not know"));
+        return Err(format!("the pattern {pattern} has a possessive quantifier, which zkd does not support"));
     }
     Regex::new(pattern).map_err(|error| format!("the pattern {pattern} is not valid: {error}"))
 }
@@ -263,7 +261,7 @@ fn repeats_repetition(pattern: &str) -> bool {
         }
         follows_quantifier = !is_in_class && matches!(letter, '+' | '*' | '?' | '}');
         match letter {
-            // The next letter is ordinary.
+            // The next character is escaped.
             '\\' => {
                 letters.next();
             }
@@ -279,7 +277,7 @@ fn repeats_repetition(pattern: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// The users for four principals, as Apache ZooKeeper 3.9.5 with Java 17 names them; `-` if no rule fits.
+    /// The users that Apache ZooKeeper 3.9.5 with Java 17 maps four principals to; `-` if no rule matches.
     const USERS: &[(&str, [&str; 4])] = &[
         ("", ["-"; 4]),
         ("DEFAULT", ["bob", "-", "zk", "-"]),

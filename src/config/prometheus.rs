@@ -1,4 +1,4 @@
-//! Settings of the metrics for Prometheus.
+//! Settings of the Prometheus metrics endpoint.
 
 use super::{ClientAuth, TlsSettings};
 
@@ -16,7 +16,7 @@ pub struct PrometheusConfig {
     pub https_port: i32,
     /// `metricsProvider.ssl.*` without the two settings below.
     pub tls: TlsSettings,
-    /// `metricsProvider.ssl.need.client.auth`: an HTTPS client must show a certificate.
+    /// `metricsProvider.ssl.need.client.auth`: an HTTPS client must present a certificate.
     pub need_client_auth: bool,
     /// `metricsProvider.ssl.want.client.auth`: an HTTPS client is asked for a certificate.
     pub want_client_auth: bool,
@@ -65,14 +65,14 @@ impl PrometheusConfig {
     pub fn https(&self) -> Option<TlsSettings> {
         let client_auth = match (self.need_client_auth, self.want_client_auth) {
             (true, _) => ClientAuth::Need,
-            // Without a trust store, a certificate that a client shows could not be checked.
+            // Without a trust store, a client's certificate could not be verified.
             (false, true) if self.tls.trust_store.location.is_some() => ClientAuth::Want,
             (false, _) => ClientAuth::None,
         };
         (self.enabled && self.secure_port().is_some()).then(|| TlsSettings { client_auth, ..self.tls.clone() })
     }
 
-    /// Finds settings that are missing or exclude each other.
+    /// Checks for missing or conflicting settings.
     pub(super) fn check(&self) -> Result<(), String> {
         if self.enabled && self.plain_port().is_none() && self.secure_port().is_none() {
             return Err("metrics for Prometheus need metricsProvider.httpPort or metricsProvider.httpsPort".to_owned());

@@ -1,4 +1,4 @@
-//! The syntax of Java's properties files, which zoo.cfg has.
+//! Parses Java properties files, the format of zoo.cfg.
 
 use super::{ConfigError, Setting, SettingSource};
 
@@ -34,7 +34,7 @@ pub(super) fn without(text: &str, is_dropped: impl Fn(&str) -> bool) -> String {
     lines(text).filter(stays).map(|line| line.raw).collect()
 }
 
-/// Returns `text` with empty comments, because a comment may have an old password. The line numbers stay the same.
+/// Returns `text` with the comments emptied, because a comment may contain an old password. Line numbers are preserved.
 pub(super) fn without_comments(text: &str) -> String {
     let shown = |line: PropertyLine<'_>| match line.raw.trim_start().chars().next() {
         Some(mark) if line.logical.is_none() => {

@@ -13,11 +13,11 @@ pub struct QuorumConfig {
     pub connect_limit: Option<u32>,
     /// `leaderConnectDelayDuringRetryMs`: the pause between two attempts to connect to the leader.
     pub connect_retry_ms: u64,
-    /// `peerType`. The role in the server line always counts; if it differs, the server logs a warning.
+    /// `peerType`. The role in the `server.N` entry takes precedence; if the two differ, the server logs a warning.
     pub peer_role: Option<ServerRole>,
-    /// `quorumListenOnAllIPs`: listen for other servers on all addresses, not only on those in this server's line.
+    /// `quorumListenOnAllIPs`: listen for other servers on all addresses, not only on those in this server's entry.
     pub listen_on_all: bool,
-    /// `electionPortBindRetry`: how often the server tries to open its election port; `None` is without limit.
+    /// `electionPortBindRetry`: how many times the server tries to bind its election port; `None` is no limit.
     pub election_bind_tries: Option<u32>,
     /// `cnxTimeout`, ms: how long connecting to another server's election port may take.
     pub election_connect_ms: u64,
@@ -29,7 +29,7 @@ pub struct QuorumConfig {
     pub notification_max_ms: u64,
     /// `leaderServes`: whether the leader accepts clients.
     pub leader_serves: bool,
-    /// `leader.ackLoggingFrequency`: the metric `ack_latency` gets the ACKs of each n-th txn. 0: of none.
+    /// `leader.ackLoggingFrequency`: the metric `ack_latency` samples the ACKs of every n-th txn; 0 is off.
     pub ack_latency_every: u64,
     /// `leader.maxConcurrentSnapSyncs`.
     pub snap_syncs_max: usize,
@@ -40,7 +40,7 @@ pub struct QuorumConfig {
     /// `snapshotSizeFactor`: a learner gets txns from the log files if they are no larger than this fraction of a snapshot;
     /// `None` is never.
     pub log_sync_factor: Option<f64>,
-    /// `forceSnapshotSync`: every learner gets a snapshot, even if some txns would do.
+    /// `forceSnapshotSync`: every learner gets a snapshot, even if a DIFF would be enough.
     pub force_snapshot_sync: bool,
     /// `syncEnabled`: whether an observer writes txns and snapshots to disk.
     pub observer_writes: bool,
@@ -56,11 +56,11 @@ pub struct QuorumConfig {
     pub local_sessions: bool,
     /// `localSessionsUpgradingEnabled`.
     pub local_sessions_upgrade: bool,
-    /// `multiAddress.enabled`: whether a server line may name several addresses.
+    /// `multiAddress.enabled`: whether a `server.N` entry may list several addresses.
     pub multi_address: bool,
     /// `oraclePath`.
     pub oracle: Option<std::path::PathBuf>,
-    /// `readonlymode.enabled`: whether a server without a quorum answers reads.
+    /// `readonlymode.enabled`: whether a server without a quorum serves reads.
     pub read_only_mode: bool,
 }
 

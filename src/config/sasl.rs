@@ -1,4 +1,4 @@
-//! SASL settings, and what the JAAS file says about logins (CF-22, CF-71, CF-73, CF-75, CF-76).
+//! SASL settings, and the credentials from the JAAS configuration (CF-22, CF-71, CF-73, CF-75, CF-76).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ pub struct Credentials {
     pub password: Secret,
 }
 
-/// How others log in at this server. A server offers one mechanism.
+/// The credentials that this server accepts on incoming connections. A server offers one mechanism.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AcceptedLogins {
     /// With these users and passwords: the mechanism DIGEST-MD5.
@@ -40,7 +40,7 @@ impl AcceptedLogins {
     }
 }
 
-/// How this server logs in at other servers.
+/// The credentials for outgoing connections.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OwnLogin {
     /// With this user name and password.
@@ -54,9 +54,9 @@ pub enum OwnLogin {
 pub struct SaslConfig {
     /// `java.security.auth.login.config`: the JAAS file with passwords or keytabs; see [`Config::merge_jaas`].
     pub file: Option<PathBuf>,
-    /// `sasl.serverconfig`: the section of the JAAS file for logins of clients.
+    /// `sasl.serverconfig`: the section of the JAAS configuration that authenticates clients.
     pub section: String,
-    /// How clients log in, by that section; `None` if the file has no such section.
+    /// The credentials that clients may use; `None` if that section is missing.
     pub logins: Option<AcceptedLogins>,
     /// `SASLAuthenticationProvider.superPassword`: replaces the password that the file has for the user `super`.
     pub super_password: Option<Secret>,
@@ -77,11 +77,11 @@ pub struct SaslConfig {
 /// `quorum.auth.*`: authentication between servers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QuorumSaslConfig {
-    /// `enableSasl`: this server checks the logins of others.
+    /// `enableSasl`: this server authenticates incoming connections from other servers.
     pub enabled: bool,
-    /// `learnerRequireSasl`: this server logs in when it connects to another server.
+    /// `learnerRequireSasl`: this server authenticates itself when it connects to another server.
     pub learner_required: bool,
-    /// `serverRequireSasl`: this server refuses others without a login.
+    /// `serverRequireSasl`: this server refuses servers that do not authenticate.
     pub server_required: bool,
     /// `learner.saslLoginContext`: the section of the JAAS file with this server's own password or keytab.
     pub learner_section: String,
@@ -232,7 +232,7 @@ impl Config {
         Ok(())
     }
 
-    /// Finds settings that are missing or exclude each other. `file` names the configuration in warnings.
+    /// Checks for missing or conflicting settings. `file` names the configuration in warnings.
     pub(super) fn check_sasl(&mut self, file: &str) -> Result<(), String> {
         self.sasl.quorum.check()?;
         self.kerberos.check()?;
@@ -254,7 +254,7 @@ impl Config {
         }
         if self.sasl.file.is_none() && schemes.iter().any(|scheme| scheme == SCHEME) {
             let text = format!(
-                "{file}: clients must log in with SASL, but no passwords are known: all are refused; set {FILE}"
+                "{file}: clients must log in with SASL, but no passwords are configured, so all clients are refused; set {FILE}"
             );
             self.note(NoteLevel::Warning, text);
         }
@@ -262,14 +262,14 @@ impl Config {
     }
 
     /// Returns the error if servers need passwords but no JAAS file is set. A standalone server needs none.
-    pub(super) fn missing_login_file(&self) -> Option<&'static str> {
+    pub(super) fn missing_jaas_file(&self) -> Option<&'static str> {
         let is_missing = self.sasl.quorum.enabled && self.sasl.file.is_none() && self.is_distributed();
         is_missing.then_some(
             "quorum.auth.enableSasl=true needs java.security.auth.login.config=FILE, the file with the passwords",
         )
     }
 
-    /// The schemes of which a client must use one before it may do anything else (AC-15, AC-16).
+    /// A client must authenticate with one of these schemes before it may do anything else (AC-15, AC-16).
     #[must_use]
     pub fn enforced_schemes(&self) -> Vec<String> {
         match (self.sasl.required, self.enforce_auth) {
@@ -422,6 +422,6 @@ mod tests {
         );
         assert!(enforced("").unwrap_err().contains("needs enforce.auth.schemes"));
         let notes = cfg(&format!("{PROVIDER}sessionRequireClientSASLAuth=true")).unwrap().notes;
-        assert!(notes[0].text.contains("all are refused"));
+        assert!(notes[0].text.contains("all clients are refused"));
     }
 }

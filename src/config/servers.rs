@@ -1,6 +1,6 @@
-//! Server lines: `server.N=host:quorumPort:electionPort[:role][;[clientHost:]clientPort]`, several addresses with `|`.
+//! Parses and formats `server.N=host:quorumPort:electionPort[:role][;[clientHost:]clientPort]`. `|` separates several addresses.
 //!
-//! Addresses are stored in the form in which Apache writes them. So parsing a written line gives the same line again.
+//! Addresses are normalized to the form that Apache writes, so formatting and parsing round-trip.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
@@ -142,7 +142,7 @@ impl ClientAddress {
     }
 }
 
-/// Prints a host before a colon and a port: an IPv6 address is in brackets.
+/// Formats a host for `host:port`, with brackets around an IPv6 address.
 struct Host<'a>(&'a str);
 
 impl fmt::Display for Host<'_> {

@@ -1,4 +1,4 @@
-//! Tells for each setting of a configuration file whether it has an effect in zkd, for `zkd migrate`.
+//! Classifies each setting of a configuration file by its effect in zkd, for `zkd migrate check`.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use super::{Config, ConfigError, Setting, is_toml, keys, properties, tomlfile};
 pub enum SettingEffect {
     /// It does what it does in Apache ZooKeeper.
     Full,
-    /// It has no effect, or not its whole effect. The text says why.
+    /// It has no effect, or a limited one. The text says why.
     Limited(String),
     /// The server does not start with it. The text says why.
     Refused(String),
@@ -23,11 +23,11 @@ impl Config {
     /// A syntax error in `text`.
     pub fn setting_effects(file: &str, text: &str) -> Result<Vec<(String, SettingEffect)>, ConfigError> {
         let settings = settings(file, text)?;
-        let counts = |(at, setting): (usize, &Setting)| {
+        let effect_if_last = |(at, setting): (usize, &Setting)| {
             let comes_again = settings[at + 1..].iter().any(|later| later.key == setting.key);
             (!comes_again).then(|| (setting.key.clone(), effect_of(setting)))
         };
-        Ok(settings.iter().enumerate().filter_map(counts).collect())
+        Ok(settings.iter().enumerate().filter_map(effect_if_last).collect())
     }
 }
 

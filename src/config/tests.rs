@@ -150,10 +150,10 @@ fn two_participants_or_standalone_enabled_false_make_an_ensemble() {
 
 #[test]
 fn an_even_number_of_participants_gives_a_warning() {
-    assert_eq!(notes("server.1=a:1:2"), ["zoo.cfg: there is only one server line, so this server runs standalone"]);
-    assert!(notes(TWO)[0].contains("serves only while both run"));
+    assert_eq!(notes("server.1=a:1:2"), ["zoo.cfg: there is only one server.N entry, so this server runs standalone"]);
+    assert!(notes(TWO)[0].contains("available only while both are running"));
     assert_eq!(notes(&format!("{TWO}server.3=c:1:2")), Vec::<String>::new());
-    assert!(notes(&format!("{TWO}server.3=c:1:2\nserver.4=d:1:2"))[0].contains("no more servers than 3 would"));
+    assert!(notes(&format!("{TWO}server.3=c:1:2\nserver.4=d:1:2"))[0].contains("no more failures than 3 would"));
 }
 
 #[test]

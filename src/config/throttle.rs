@@ -1,5 +1,5 @@
 //! Limits on new connections and on requests (features.md, CF-53 to CF-59). Apache's documentation spells these keys in camel
-//! case, but no server reads them so.
+//! case, but no server accepts that spelling.
 
 /// Limits on new connections and on requests. Each field names its key. The defaults are Apache's.
 #[derive(Clone, PartialEq, Debug)]

@@ -1,6 +1,6 @@
 //! TLS settings: `ssl.*` for clients, and `ssl.quorum.*` for other servers (CF-78).
 //!
-//! This module only parses the settings; `net::tls` reads the key stores and trust stores.
+//! This module only parses the settings; `security::tls` reads the key stores and trust stores.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -50,16 +50,16 @@ pub struct ConfiguredFile {
 /// The format of a key store or trust store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StoreType {
-    /// Java's format. As in Java, the file may be a PKCS#12 file in fact.
+    /// Java's format. As in Java, the file may actually be PKCS#12.
     Jks,
     /// PEM, a text format.
     Pem,
-    /// PKCS#12. The file may be a JKS file in fact.
+    /// PKCS#12. The file may actually be JKS.
     Pkcs12,
 }
 
 impl StoreType {
-    /// The format by the extension of the file's name (SC-02).
+    /// Infers the format from the file extension (SC-02).
     #[must_use]
     pub fn of_file(path: &std::path::Path) -> Option<Self> {
         match path.extension()?.to_str()? {
@@ -80,13 +80,13 @@ pub struct StoreConfig {
     pub password: Secret,
     /// `passwordPath`: a file with the password.
     pub password_file: Option<ConfiguredFile>,
-    /// `type`; `None` means that the name of the file tells the format.
+    /// `type`; `None` means that the format is inferred from the file extension.
     pub kind: Option<StoreType>,
 }
 
 impl StoreConfig {
-    /// The file NAME.key beside a key store NAME.crt. It has the private key if the key store has none: TLS secrets of
-    /// Kubernetes are such pairs.
+    /// The file NAME.key next to a key store NAME.crt. It supplies the private key if the key store has none, as in Kubernetes TLS
+    /// secrets.
     #[must_use]
     pub fn key_file_beside(&self) -> Option<ConfiguredFile> {
         let certificate =
@@ -95,7 +95,7 @@ impl StoreConfig {
     }
 }
 
-/// `clientAuth`: whether a client must show a certificate.
+/// `clientAuth`: whether a client must present a certificate (mutual TLS).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ClientAuth {
     /// The server does not ask for a certificate.
@@ -229,7 +229,7 @@ impl TlsConfig {
         self.serves_clients() || self.x509_provider
     }
 
-    /// Finds settings that are missing or exclude each other.
+    /// Checks for missing or conflicting settings.
     pub(super) fn check(&self) -> Result<(), String> {
         if self.client_host.is_some() && self.client_port.is_none() {
             return Err(
@@ -255,8 +255,8 @@ impl TlsConfig {
 }
 
 impl TlsSettings {
-    /// The enabled TLS versions. If only `protocol` is set, the client port accepts this one version, and servers among each
-    /// other also accept older ones, as in Apache (SC-04). If neither key is set, zkd accepts 1.3 and 1.2; Apache accepts only
+    /// The enabled TLS versions. If only `protocol` is set, the client port accepts just that version, while connections between
+    /// servers also accept older ones, as in Apache (SC-04). If neither key is set, zkd accepts 1.3 and 1.2; Apache accepts only
     /// 1.3 from clients (3.8: 1.2).
     #[must_use]
     pub fn versions(&self, older_too: bool) -> Vec<TlsVersion> {
@@ -409,7 +409,7 @@ impl TlsSettings {
             "clientHostnameVerification" => flag(value).map(|v| self.verify_client_hosts = Some(v)),
             "allowReverseDnsLookup" => flag(value).map(|v| {
                 if v {
-                    *note = Some("has no effect: zkd never looks up host names for addresses".to_owned());
+                    *note = Some("has no effect: zkd does no reverse DNS lookups".to_owned());
                 }
             }),
             "handshakeDetectionTimeoutMillis" => {
@@ -504,7 +504,7 @@ fn cipher_suites(names: &[String], note: &mut Option<String>) -> Result<Vec<Stri
     let (known, others): (Vec<_>, Vec<_>) =
         names.iter().cloned().partition(|name| CIPHER_SUITES.contains(&name.as_str()));
     if let Some(nonsense) = others.iter().find(|name| !name.starts_with("TLS_") && !name.starts_with("SSL_")) {
-        return expected(&format!("names of cipher suites; {nonsense} is none"));
+        return expected(&format!("names of cipher suites; {nonsense} is not a cipher suite"));
     }
     if known.is_empty() {
         return expected(&format!("at least one of {}", CIPHER_SUITES.join(", ")));

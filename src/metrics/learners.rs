@@ -1,4 +1,4 @@
-//! Metrics for each server that learns from this one (ops-surface.md 2).
+//! Metrics for each learner (follower or observer) connected to this server (ops-surface.md 2).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,13 +13,13 @@ use crate::wire::ids::Sid;
 /// The metrics of one learner.
 #[derive(Debug, Default)]
 pub struct LearnerMetrics {
-    /// `learner_handler_qp_size`: how many messages wait to be sent to it. One has all packets of a turn of the owner task.
+    /// `learner_handler_qp_size`: how many messages are queued for it. A message holds all packets of one event loop iteration.
     pub queue_size: Summary,
     /// `learner_handler_qp_time_ms`: how long a message waits before it is sent.
     pub queue_time_ms: Summary,
     /// `ack_latency`: the age of a txn when the learner acknowledges it, ms.
     pub ack_latency: Summary,
-    /// If it is an observer: its last connection.
+    /// The most recent connection, if the learner is an observer.
     pub observer: Mutex<Option<Arc<ObserverConnection>>>,
 }
 
@@ -30,13 +30,13 @@ pub struct ObserverConnection {
     pub address: SocketAddr,
     /// When it introduced itself, ms since the Unix epoch.
     pub established_ms: i64,
-    /// Packets that came from it.
+    /// Packets received from the observer.
     pub packets_received: AtomicU64,
-    /// Requests of its clients among them.
+    /// Client requests among the received packets.
     pub requests: AtomicU64,
     /// Packets that were queued for it.
     pub packets_queued: AtomicU64,
-    /// Packets of those that were sent.
+    /// Queued packets that have been sent.
     pub packets_sent: AtomicU64,
     /// Bytes that wait to be sent.
     pub unsent_bytes: Arc<AtomicUsize>,
@@ -62,7 +62,7 @@ impl ObserverConnection {
     }
 }
 
-/// The metrics of all learners that have connected since the start. There are at most 256, as many as ids of servers.
+/// The metrics of all learners that have connected since startup: at most 256, one for each server id.
 #[derive(Debug, Default)]
 pub struct LearnersMetrics(RwLock<BTreeMap<Sid, Arc<LearnerMetrics>>>);
 

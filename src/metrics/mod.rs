@@ -7,9 +7,9 @@
 //!
 //! | Apache's names | in zkd |
 //! | --- | --- |
-//! | `prep_*`, `proposal_process_time` | the owner task makes txns of writes |
+//! | `prep_*`, `proposal_process_time` | the event loop turns writes into txns |
 //! | `sync_process*` | the log thread writes and flushes |
-//! | `*commit_proc*`, `*_session_queue`, `write_final_proc_time_ms` | the owner task applies committed txns and answers clients |
+//! | `*commit_proc*`, `*_session_queue`, `write_final_proc_time_ms` | the event loop applies committed txns and responds |
 //!
 //! Where zkd does two of Apache's steps in one, both metrics have the same samples. Where zkd has no such step, the metric
 //! stays at 0: dashboards expect its name.
@@ -115,13 +115,13 @@ pub struct Metrics {
     basic: Vec<Summary>,
     advanced: Vec<Summary>,
     namespaces: Arc<Namespaces>,
-    /// The metrics of each server that learns from this one.
+    /// The metrics of each learner of this server.
     pub learners: LearnersMetrics,
     /// Whether the server makes progress.
     pub pulse: Pulse,
     /// How many committed txns were requested by clients of this server.
     pub own_commits: AtomicU64,
-    /// How many txns were made that end a session.
+    /// How many txns that close a session were created.
     pub session_ends: AtomicU64,
     /// How many bytes were written to the log.
     pub logged_bytes: AtomicU64,
@@ -177,7 +177,7 @@ impl Metrics {
     #[must_use]
     pub fn basic(&self, summary: BasicSummary) -> &Summary {
         let recorded_as = match summary {
-            // The log thread takes all txns that wait, and flushes them together.
+            // The log thread takes all queued txns and flushes them together.
             BasicSummary::sync_processor_queue_size => BasicSummary::sync_processor_batch_size,
             BasicSummary::sync_process_time => BasicSummary::fsynctime,
             // All txns that are committed are applied together.
@@ -206,7 +206,7 @@ impl Metrics {
             // A read only waits for the writes before it, and a write until it is applied.
             AdvancedSummary::read_commitproc_time_ms => AdvancedSummary::readlatency,
             AdvancedSummary::write_commitproc_time_ms => AdvancedSummary::updatelatency,
-            // Observers of a follower get each txn once, when it is committed.
+            // A follower sends each txn to its observers once, when it is committed.
             AdvancedSummary::om_proposal_process_time_ms => AdvancedSummary::om_commit_process_time_ms,
             other => other,
         };

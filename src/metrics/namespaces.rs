@@ -10,7 +10,7 @@ use super::Summary;
 
 /// The maximum number of namespaces with metrics. Each one takes up to 36 KiB, and clients can create any number of names.
 const NAMESPACES_MAX: usize = 1000;
-/// A namespace with a longer name has no metrics. Each report would have the name some ten times, even after its znode was
+/// A namespace with a longer name has no metrics. Each report would repeat the name about ten times, even after its znode was
 /// deleted.
 const NAME_BYTES_MAX: usize = 256;
 /// The size of a Stat, bytes. Each read counts its path, the data or names that it returns, and a Stat.
@@ -62,7 +62,7 @@ pub fn namespace_of(path: &str) -> Option<&str> {
     path.split('/').nth(1).filter(|name| name.len() <= NAME_BYTES_MAX)
 }
 
-/// The namespace of a client's last operation. The next one mostly is in the same namespace, and then needs no look-up.
+/// The namespace of a client's last operation. The next operation is usually in the same one, which saves a lookup.
 pub type CachedNamespace = Option<Arc<Namespace>>;
 
 /// The metrics of all namespaces that have been read or written.

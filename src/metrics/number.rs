@@ -12,7 +12,7 @@ pub fn round_to_4_decimals(value: f64) -> f64 {
     (value * 10_000.0 + 0.5).floor() / 10_000.0
 }
 
-/// Prints a double with all its digits. Below a thousandth and from ten million on, it has an exponent.
+/// Prints a double with all its digits, in scientific notation below 0.001 and from ten million upward.
 #[must_use]
 pub fn format_java_double(value: f64) -> String {
     let size = value.abs();

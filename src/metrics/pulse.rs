@@ -1,42 +1,42 @@
-//! Notices when the owner task or the log thread makes no progress, for probes.
+//! Detects a stalled event loop or log thread, for the health probes.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-/// After this time without progress, a task or thread counts as hanging, ms. Slow disks can take seconds.
+/// A task or thread is considered stalled after this time without progress, ms. Slow disks can take seconds.
 const HANGS_MS: u64 = 30_000;
 
-/// When the owner task and the log thread last made progress.
+/// When the event loop and the log thread last made progress.
 #[derive(Debug, Default)]
 pub struct Pulse {
-    /// When the owner task last handled its inputs, steady clock, ms.
-    owner_ms: AtomicU64,
+    /// When the event loop last handled its inputs, on the monotonic clock, ms.
+    event_loop_ms: AtomicU64,
     /// When the log thread last had nothing to do, or had finished something.
     log_ms: AtomicU64,
     flushed: AtomicU64,
     disk_full: AtomicBool,
-    /// Set while the owner task loads the database, which may take minutes.
+    /// Set while the event loop loads the database, which may take minutes.
     loading: AtomicBool,
 }
 
 impl Pulse {
-    /// The owner task runs. `waiting_bytes` wait for the log thread, which has flushed `flushed` txns.
+    /// Records that the event loop is running. `waiting_bytes` are queued for the log thread, which has flushed `flushed` txns.
     pub fn beat(&self, now_ms: u64, waiting_bytes: usize, flushed: u64) {
         self.loading.store(false, Relaxed);
-        self.owner_ms.store(now_ms, Relaxed);
+        self.event_loop_ms.store(now_ms, Relaxed);
         if waiting_bytes == 0 || self.flushed.load(Relaxed) != flushed {
             self.flushed.store(flushed, Relaxed);
             self.log_ms.store(now_ms, Relaxed);
         }
     }
 
-    /// When the owner task last handled its inputs, steady clock, ms.
+    /// When the event loop last handled its inputs, on the monotonic clock, ms.
     #[must_use]
     pub fn now_ms(&self) -> u64 {
-        self.owner_ms.load(Relaxed)
+        self.event_loop_ms.load(Relaxed)
     }
 
-    /// The owner task begins to load the database. Until it runs again, it does not count as hanging.
+    /// Records that the event loop is loading the database. It is not considered stalled until it has run again.
     pub fn begin_loading(&self) {
         self.loading.store(true, Relaxed);
     }
@@ -52,18 +52,18 @@ impl Pulse {
         self.disk_full.load(Relaxed)
     }
 
-    /// Says what hangs. A log thread that waits for space on a full disk does not count: a restart would not help.
+    /// Describes what is stalled, if anything. A log thread that waits for disk space is excluded: a restart would not help.
     #[must_use]
     pub fn hangs(&self, now_ms: u64) -> Option<String> {
         if self.loading.load(Relaxed) {
             return None;
         }
         let silent = |since: &AtomicU64| Some(now_ms.saturating_sub(since.load(Relaxed))).filter(|ms| *ms >= HANGS_MS);
-        if let Some(ms) = silent(&self.owner_ms) {
+        if let Some(ms) = silent(&self.event_loop_ms) {
             return Some(format!("requests have not been handled for {} s", ms / 1000));
         }
         let ms = silent(&self.log_ms).filter(|_| !self.disk_is_full())?;
-        Some(format!("the disk of the transaction log has not answered for {} s", ms / 1000))
+        Some(format!("the disk of the transaction log has not responded for {} s", ms / 1000))
     }
 }
 
@@ -79,7 +79,7 @@ mod tests {
             assert_eq!(pulse.hangs(now_ms), None);
         }
         pulse.beat(33_000, 20, 5);
-        assert_eq!(pulse.hangs(33_000).as_deref(), Some("the disk of the transaction log has not answered for 30 s"));
+        assert_eq!(pulse.hangs(33_000).as_deref(), Some("the disk of the transaction log has not responded for 30 s"));
         pulse.set_disk_full(true);
         assert_eq!(pulse.hangs(33_000), None);
         assert_eq!(pulse.hangs(63_000).as_deref(), Some("requests have not been handled for 30 s"));

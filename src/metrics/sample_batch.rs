@@ -2,8 +2,8 @@
 
 use super::{AdvancedSummary, Metrics};
 
-/// Counts equal samples that follow each other, and adds them together. The txns of a batch mostly have the same age, so this saves
-/// most atomic additions. The last samples are added on drop.
+/// Counts consecutive equal samples and adds them in one step. The txns of a batch usually have the same age, so this saves most
+/// atomic additions. The last samples are added on drop.
 #[derive(Debug)]
 pub struct SampleBatch<'a> {
     metrics: &'a Metrics,

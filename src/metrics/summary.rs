@@ -1,6 +1,6 @@
 //! A histogram of samples, for means and percentiles.
 //!
-//! Each sample only increments the counter of its bucket. So adding one needs neither a lock nor memory.
+//! A sample only increments the counter of its bucket, so adding one needs neither a lock nor an allocation.
 
 use std::collections::VecDeque;
 use std::sync::OnceLock;
@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 const EXACT: u64 = 128;
 /// Larger values have this number of buckets for each doubling. So a percentile is at most 1.6 % too low.
 const PER_DOUBLING: u64 = EXACT / 2;
-/// In percentiles, larger samples count as this value, which is 35 years in milliseconds.
+/// For percentiles, larger samples are clamped to this value, which is 35 years in milliseconds.
 const SIZE_MAX: u64 = (1 << 40) - 1;
-/// Quantiles for Prometheus are those of the samples since so many calls of [`Summary::begin_period`].
+/// Quantiles for Prometheus cover this many periods; see [`Summary::begin_period`].
 const RECENT_PERIODS: usize = 5;
 /// The number of buckets.
 const BUCKETS: usize = bucket(SIZE_MAX) + 1;
@@ -27,7 +27,7 @@ pub struct Summary {
     sum: AtomicU64,
     /// The number of samples in each bucket. Allocated with the first sample, because most summaries never get one.
     counts: OnceLock<Box<[AtomicU64]>>,
-    /// The buckets that had samples when the last periods began, with their numbers. Empty without Prometheus.
+    /// For the start of each recent period, the non-empty buckets and their counts. Empty without Prometheus.
     earlier: Mutex<VecDeque<Vec<(usize, u64)>>>,
 }
 
@@ -114,7 +114,7 @@ impl Summary {
     pub fn recent_quantiles<const N: usize>(&self, fractions: [f64; N]) -> Option<[u64; N]> {
         let mut counts: Vec<u64> = self.counts().iter().map(|count| count.load(Relaxed)).collect();
         let earlier = self.earlier.lock();
-        // Until there are so many periods, the samples since the start are the recent ones.
+        // Until enough periods have passed, all samples since startup are recent.
         for (bucket, count) in earlier.front().filter(|_| earlier.len() == RECENT_PERIODS).into_iter().flatten() {
             counts[*bucket] = counts[*bucket].saturating_sub(*count);
         }

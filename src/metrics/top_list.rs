@@ -10,12 +10,12 @@ pub struct TopList {
     counts: HashMap<Box<str>, Count>,
 }
 
-/// How often a key came, and with how many bytes.
+/// How often a key occurred, and with how many bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Count {
-    /// How often the key came, at most.
+    /// An upper bound on the number of occurrences.
     pub times: u64,
-    /// The sum of its bytes, at most.
+    /// An upper bound on the total bytes.
     pub bytes: u64,
 }
 
@@ -41,7 +41,7 @@ impl TopList {
         self.counts.insert(key.into(), Count { times: count.times + 1, bytes: count.bytes + bytes });
     }
 
-    /// The most frequent keys, at most `limit`, the first one first.
+    /// Up to `limit` keys, the most frequent first.
     #[must_use]
     pub fn top(&self, limit: usize) -> Vec<(&str, Count)> {
         let mut all: Vec<_> = self.counts.iter().map(|(key, count)| (&**key, *count)).collect();

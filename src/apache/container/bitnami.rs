@@ -1,4 +1,5 @@
-//! The variables of Bitnami's image. It does not start without authentication, unless `ALLOW_ANONYMOUS_LOGIN` allows that.
+//! Converts the environment variables of Bitnami's image to a configuration. That image requires authentication unless
+//! `ALLOW_ANONYMOUS_LOGIN` is set.
 
 use super::variables::{ContainerConfig, Variables};
 
@@ -93,7 +94,7 @@ pub(super) fn container_config(variables: &Variables) -> Result<ContainerConfig,
     if !asks && !variables.is_yes("ALLOW_ANONYMOUS_LOGIN") {
         let text =
             "no authentication is configured; set ZOO_ENABLE_AUTH=yes with ZOO_SERVER_USERS and ZOO_SERVER_PASSWORDS";
-        return Err(format!("{text}, or ALLOW_ANONYMOUS_LOGIN=yes to let everybody connect"));
+        return Err(format!("{text}, or ALLOW_ANONYMOUS_LOGIN=yes to allow unauthenticated clients"));
     }
     let get = |name: &str, default: &str| variables.get(name).unwrap_or(default).to_owned();
     let yes = |name: &str| variables.is_yes(name).to_string();
@@ -210,7 +211,7 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split([';', ',', ' ', '\n']).filter(|item| !item.is_empty())
 }
 
-/// The `server` lines; a single server needs none. An item may end in two colons and its number.
+/// The `server.N` entries; a single server needs none. An item may end in `::ID`.
 fn servers(variables: &Variables, port: &str) -> Result<Vec<String>, String> {
     let list = variables.get("ZOO_SERVERS").unwrap_or_default();
     if list.contains('=') {

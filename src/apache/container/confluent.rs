@@ -1,11 +1,12 @@
-//! The variables of Confluent's image: `ZOOKEEPER_` and a key of zoo.cfg, in capitals and with underscores.
+//! Converts the environment variables of Confluent's image to a configuration. Each is `ZOOKEEPER_` followed by a key of
+//! zoo.cfg, in uppercase and with underscores.
 
 use super::variables::{ContainerConfig, Variables, is_link};
 use crate::config::key_of_variable;
 
 const PREFIX: &str = "ZOOKEEPER_";
 
-/// Variables that are no keys of zoo.cfg: those for the servers have another form, and the rest is for other programs.
+/// Variables that do not map to a key of zoo.cfg: they describe the members, or are meant for other programs.
 const OTHERS: [&str; 7] =
     ["GROUPS", "LOG4J_LOGGERS", "LOG4J_ROOT_LOGLEVEL", "SERVERS", "SERVER_ID", "TOOLS_LOG4J_LOGLEVEL", "WEIGHTS"];
 
@@ -25,7 +26,7 @@ fn get<'a>(variables: &'a Variables, name: &str) -> Option<&'a str> {
 
 fn key(name: &str) -> Option<String> {
     match name {
-        // The image spells it so.
+        // The image misspells OCSP.
         "SSL_OCPS" => Some("ssl.ocsp".to_owned()),
         "SSL_QUORUM_OCPS" => Some("ssl.quorum.ocsp".to_owned()),
         _ => key_of_variable(name),
@@ -41,7 +42,7 @@ pub(super) fn container_config(variables: &Variables) -> Result<ContainerConfig,
     let my_id = get(variables, "SERVER_ID").map(str::to_owned);
     let servers = get(variables, "SERVERS");
     if servers.is_some() && my_id.is_none() {
-        return Err("ZOOKEEPER_SERVERS needs ZOOKEEPER_SERVER_ID, the number of this server in that list".to_owned());
+        return Err("ZOOKEEPER_SERVERS needs ZOOKEEPER_SERVER_ID, this server's id in that list".to_owned());
     }
     let set = variables.all.iter().filter(|(_, value)| !value.is_empty() && !is_link("", value));
     let set = set.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value)));
@@ -68,7 +69,7 @@ pub(super) fn container_config(variables: &Variables) -> Result<ContainerConfig,
     })
 }
 
-/// The line for an item of a list. Its number is its place there, or the one before a bar: `5|host:2888:3888`.
+/// The line for an item of a list. Its id is its position, unless one precedes a bar: `5|host:2888:3888`.
 fn numbered(kind: &str, number: usize, item: &str) -> String {
     match item.split_once('|') {
         Some((own, item)) if !own.is_empty() && own.bytes().all(|byte| byte.is_ascii_digit()) => {

@@ -29,7 +29,7 @@ impl Image {
         }
     }
 
-    /// The directories of data and logs in that image, where users mount volumes.
+    /// The image's data and transaction log directories, where users mount volumes.
     pub(super) const fn directories(self) -> (&'static str, Option<&'static str>) {
         match self {
             Self::Official => ("/data", Some("/datalog")),
@@ -42,7 +42,7 @@ impl Image {
 /// Converts the variables to a configuration.
 ///
 /// # Errors
-/// When a variable protects the server, and zkd does not know it or cannot do what it asks for.
+/// If a security-related variable is unknown, or asks for something that zkd cannot do.
 pub(super) fn container_config(variables: &mut Variables) -> Result<ContainerConfig, String> {
     read_files(variables)?;
     let image = Image::of(variables);
@@ -60,7 +60,7 @@ pub(super) fn container_config(variables: &mut Variables) -> Result<ContainerCon
         let is_known = is_known || is_link(name, value) || OF_OTHER_PROGRAMS.contains(&name.as_str());
         if !is_known && protects(name, value) {
             return Err(format!(
-                "{name} may protect the server, but zkd does not know this variable, so the server is not started; remove it; {UNKNOWN}"
+                "{name} looks like a security setting, but zkd does not know this variable, so the server is not started; remove it; {UNKNOWN}"
             ));
         }
         if !is_known && !value.is_empty() {
@@ -70,7 +70,7 @@ pub(super) fn container_config(variables: &mut Variables) -> Result<ContainerCon
     Ok(settings)
 }
 
-/// Replaces each variable `NAME_FILE` by `NAME` with the content of that file. Containers get secrets in this way.
+/// Replaces each variable `NAME_FILE` by `NAME` with the content of that file. This is how containers receive secrets.
 fn read_files(variables: &mut Variables) -> Result<(), String> {
     let named: Vec<_> =
         variables.all.iter().filter_map(|(name, file)| Some((name.strip_suffix("_FILE")?, file))).collect();
@@ -90,14 +90,14 @@ const OF_OTHER_PROGRAMS: [&str; 3] = ["ZOOKEEPER_HOME", "ZOOKEEPER_SASL_ENABLED"
 const UNKNOWN: &str =
     "to change a setting of zoo.cfg, add KEY=VALUE to ZOO_CFG_EXTRA, or mount a zoo.cfg at /conf/zoo.cfg";
 
-/// Whether a variable seems to switch on authentication, encryption or access control.
+/// Whether a variable appears to enable authentication, encryption or access control.
 fn protects(name: &str, value: &str) -> bool {
     const WORDS: [&str; 8] = ["AUTH", "TLS", "SSL", "SASL", "PASSWORD", "SECURE", "ACL", "KERBEROS"];
     let is_off = value.is_empty() || ["0", "no", "false", "none"].iter().any(|no| value.eq_ignore_ascii_case(no));
     !is_off && WORDS.iter().any(|word| name.contains(word))
 }
 
-/// Whether a line of zoo.cfg switches on authentication or encryption.
+/// Whether a line of zoo.cfg enables authentication or encryption.
 pub(super) fn line_protects(line: &str) -> bool {
     const KEYS: [&str; 8] = [
         "authProvider.",

@@ -98,7 +98,7 @@ fn write_files_and_execute(command: &[OsString]) -> anyhow::Result<std::convert:
     Err(command.exec()).with_context(|| format!("run {}", words[0].display()))
 }
 
-/// The number of the only server whose host has this name, with or without a domain: the pods of a StatefulSet differ only in
+/// The id of the only server whose host has this name, with or without a domain: the pods of a StatefulSet differ only in
 /// their host names.
 fn number_of_host(config: &str, own_host: &str) -> Option<String> {
     let is_own = |host: &str| host == own_host || host.strip_prefix(own_host).is_some_and(|rest| rest.starts_with('.'));
@@ -118,7 +118,7 @@ fn conf_dir(image: Image) -> String {
     if is_there { BITNAMI.to_owned() } else { variable("ZOO_CONF_DIR") }
 }
 
-/// Writes zoo.cfg and, if there are passwords, the file for them. Other users may read neither.
+/// Writes zoo.cfg and, if there are passwords, the JAAS configuration. Neither is world-readable.
 fn write_config(
     config: &Path,
     data_dir: &str,
@@ -142,16 +142,15 @@ fn write_private(path: &Path, text: &str) -> anyhow::Result<()> {
     file.and_then(|mut file| file.write_all(text.as_bytes())).with_context(|| format!("write {}", path.display()))
 }
 
-/// A zoo.cfg that exists is used unchanged. If it lacks a setting that the variables ask for, and that protects the server, this
-/// refuses to start.
+/// An existing zoo.cfg is used unchanged, so refuse to start if it lacks a security setting that the variables ask for.
 fn refuse_missing(config: &Path, text: &str, settings: &ContainerConfig) -> anyhow::Result<()> {
     let key = |line: &String| line.split('=').next().unwrap_or_default().to_owned();
     let protecting = settings.lines.iter().filter(|line| line_protects(line)).map(key);
     if let Some(missing) = protecting.into_iter().find(|key| setting(text, key).is_none()) {
         let config = config.display();
         anyhow::bail!(
-            "the environment variables ask for {missing}, but {config} exists already and does not set it; the server is not \
-             started; add the setting, or remove the file to have it written anew"
+            "the environment variables ask for {missing}, but {config} already exists and does not set it; the server is not \
+             started; add the setting, or remove the file to have it generated again"
         );
     }
     Ok(())
@@ -181,8 +180,8 @@ fn variable(name: &str) -> String {
     env::var(name).unwrap_or_else(|_| default.to_owned())
 }
 
-/// The directories of data and logs. If the variables are those of another image, and the two for directories have their
-/// defaults, the volumes of that image are used. A database that exists in the default directory stays in use.
+/// The data and transaction log directories. With another image's variables, that image's volumes are used, unless
+/// `ZOO_DATA_DIR` or `ZOO_DATA_LOG_DIR` overrides them. An existing database in the default directory stays in use.
 fn directories(image: Image) -> (String, Option<String>) {
     let (own_data, own_log) = (variable("ZOO_DATA_DIR"), variable("ZOO_DATA_LOG_DIR"));
     let (usual_data, usual_log) = Image::Official.directories();

@@ -1,4 +1,4 @@
-//! The variables of Apache's image.
+//! Converts the environment variables of Apache's official image to a configuration.
 
 use super::variables::{ContainerConfig, Variables};
 
@@ -29,7 +29,7 @@ pub(super) fn knows(name: &str) -> bool {
     KNOWN.contains(&name)
 }
 
-/// The configuration that the entry point writes, with its lines in the same order. The client port is a part of the `server` line.
+/// The configuration that the entry point writes, with its lines in the same order. The client port is in the `server.N` entry.
 pub(super) fn container_config(variables: &Variables) -> ContainerConfig {
     const LINES: [(&str, &str, &str); 8] = [
         ("tickTime", "ZOO_TICK_TIME", "2000"),

@@ -17,7 +17,7 @@ pub(super) struct ContainerConfig {
     pub(super) my_id: Option<String>,
     /// The content of the JAAS file with users and passwords.
     pub(super) logins: Option<String>,
-    /// Flags for a JVM, in addition to `JVMFLAGS`.
+    /// JVM flags, in addition to `JVMFLAGS`.
     pub(super) flags: Option<String>,
     /// Warnings for the user.
     pub(super) warnings: Vec<String>,
@@ -46,7 +46,7 @@ impl Variables {
     }
 }
 
-/// Whether Kubernetes or Docker has set this variable, for a service with the name zookeeper.
+/// Whether Kubernetes or Docker set this variable to describe a service named zookeeper.
 pub(super) fn is_link(name: &str, value: &str) -> bool {
     let is_of_link = |part: &str| ["TCP", "UDP", "SERVICE"].contains(&part);
     value.contains("://") || name.split('_').any(is_of_link)

@@ -1,4 +1,4 @@
-//! `zkd migrate check`: reads the configuration and data of an Apache server like a zkd that starts, but changes nothing.
+//! `zkd migrate check`: reads an Apache server's configuration and data as zkd does at startup, but changes nothing.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ pub struct CheckArgs {
     /// The zoo.cfg of the Apache server.
     #[arg(long, short, value_name = "FILE")]
     pub config: PathBuf,
-    /// Add a setting that the Apache server gets from outside of its files, as -Dzookeeper.KEY=VALUE; may be repeated.
+    /// Add a setting that the Apache server receives as -Dzookeeper.KEY=VALUE rather than from its files; may be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_value)]
     pub overrides: Vec<(String, String)>,
     /// Print the report as JSON.
@@ -80,7 +80,7 @@ pub fn check(args: &CheckArgs) -> anyhow::Result<MigrationReport> {
     Ok(report)
 }
 
-/// Apache reads these keys only from the command line of Java. zkd also reads them from the file.
+/// Apache reads these keys only as Java system properties. zkd also reads them from the file.
 const BARE: [&str; 9] = [
     "java.security.auth.login.config",
     "java.security.krb5.conf",
@@ -102,10 +102,12 @@ fn sort_keys_by_effect(survey: &[(String, SettingEffect)], report: &mut Migratio
             SettingEffect::Refused(why) => refused.push(why.clone()),
         }
         if BARE.contains(&key.as_str()) {
-            report.notes.push(format!("{key}: Apache does not read this from the file, only as -D{key}; zkd does"));
+            report
+                .notes
+                .push(format!("{key}: Apache reads this setting only as -D{key}; zkd also reads it from the file"));
         }
         if key.starts_with("zookeeper.") {
-            let text = "Apache ignores this line, because keys in the file have no prefix there; zkd uses it";
+            let text = "Apache ignores this line because of the prefix `zookeeper.`; zkd applies it";
             report.notes.push(format!("{key}: {text}"));
         }
     }
@@ -194,7 +196,7 @@ fn check_data(settings: &ServerSettings, config: &Config, report: &mut Migration
     data.digest = settings.digest.then(|| format!("{:#x}", database.tree().digest()));
     if data.digests_wrong > 0 {
         let text = "the data are damaged: the tree differs from the stored digests; compare with the other servers, and let this one \
-                    copy everything from them";
+                    resynchronize from them with an empty database";
         report.problems.push(text.to_owned());
     }
     let looks_like_ttl = |owner: u64| owner >> 56 == 0xff;
@@ -202,7 +204,7 @@ fn check_data(settings: &ServerSettings, config: &Config, report: &mut Migration
         let text = "the data contain TTL znodes, so the Apache server runs with extendedTypesEnabled=true; set it for zkd as well";
         report.problems.push(text.to_owned());
     }
-    // ZooKeeper 3.5.3 has marked TTL znodes in another way: they look like ephemeral znodes of a session from server 128.
+    // ZooKeeper 3.5.3 marked TTL znodes differently: they look like ephemeral znodes of a session from server 128.
     let looks_like_old_ttl = |session: &SessionId| session.0 as u64 >> 56 == 0x80;
     let is_gone = |session: &SessionId| !database.sessions().contains_key(session);
     if database.tree().ephemeral_sessions().any(|session| looks_like_old_ttl(&session) && is_gone(&session)) {
@@ -237,7 +239,7 @@ fn next_steps(config: &Config, report: &MigrationReport) -> Vec<String> {
         format!("tar -C {data} -czf zookeeper-before.tar.gz version-2    # a backup of the data"),
         start,
         format!("zkd status --config {file}"),
-        "to go back, stop zkd and run: systemctl start zookeeper    # it reads the data that zkd has written"
+        "to roll back, stop zkd and run: systemctl start zookeeper    # it reads the data that zkd has written"
             .to_owned(),
     ];
     if let Some(logs) = config.data_log_dir.as_ref().filter(|logs| **logs != config.data_dir) {

@@ -20,8 +20,8 @@ pub(crate) struct MigrateArgs {
 
 #[derive(Debug, Subcommand)]
 enum MigrateCommand {
-    /// Check whether zkd can replace the Apache server with this configuration. Changes nothing. Exit code 0: it can; 2: it
-    /// cannot, or the configuration cannot be read.
+    /// Check whether zkd can replace the Apache server that uses this configuration. Changes nothing. Exits with status 0 if it
+    /// can, and with status 2 if it cannot or the configuration is unreadable.
     Check(CheckArgs),
 }
 

@@ -16,7 +16,7 @@ pub struct MigrationReport {
     pub keys: KeysByEffect,
     /// Settings that the server gets from zookeeper-env.sh, java.env and the environment, as KEY=VALUE without secrets.
     pub flags: Vec<String>,
-    /// The place of the server in its ensemble; `None` when the configuration cannot be used.
+    /// The server's id and the size of its ensemble; `None` if the configuration cannot be used.
     pub server: Option<String>,
     /// The content of the data directories; `None` when they cannot be read.
     pub data: Option<Data>,
@@ -35,9 +35,9 @@ pub struct MigrationReport {
 pub struct KeysByEffect {
     /// Keys with the same effect as in Apache.
     pub understood: Vec<String>,
-    /// Keys with no effect, or only a part of it; with the reason.
+    /// Keys that have no effect or a limited one, each with the reason.
     pub ignored: Vec<String>,
-    /// Keys that keep zkd from starting; with the reason.
+    /// Keys that prevent zkd from starting, each with the reason.
     pub refused: Vec<String>,
 }
 

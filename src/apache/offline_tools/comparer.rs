@@ -68,7 +68,7 @@ struct Item {
     bytes: i64,
     /// The number of znodes below it.
     descendants: i64,
-    /// Whether its parent is the znode at this place of the level above.
+    /// The index of its parent in the level above.
     parent: usize,
 }
 
@@ -132,7 +132,7 @@ struct SnapshotComparison<'a> {
     bytes: i64,
     nodes: i64,
     debug: bool,
-    /// Whether what is not printed is named.
+    /// Whether znodes below the thresholds are listed as filtered.
     shows_filtered: bool,
     out: &'a mut dyn Write,
 }

@@ -1,12 +1,12 @@
-//! Numbers, times and texts as Java prints them.
+//! Formats and parses numbers, times and strings as Java does.
 
 use std::path::Path;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-/// Decodes UTF-8 as `new String(bytes, UTF_8)` does: what is invalid becomes U+FFFD. A surrogate is one invalid character there,
-/// and three in Rust.
+/// Decodes UTF-8 as `new String(bytes, UTF_8)` does: invalid bytes become U+FFFD. An encoded surrogate is one invalid character in
+/// Java, but three in Rust.
 pub(super) fn decode(bytes: &[u8], out: &mut String) {
     let mut of_surrogate = 0;
     for chunk in bytes.utf8_chunks() {
@@ -51,7 +51,7 @@ pub(super) fn decode_long(text: &str) -> Option<i64> {
     i64::from_str_radix(&format!("{sign}{digits}"), radix).ok().filter(|_| !is_signed)
 }
 
-/// `File.getAbsolutePath`: `.` and `..` stay.
+/// Imitates `File.getAbsolutePath`, which keeps `.` and `..`.
 pub(super) fn absolute(path: &str) -> String {
     let full = match std::env::current_dir() {
         Ok(dir) if !Path::new(path).is_absolute() => format!("{}/{path}", dir.display()),

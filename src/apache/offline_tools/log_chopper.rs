@@ -1,4 +1,4 @@
-//! The chop mode of `zkTxnLogToolkit.sh`: copies a log file up to a txn. It ends with 0 whatever happens, and prints what did.
+//! The chop mode of `zkTxnLogToolkit.sh`: copies a log file up to a txn. It prints errors, but always exits with status 0.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -48,7 +48,7 @@ fn copy_records(log: &mut RawLog, copy: &mut impl Write, zxid: i64, out: &mut dy
             bail!("CRC doesn't match {} vs {right}", sum as i64);
         }
         let found = LogEntry::decode(log.body()).context("a txn cannot be read")?.header.zxid;
-        if !log.ends_well().map_err(|_| anyhow::anyhow!("null"))? {
+        if !log.read_end_marker().map_err(|_| anyhow::anyhow!("null"))? {
             writeln!(out, "Last transaction was partial.")?;
             bail!("Last transaction was partial.");
         }
@@ -84,7 +84,7 @@ fn gap(previous: Zxid, next: Zxid) -> Option<&'static str> {
     }
 }
 
-/// Writes a record with this checksum, right or wrong. Returns its length in bytes.
+/// Writes a record with the given checksum, even a wrong one. Returns its length in bytes.
 pub(super) fn write_record(out: &mut impl Write, sum: u64, body: &[u8]) -> io::Result<u64> {
     out.write_all(&sum.to_be_bytes())?;
     out.write_all(&(body.len() as u32).to_be_bytes())?;

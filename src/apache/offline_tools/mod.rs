@@ -1,8 +1,8 @@
-//! Apache's tools for files of a server: `zkTxnLogToolkit.sh`, `zkSnapShotToolkit.sh`, `zkSnapshotComparer.sh` and
+//! Apache's tools for a server's data files: `zkTxnLogToolkit.sh`, `zkSnapShotToolkit.sh`, `zkSnapshotComparer.sh` and
 //! `zkSnapshotRecursiveSummaryToolkit.sh`.
 //!
-//! Scripts read their output, so it is Apache's byte for byte, including what users have written into paths and data. Only where
-//! Apache prints a stack trace, there is one line that names the file.
+//! Scripts parse their output, so it matches Apache's byte for byte, and paths and data are not escaped. The one exception: where
+//! Apache prints a stack trace, zkd prints one line that names the file.
 
 mod comparer;
 mod java_text;
@@ -21,14 +21,14 @@ use std::process::ExitCode;
 
 use crate::terminal::print_error_line;
 
-/// How a tool ends before its work is done.
+/// Why a tool exits early.
 #[derive(Debug)]
 enum ToolExit {
     /// Apache's message and exit code.
     Apache { message: String, code: u8 },
     /// Apache's usage on standard output, after a message.
     Usage { message: Option<String>, code: u8 },
-    /// Apache prints a stack trace, and ends with 1.
+    /// An error for which Apache prints a stack trace and exits with status 1.
     Other(anyhow::Error),
 }
 
@@ -58,7 +58,7 @@ fn run(usage: &str, tool: impl FnOnce(&mut dyn Write) -> ToolResult) -> ExitCode
         message.iter().for_each(print_error_line);
         let _closed = out.write_all(usage.as_bytes());
     }
-    // Whoever read the output may have seen enough.
+    // The reader may have closed the pipe, as `head` does.
     let _closed = out.flush();
     match ended {
         Ok(()) => ExitCode::SUCCESS,
@@ -107,7 +107,7 @@ fn open(path: &str) -> anyhow::Result<BufReader<File>> {
 
 /// Parses an `int` as Java does.
 fn int(text: &str) -> ToolResult<i32> {
-    text.parse().map_err(|_| ToolExit::Other(anyhow::anyhow!("{text:?} is no number")))
+    text.parse().map_err(|_| ToolExit::Other(anyhow::anyhow!("invalid number {text:?}: expected an integer")))
 }
 
 /// The last part of a path.

@@ -1,4 +1,4 @@
-//! Reads a log file record by record like Apache's tools: without any rule about what may follow what.
+//! Reads a transaction log record by record, as Apache's tools do: without checking the order of the txns.
 
 use std::env;
 use std::fs::File;
@@ -46,17 +46,19 @@ impl RawLog {
     pub(super) fn header(&mut self) -> anyhow::Result<FileHeader> {
         let mut bytes = [0; HEADER_LENGTH];
         self.source.read_exact(&mut bytes).map_err(|error| match error.kind() {
-            ErrorKind::UnexpectedEof => anyhow::anyhow!("{} is no txn log: it has less than 16 bytes", self.path),
+            ErrorKind::UnexpectedEof => {
+                anyhow::anyhow!("{} is not a transaction log: it is shorter than 16 bytes", self.path)
+            }
             _ => anyhow::anyhow!("{}: {error}", self.path),
         })?;
         Ok(FileHeader { bytes })
     }
 
-    /// Reads the next record up to its end byte, and returns the checksum that it has. `None`: the file ends here, even if a part
-    /// of a record follows.
+    /// Reads the next record, except for its end marker, and returns its stored checksum. Returns `None` at the end of the file,
+    /// even if a partial record remains.
     ///
     /// # Errors
-    /// If the length of the record cannot be right, or the file cannot be read.
+    /// If the record's length is invalid, or the file cannot be read.
     pub(super) fn next(&mut self) -> anyhow::Result<Option<u64>> {
         let mut prefix = [0; 12];
         if !self.fill(&mut prefix)? {
@@ -79,11 +81,11 @@ impl RawLog {
         Ok((is_whole && length > 0).then_some(u64::from_be_bytes(sum)))
     }
 
-    /// Reads the end byte of the record. Returns whether it is right.
+    /// Reads the record's end marker, and returns whether it is valid.
     ///
     /// # Errors
     /// If the file ends before it.
-    pub(super) fn ends_well(&mut self) -> anyhow::Result<bool> {
+    pub(super) fn read_end_marker(&mut self) -> anyhow::Result<bool> {
         let byte = next_byte(&mut self.source).with_context(|| self.path.clone())?;
         byte.map(|byte| byte == b'B').with_context(|| format!("{} ends inside a txn", self.path))
     }
@@ -93,7 +95,7 @@ impl RawLog {
         &self.body
     }
 
-    /// Returns false if the file ends before.
+    /// Returns false if the file ends before `bytes` is full.
     fn fill(&mut self, bytes: &mut [u8]) -> anyhow::Result<bool> {
         match self.source.read_exact(bytes) {
             Ok(()) => Ok(true),
@@ -108,7 +110,7 @@ pub(super) fn checksum(body: &[u8]) -> u64 {
     simd_adler32::adler32(&body).into()
 }
 
-/// The longest txn in bytes. Apache's scripts pass `JVMFLAGS` on to Java.
+/// The maximum length of a txn in bytes. Apache's scripts pass `JVMFLAGS` on to Java.
 fn body_bytes_max() -> usize {
     let flags = env::var("JVMFLAGS").unwrap_or_default();
     let limit = flags.split_whitespace().filter_map(|flag| flag.strip_prefix("-Djute.maxbuffer=")).next_back();

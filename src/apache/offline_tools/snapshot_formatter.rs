@@ -39,7 +39,7 @@ pub(super) fn run(args: &[String], out: &mut dyn Write) -> ToolResult {
     Ok(())
 }
 
-/// Why this is no file to read.
+/// Why the file cannot be read, in Apache's words.
 fn problem(path: &str) -> Option<String> {
     let shown = absolute(path);
     if !Path::new(path).exists() {
@@ -124,7 +124,7 @@ fn print_json(tree: &SnapshotTree, out: &mut dyn Write) -> io::Result<()> {
     out.write_all(b"]")
 }
 
-/// Each znode has a number, so that `ncdu` does not take two for the same file.
+/// Each znode gets its own number, so that `ncdu` does not mistake two znodes for the same file.
 const FIRST_NUMBER: u64 = 1000;
 
 /// Escapes a name as the library Jackson does.

@@ -1,5 +1,5 @@
-//! The tree of a snapshot file as Apache's tools see it: children in the order of Java's sets, no checksum compared, and the usage
-//! of quotas counted anew.
+//! Loads a snapshot as Apache's tools do: children are in the order of Java's hash sets, checksums are not verified, and quota
+//! usage is recomputed.
 
 use std::collections::HashMap;
 
@@ -45,7 +45,7 @@ pub(super) struct SnapshotTree {
 
 impl SnapshotTree {
     /// # Errors
-    /// If the file cannot be read, or is no snapshot up to its last znode.
+    /// If the file cannot be read, is not a snapshot, or ends before its last znode.
     pub(super) fn read(path: &str) -> anyhow::Result<Self> {
         let mut tree = Self::default();
         read_unchecked_snapshot(open(path)?, compression(file_name(path)), path, &mut tree)?;
@@ -59,21 +59,21 @@ impl SnapshotTree {
         self.by_path.get(if path == "/" { "" } else { path }).copied()
     }
 
-    /// The children of a znode, in the order of Apache.
+    /// The children of a znode, in Apache's order.
     pub(super) fn children(&self, at: usize) -> Vec<usize> {
         let children = &self.nodes[at].children;
         let names: Vec<_> = children.iter().map(|child| &*self.nodes[*child].name).collect();
         java_order_of_names(&names).into_iter().map(|at| children[at]).collect()
     }
 
-    /// The sessions with their timeouts in ms, in the order of Apache.
+    /// The sessions with their timeouts in ms, in Apache's order.
     pub(super) fn sessions(&self) -> impl Iterator<Item = (SessionId, i32)> {
         let ids: Vec<_> = self.sessions.iter().map(|(id, _)| id.0).collect();
         java_order_of_longs(&ids).into_iter().map(|at| self.sessions[at])
     }
 
-    /// Calls `each` for a znode and all below it, parents first, until it returns an error: with the path, the level below the first
-    /// one, and the place in `nodes`.
+    /// Visits a znode and its descendants, parents first, until `each` returns an error. `each` receives the path, the depth below
+    /// the first znode, and the index in `nodes`.
     pub(super) fn walk<E>(
         &self,
         top: usize,
@@ -141,7 +141,7 @@ impl SnapshotSink for SnapshotTree {
             None => return Err(format!("the parent {parent} of {path} is missing")),
         };
         if self.by_path.insert(path.into(), at).is_some() {
-            return Err(format!("{path} comes twice"));
+            return Err(format!("{path} appears twice"));
         }
         if parent != at {
             self.nodes[parent].children.push(at);
@@ -152,7 +152,7 @@ impl SnapshotSink for SnapshotTree {
     }
 }
 
-/// Apache looks only at the end of the name.
+/// Apache detects compression from the file extension alone.
 fn compression(name: &str) -> Compression {
     match name.trim_end_matches('.').rsplit_once('.').map(|(_, end)| end.to_ascii_lowercase()).as_deref() {
         Some("gz") => Compression::Gz,

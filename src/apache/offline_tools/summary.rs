@@ -37,7 +37,7 @@ pub(super) fn run(args: &[String], out: &mut dyn Write) -> ToolResult {
     Ok(())
 }
 
-/// The number of znodes in each subtree, including its first one, and their data in bytes.
+/// The number of znodes in each subtree, including its root, and their data in bytes.
 pub(super) struct SubtreeSums {
     pub(super) znodes: Vec<u64>,
     pub(super) bytes: Vec<u64>,

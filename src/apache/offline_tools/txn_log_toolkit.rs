@@ -1,4 +1,4 @@
-//! `zkTxnLogToolkit.sh`: prints the txns of a log file, copies it with right checksums, or copies it up to a txn.
+//! `zkTxnLogToolkit.sh`: prints the txns of a log file, copies it with corrected checksums, or copies it up to a txn.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
@@ -103,7 +103,7 @@ impl Dump<'_> {
             if self.prints_all {
                 self.print("", log.body())?;
             }
-            if !log.ends_well()? {
+            if !log.read_end_marker()? {
                 return Err(apache("Last transaction was partial.", FAILED));
             }
             if let Some(recovery) = &mut self.recovery {
@@ -122,10 +122,10 @@ impl Dump<'_> {
     }
 }
 
-/// The copy with right checksums.
+/// The copy with corrected checksums.
 struct Recovery {
     file: BufWriter<File>,
-    /// Whether nobody is asked.
+    /// Whether to fix checksums without asking.
     force: bool,
     /// How many checksums were replaced.
     count: u32,
@@ -163,7 +163,7 @@ impl Recovery {
     }
 }
 
-/// Asks on the terminal until the answer is one of the three.
+/// Prompts until the user answers yes, no or abort.
 fn ask_for_fix(out: &mut dyn Write) -> ToolResult<bool> {
     loop {
         write!(out, "Would you like to fix it (Yes/No/Abort) ? ")?;
@@ -188,5 +188,5 @@ fn next_word() -> anyhow::Result<u8> {
             _ => {}
         }
     }
-    first.context("standard input has ended without an answer; -y fixes all without asking")
+    first.context("standard input ended without an answer; use -y to fix all checksums without asking")
 }

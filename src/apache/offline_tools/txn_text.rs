@@ -1,4 +1,4 @@
-//! A txn as `TxnLogToolkit` prints it. Its fields have the text form of jute records, except for those of creates and setData.
+//! Formats a txn as `TxnLogToolkit` does. Fields use jute's text format, except in create and setData txns.
 
 use std::fmt::Write;
 
@@ -10,10 +10,10 @@ use crate::wire::jute::{JuteError, buffer, int, vector};
 use crate::wire::proto::{Acl, AclBytes, OpCode};
 use crate::wire::txn::{CreateKind, CreateTxn, SetAclTxn, SetDataTxn, Txn, TxnHeader};
 
-/// One line. Data and paths are printed as they are, so it can have more.
+/// Formats a txn as one line. Data and paths are not escaped, so they may add line breaks.
 ///
 /// # Errors
-/// If the bytes are no txn.
+/// If the bytes are not a valid txn.
 pub(super) fn txn_line(bytes: &[u8], zone: &TimeZone) -> Result<String, JuteError> {
     let (record, header) = TxnHeader::decode(bytes)?;
     let TxnHeader { session, cxid, zxid, time_ms, op } = header;

@@ -90,7 +90,7 @@ fn word(text: &str, variables: &BTreeMap<String, String>) -> Option<String> {
                 let behind = behind.trim();
                 return (behind.is_empty() || behind.starts_with('#')).then_some(word);
             }
-            // A star stays a star: shells do not expand file names in assignments.
+            // `*` is literal: shells do not expand globs in assignments.
             (_, '`') | (None, '|' | '&' | '<' | '>' | '(' | ')' | '~') => return None,
             (_, c) => word.push(c),
         }

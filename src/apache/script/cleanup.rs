@@ -1,4 +1,4 @@
-//! `zkCleanup.sh`: removes old snapshots and logs. The server may run meanwhile (TO-07).
+//! `zkCleanup.sh`: purges old snapshots and transaction logs. It is safe while the server runs (TO-07).
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -71,7 +71,7 @@ fn purge(logs: &Path, snapshots: &Path, keep: usize) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The time of the last change, in the format of Java.
+/// The modification time, in Java's format.
 fn modified(file: &PathBuf) -> String {
     let time = fs::metadata(file).and_then(|metadata| metadata.modified()).ok();
     let zoned = time.and_then(|time| jiff::Timestamp::try_from(time).ok());

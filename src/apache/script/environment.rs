@@ -42,19 +42,19 @@ printf 'UMASK=%s\0DESCRIPTORS=%s\0' "$(umask)" "$(ulimit -H -n)" >&3
 command -p cat /proc/self/environ >&3
 "#;
 
-/// Variables that differ although no file has set them: those of the shell, and those of [`SCRIPT`].
+/// Variables that change even if no file sets them: the shell's own, and those of [`SCRIPT`].
 const OF_THE_SHELL: [&str; 6] = ["_", "SHLVL", "PWD", "OLDPWD", "UMASK", "DESCRIPTORS"];
 
 /// Runs the files that exist, and returns the variables that they change.
 ///
 /// # Errors
-/// Why a file cannot be read completely, with its name and, if possible, the line. Later lines may contain settings that protect
-/// the server, so it must not start without them.
+/// A file cannot be read completely. The message names the file and, if possible, the line. Later lines may contain security
+/// settings, so the server must not start without them.
 pub(super) fn variables(at: &ScriptContext<'_>) -> Result<BTreeMap<String, String>, String> {
     variables_from_shells(&SHELLS, at)
 }
 
-/// The same with the first of these shells that exists. Variables that the files unset are empty.
+/// Like [`variables`], using the first of these shells that exists. Variables that the files unset are empty.
 fn variables_from_shells(shells: &[&str], at: &ScriptContext<'_>) -> Result<BTreeMap<String, String>, String> {
     let files: Vec<_> = FILES.iter().map(|name| format!("{}/{name}", at.config_dir)).collect();
     let files: Vec<_> = files.into_iter().filter(|file| Path::new(file).is_file()).collect();
@@ -136,7 +136,7 @@ fn run_with_shell(
     let names = files.join(", ");
     if !ended.status.success() || ended.stdout.is_empty() {
         return Err(ShellError::Message(format!(
-            "{names}: {shell} has exited before the end of the files, {}",
+            "{names}: {shell} exited before the end of the files, {}",
             ended.status
         )));
     }
@@ -163,7 +163,8 @@ fn changed_variables(environment: &[u8]) -> BTreeMap<String, String> {
     if let Some(maximum) = all.get("DESCRIPTORS").and_then(|count| count.parse().ok())
         && limit.maximum != Some(maximum)
     {
-        // The server raises its limit up to this maximum. The shell was allowed to change it, so this process is as well.
+        // The server raises its limit up to this maximum. The shell was allowed to change it, so this process is allowed to as
+        // well.
         let current = limit.current.map(|current| current.min(maximum));
         let _stays = setrlimit(Resource::Nofile, Rlimit { current, maximum: Some(maximum) });
     }
@@ -235,7 +236,7 @@ mod tests {
             fs::write(dir.path().join("zookeeper-env.sh"), format!("{form}\n")).expect("written");
             let expected = expected(dir.path());
             assert_eq!(flags(&SHELLS, dir.path()), Ok(expected.clone()), "{form}");
-            // Another shell, or none, cannot read all forms. Then there is an error, and never a wrong value.
+            // Other shells, and the built-in parser, cannot read all forms. They must then fail rather than return a wrong value.
             for (shells, count) in [(&["sh"][..], &mut by_sh), (&["no-such-shell"], &mut by_none)] {
                 match flags(shells, dir.path()) {
                     Ok(flags) => {

@@ -118,7 +118,7 @@ fn initialize(config: &str, options: &InitializeOptions) -> Result<(), Initializ
     File::create(&marker).map(drop).map_err(|error| at(&marker, error))
 }
 
-/// Refuses a directory that a running zkd has locked. Apache servers do not lock their directories.
+/// Refuses a directory that a running zkd server has locked. Apache servers do not lock their directories.
 fn refuse_in_use(dir: &str) -> Result<(), InitializeError> {
     let dir = PathBuf::from(dir);
     match RealDisk::lock(&Directories { data_dir: dir.clone(), data_log_dir: dir, autocreate: false }) {
@@ -127,7 +127,7 @@ fn refuse_in_use(dir: &str) -> Result<(), InitializeError> {
     }
 }
 
-/// Removes the data in a directory. If a directory is a mount point, it stays and is empty.
+/// Removes the data in a directory. A mount point is emptied but not removed.
 fn remove(dir: &Path) -> Result<(), InitializeError> {
     let (my_id, data) = (dir.join("myid"), dir.join("version-2"));
     accept_missing(&my_id, fs::remove_file(&my_id))?;
@@ -145,7 +145,7 @@ fn remove(dir: &Path) -> Result<(), InitializeError> {
     accept_missing(&data, fs::remove_dir(&data))
 }
 
-/// Accepts that a file is already gone, or that a directory is a mount point.
+/// Ignores the error if a file is already gone, or if a directory is a mount point.
 fn accept_missing(path: &Path, removed: io::Result<()>) -> Result<(), InitializeError> {
     use io::ErrorKind::{DirectoryNotEmpty, NotFound, ResourceBusy};
     match removed {

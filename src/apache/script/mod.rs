@@ -26,7 +26,7 @@ struct ScriptEnv {
     bin_dir: String,
     /// Variables that zookeeper-env.sh and java.env have set.
     assigned: BTreeMap<String, String>,
-    /// Why those files could not be read. Then no server may start: the files may contain settings that protect it.
+    /// Why those files could not be read. If set, no server may start, because the files may contain security settings.
     files_error: Option<String>,
     /// `ZOOCFGDIR`.
     config_dir: String,
@@ -87,7 +87,7 @@ impl ScriptEnv {
         setting(text, key).or_else(|| self.variable(name).filter(|_| is_left))
     }
 
-    /// The settings for the server in addition to its configuration file. If a key occurs twice, the last one counts.
+    /// The server's settings from outside its configuration file. If a key occurs twice, the last value applies.
     fn settings(&self, text: &str) -> Vec<(String, String)> {
         let mut settings = Vec::new();
         if self.variable("ZOO_DATADIR_AUTOCREATE_DISABLE").is_some() {
@@ -153,7 +153,7 @@ fn bin_dir(called: &str) -> String {
     file.parent().map_or_else(|| ".".to_owned(), |dir| dir.display().to_string())
 }
 
-/// The value of `key` in the text of a zoo.cfg, which may be invalid otherwise. If there are several lines, the last one counts.
+/// The value of `key` in the text of a zoo.cfg, even if the rest is invalid. If the key occurs twice, the last value applies.
 pub(crate) fn setting(text: &str, key: &str) -> Option<String> {
     let value = |line: &str| {
         let rest = line.trim_start().strip_prefix(key)?;

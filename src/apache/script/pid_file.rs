@@ -1,7 +1,7 @@
 //! The pid file: `zkServer.sh start` writes the process id of the server to it.
 //!
-//! After a crash or a reboot the file still exists, and the process id in it may belong to any other program. So the scripts look
-//! into /proc for what the process runs, before they refuse to start a server because of it, or end it.
+//! After a crash or a reboot the file is stale, and its process id may belong to another program. So the scripts check in /proc
+//! what the process runs before they stop it or refuse to start a second server.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -69,7 +69,7 @@ fn is_server(words: &[impl AsRef<str>]) -> bool {
 fn has_other_data(process: &Path, words: &[impl AsRef<str>], data_dir: &Path) -> bool {
     let words: Vec<_> = words.iter().map(AsRef::as_ref).collect();
     let named = words.iter().position(|word| *word == "--config").and_then(|at| words.get(at + 1));
-    // The link `cwd` resolves relative paths, also if the directory was moved since.
+    // Resolve relative paths through the `cwd` link, which works even if the directory has been moved.
     let config = named.or_else(|| words.last()).map(|config| process.join("cwd").join(config));
     let text = config.and_then(|config| crate::server::config_files::read(&config).ok());
     let theirs = text.and_then(|text| setting(&text, "dataDir"));

@@ -18,7 +18,7 @@ use crate::server::hidden_settings;
 
 /// A server has started if its process still runs after this time.
 const START_WAIT: Duration = Duration::from_secs(1);
-/// How long `stop` waits for the end of the server.
+/// How long `stop` waits for the server to exit.
 const STOP_WAIT: Duration = Duration::from_secs(10);
 
 /// `called` is the name by which the script was called; `shown` is the name in the usage text.
@@ -47,7 +47,7 @@ impl Script {
             print_error_line(format!("zkd: {why}"));
             if ["start", "start-foreground", "restart", "print-cmd"].contains(&action) {
                 print_error_line(
-                    "zkd: the server is not started: without this file it might lack settings that protect it; correct the file and try again",
+                    "zkd: the server is not started: this file may contain security settings; correct the file and try again",
                 );
                 return ExitCode::FAILURE;
             }
@@ -80,7 +80,7 @@ impl Script {
         }
     }
 
-    /// The error message if a data directory is missing and the environment forbids to create it.
+    /// The error message if a data directory is missing and the environment forbids creating it.
     fn missing_directory(&self, text: &str) -> Option<String> {
         self.env.variable("ZOO_DATADIR_AUTOCREATE_DISABLE")?;
         let is_missing = |dir: &str| !Path::new(dir).join("version-2").is_dir();
@@ -100,7 +100,8 @@ impl Script {
         PidFileOwner::of(pid_file, Path::new(&self.env.directory(text, "dataDir").unwrap_or_default()))
     }
 
-    /// The arguments of the server, and the secret settings, which it gets in its environment: every user can read command lines.
+    /// The server's arguments and its secret settings. Secrets are passed in the environment, because every user can read command
+    /// lines.
     fn words(&self, text: &str) -> (Vec<String>, Vec<(String, String)>) {
         let (secret, open): (Vec<_>, Vec<_>) = self.env.settings(text).into_iter().partition(|(key, _)| is_secret(key));
         let config = ["--config".to_owned(), self.env.config.clone()].into_iter();
@@ -158,7 +159,7 @@ impl Script {
             return failed("FAILED TO WRITE PID", Some(error));
         }
         let is_gone = pid_of(&child.id().to_string()).is_none_or(|pid| is_gone_within(pid, START_WAIT));
-        // `try_wait` also reaps the process if it has ended: in a container, nobody else might do that.
+        // `try_wait` also reaps the process if it has exited: a container may have no init process to do that.
         if child.try_wait().is_ok_and(|ended| ended.is_some()) || is_gone {
             return failed("FAILED TO START", None);
         }
@@ -224,7 +225,7 @@ impl Script {
                     print_error_line(format!("{}: kill: ({pid}) - {reason}", self.env.called));
                 }
                 Ok(()) if !is_gone_within(pid, STOP_WAIT) => print_error_line(format!(
-                    "zkd: process {pid} has not ended yet; if it does not end by itself, use kill -9 {pid}"
+                    "zkd: process {pid} has not exited yet; if it does not exit by itself, use kill -9 {pid}"
                 )),
                 Ok(()) => {}
             },
@@ -244,14 +245,14 @@ fn make_parent(file: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether the process ends within this time.
+/// Whether the process exits within this time.
 fn is_gone_within(pid: Pid, time: Duration) -> bool {
     match pidfd_open(pid, PidfdFlags::empty()) {
         Ok(process) => {
             let time = Timespec { tv_sec: time.as_secs().try_into().unwrap_or(i64::MAX), tv_nsec: 0 };
             poll(&mut [PollFd::new(&process, PollFlags::IN)], Some(&time)).is_ok_and(|ready| ready > 0)
         }
-        // The process has ended, or the kernel has no pidfd_open (before Linux 5.3).
+        // The process has exited, or the kernel has no pidfd_open (before Linux 5.3).
         Err(_) => {
             std::thread::sleep(if test_kill_process(pid).is_err() { Duration::ZERO } else { time });
             test_kill_process(pid).is_err()

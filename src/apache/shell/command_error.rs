@@ -67,7 +67,7 @@ impl fmt::Display for CommandError {
     }
 }
 
-/// The message before the path, for errors that Apache's shell words itself.
+/// The text that precedes the path, for errors that have their own message in Apache's shell.
 const fn text_before_path(code: ErrorCode) -> Option<&'static str> {
     Some(match code {
         ErrorCode::NO_NODE => "Node does not exist: ",

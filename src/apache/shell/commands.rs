@@ -112,7 +112,7 @@ static COMMANDS: [ShellCommand; 23] = [
     command("whoami", "", &[], any, session::who_am_i),
 ];
 
-/// Commands that once left a watch if a word followed the path, and the usage that a warning recommends instead.
+/// Commands with the deprecated form `path [watch]`, each with the usage that the warning recommends instead.
 const DEPRECATED_WATCHES: [(&str, &str); 3] =
     [("get", "get [-s] [-w] path"), ("ls", "ls [-w] path"), ("stat", "stat [-w] path")];
 
@@ -143,7 +143,7 @@ pub(super) fn usage() -> String {
     format!("ZooKeeper -server host:port -client-configuration properties-file cmd args\n{}", lines.join("\n"))
 }
 
-/// Runs a command that needs a session. The others were run before, and are ignored here.
+/// Runs a command that needs a session. The caller handles the other commands, which are ignored here.
 pub(super) fn run(shell: &mut Shell, words: &[String]) -> Result<(), CommandError> {
     let name = words.first().map_or("", String::as_str);
     let Some(command) = COMMANDS.iter().find(|command| command.name == name) else { return Ok(()) };

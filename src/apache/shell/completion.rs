@@ -1,4 +1,4 @@
-//! Completes the names of commands, and paths with the znodes of the server.
+//! Tab completion for command names and znode paths.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,12 +54,12 @@ impl ShellCompleter {
         let mut names = self.children(if parent.is_empty() { "/" } else { parent });
         names.retain(|name| name.starts_with(begun));
         if names.len() == 1 && names[0] == begun {
-            // The path is complete. Another one can only be below it.
+            // The path is complete, so only its descendants can match.
             let is_parent = !self.children(typed).is_empty();
             return if is_parent { vec![(format!("{typed}/"), begun.to_owned())] } else { Vec::new() };
         }
         if names.len() > CANDIDATES_MAX {
-            // The last one stays: it decides how much all of them have in common.
+            // Keep the last name, because it determines the common prefix of all candidates.
             names.drain(CANDIDATES_MAX - 1..names.len() - 1);
         }
         names.into_iter().map(|name| (format!("{parent}/{name}"), name)).collect()
@@ -86,8 +86,8 @@ fn last_word(line: &str) -> TypedWord<'_> {
     }
 }
 
-/// What is typed for a path: after the quote that the user has typed or that blanks need, and without anything that a terminal
-/// would obey.
+/// The text to insert for a path. It is quoted if the user typed a quote or the path contains spaces, and has no control
+/// characters.
 fn typed_form(path: &str, quote: Option<char>) -> String {
     let path = path.split(is_harmful).next().unwrap_or_default();
     match quote.or_else(|| path.contains(char::is_whitespace).then_some('"')) {

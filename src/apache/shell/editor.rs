@@ -58,7 +58,7 @@ impl CommandEditor {
         loop {
             match self.0.readline(prompt) {
                 Ok(line) => {
-                    // Only a full memory could keep a line out of the history.
+                    // Adding to an in-memory history fails only if memory runs out.
                     let _added = self.0.add_history_entry(line.as_str());
                     return UserInput::Line(line);
                 }

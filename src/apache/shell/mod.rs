@@ -1,8 +1,8 @@
 //! `zkd cli`, also under the name zkCli.sh: does what Apache's command line client does (TO-10 to TO-25).
 //!
-//! A command comes from the command line, or commands come as lines of standard input. Programs read their output, so the text,
-//! the choice between standard output and standard error, and the exit code are Apache's. There is one difference: a malformed
-//! number ends the command, and not the whole shell.
+//! It runs one command from its arguments, or one per line of standard input. Programs parse the output, so the text, the choice
+//! between standard output and standard error, and the exit status match Apache's. There is one difference: a malformed number
+//! fails only the command, not the whole shell.
 
 mod command_error;
 mod commands;
@@ -75,7 +75,7 @@ pub(crate) fn run(words: &[OsString]) -> ExitCode {
     run_with_flags(&words, flags_of_environment())
 }
 
-/// Runs the command of the command line, or those of standard input. `flags` are the properties for a JVM of zkCli.sh.
+/// Runs the command in `words`, or else those on standard input. `flags` are the system properties from zkCli.sh's JVM flags.
 pub(crate) fn run_with_flags(words: &[String], flags: Vec<(String, String)>) -> ExitCode {
     let (settings, command) = match settings::parse(words, flags) {
         Ok(parsed) => parsed,
@@ -109,13 +109,13 @@ pub(crate) fn run_with_flags(words: &[String], flags: Vec<(String, String)>) -> 
         shell.process(&command);
     }
     shell.events.flush();
-    // Programs that read the output do not expect to hear of the end of the session.
+    // Programs that parse the output do not expect an event for the end of the session.
     shell.events.switch(false);
     ExitCode::from(shell.exit_code)
 }
 
 fn no_thread(error: &io::Error) -> CommandError {
-    CommandError::Text(format!("no thread for the session: {error}"))
+    CommandError::Text(format!("cannot start a thread for the session: {error}"))
 }
 
 fn refuse(error: &CommandError) -> ExitCode {
@@ -129,7 +129,7 @@ impl Shell {
         self.client.as_deref().ok_or_else(|| CommandError::text("Not connected"))
     }
 
-    /// Ends the session and begins another one.
+    /// Closes the session and opens a new one.
     fn connect(&mut self, host: &str) -> Result<(), CommandError> {
         self.close();
         self.client = None;
@@ -146,7 +146,7 @@ impl Shell {
         Ok(())
     }
 
-    /// If no connection is possible with the settings for TLS and the login, says why.
+    /// Prints the reason if the TLS or SASL settings prevent a connection.
     fn explain_failure(&self) {
         let failure = self.client.as_ref().and_then(|client| client.connection_failure());
         if let Some(failure) = failure.filter(|failure| failure.is_lasting) {
@@ -196,7 +196,7 @@ impl Shell {
     /// Reads commands from a terminal until the user ends the shell.
     fn edit_commands(&mut self, mut editor: CommandEditor) {
         if let Some(client) = &self.client {
-            // So the first prompt shows the connection.
+            // Wait briefly, so that the first prompt shows the session as connected.
             let _connected = client.wait_until_connected_at_most(FIRST_PROMPT_WAIT);
             self.events.flush();
         }

@@ -23,7 +23,7 @@ pub(super) fn print_line(line: impl AsRef<str>) {
     let _gone = io::stdout().lock().write_all(format!("{}\n", shown(line.as_ref())).as_bytes());
 }
 
-/// Text from znodes as it is shown: as it is to programs, and without control characters on a terminal, which would obey them.
+/// Prepares text from znodes for output: unchanged for programs, but with control characters escaped on a terminal.
 fn shown(text: &str) -> String {
     static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
     if !*IS_TERMINAL { text.to_owned() } else { safe_lines(text) }
@@ -41,11 +41,11 @@ fn safe_lines(text: &str) -> String {
 /// Prints lines that end with a line break.
 type LinePrinter = Box<dyn FnMut(String) + Send>;
 
-/// Prints events on a thread of its own: if nobody reads the shell's output, the session still pings.
+/// Prints events on its own thread, so that the session keeps sending pings even if nobody reads the shell's output.
 #[derive(Clone)]
 pub(super) struct EventPrinter {
     queue: Sender<Printed>,
-    /// What `printwatches` switches.
+    /// The state of `printwatches`.
     is_on: Arc<AtomicBool>,
     /// Whether events are printed while the user edits a line.
     has_editor: Arc<AtomicBool>,
@@ -53,7 +53,7 @@ pub(super) struct EventPrinter {
 
 enum Printed {
     Event(String),
-    /// From now on, this prints the events.
+    /// Print later events with this function.
     Output(LinePrinter),
     /// The sender is dropped when everything before it is printed.
     Flush(Sender<()>),
@@ -61,7 +61,7 @@ enum Printed {
 
 impl EventPrinter {
     /// # Errors
-    /// When the system has no thread left.
+    /// If the thread cannot be started.
     pub(super) fn start() -> io::Result<Self> {
         let (queue, printed) = channel();
         let print = move || {
@@ -98,8 +98,8 @@ impl EventPrinter {
         let _gone = self.queue.send(Printed::Output(output));
     }
 
-    /// Waits until all events so far are printed. The line editor may keep some of them until the next line is edited, so it gets only
-    /// a second.
+    /// Waits until all events so far are printed. The line editor may hold some back until the next line is edited, so the wait
+    /// for it is limited to one second.
     pub(super) fn flush(&self) {
         let (done, printed) = channel();
         let _gone = self.queue.send(Printed::Flush(done));
@@ -134,7 +134,7 @@ pub(super) fn stat(stat: &Stat) -> String {
     )
 }
 
-/// A time in the format of Java's `Date`. A time outside of the calendar stays a number.
+/// A time in the format of Java's `Date`. A time that is out of range is printed as a number.
 pub(crate) fn date(ms: i64, zone: &TimeZone) -> String {
     match Timestamp::from_millisecond(ms) {
         Ok(time) => time.to_zoned(zone.clone()).strftime("%a %b %d %H:%M:%S %Z %Y").to_string(),

@@ -18,7 +18,7 @@ const BYTES: &str = "bytes";
 /// The options of setquota, and the limits that they set.
 const LIMIT_OPTIONS: [(&str, &str); 4] = [("n", COUNT), ("b", BYTES), ("N", "countHardLimit"), ("B", "byteHardLimit")];
 
-/// The content of a quota's znode: limits, or the use that the server has counted.
+/// The content of a quota's znode: limits, or the usage that the server has counted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Track(BTreeMap<String, i64>);
 
@@ -162,7 +162,7 @@ fn write(client: &Client, path: &str, wanted: &Track) -> Result<(), CommandError
     Ok(())
 }
 
-/// Warns if the use is already above a limit. The quota is set anyway.
+/// Warns if the usage already exceeds a limit. The quota is set anyway.
 fn warn(limits: &Track, stats: &Track) {
     for (word, soft, hard) in [(COUNT, COUNT, "countHardLimit"), (BYTES, BYTES, "byteHardLimit")] {
         let used = stats.get(word);

@@ -73,7 +73,7 @@ pub(super) fn parse(
 fn milliseconds(text: &str) -> Result<Duration, CommandError> {
     match text.parse::<i32>() {
         Ok(ms) if ms > 0 => Ok(Duration::from_millis(ms.unsigned_abs().into())),
-        _ => Err(CommandError::Text(format!("expected milliseconds above 0, not \"{text}\""))),
+        _ => Err(CommandError::Text(format!("expected a positive number of milliseconds, not \"{text}\""))),
     }
 }
 

@@ -9,7 +9,7 @@ use crate::wire::proto::ErrorCode;
 /// Multis in flight while a tree is deleted.
 const MULTIS_MAX: usize = 10;
 
-/// The paths of a znode and of all below it, each before those below it.
+/// The paths of a znode and its descendants, parents first.
 pub(super) fn list(client: &Client, path: &str) -> Result<Vec<String>, ClientError> {
     let mut tree = vec![path.to_owned()];
     let mut at = 0;
@@ -21,8 +21,8 @@ pub(super) fn list(client: &Client, path: &str) -> Result<Vec<String>, ClientErr
     Ok(tree)
 }
 
-/// Calls `visit` for a znode and all below it: for all children of a znode, then for what is below the first of them. Znodes
-/// that are deleted meanwhile are left out.
+/// Calls `visit` for a znode and its descendants: first for all children of a znode, then for the subtree of each child in turn.
+/// Znodes that are deleted concurrently are skipped.
 pub(super) fn visit(
     client: &Client,
     path: &str,
@@ -45,8 +45,8 @@ pub(super) fn visit(
     Ok(())
 }
 
-/// Deletes znodes in the order of their paths, `batch` of them in each multi. Returns whether all are deleted; after the first
-/// multi that fails no other is sent.
+/// Deletes znodes in the order of `paths`, `batch` of them in each multi. Returns whether all were deleted. No multi is sent after
+/// one has failed.
 pub(super) fn delete_all(client: &Client, paths: &[String], batch: usize) -> bool {
     let mut in_flight = VecDeque::new();
     let mut is_good = true;

@@ -124,15 +124,15 @@ fn version(command: &ParsedCommand) -> Result<i32, CommandError> {
     text.parse().map_err(|_| CommandError::Text(format!("For input string: \"{text}\"")))
 }
 
-/// Decodes base64 with the rules of Java: the padding may be missing, but not a part of it, and spare bits at the end are ignored.
+/// Decodes base64 as Java does: the padding must be complete or absent, and trailing bits are ignored.
 fn base64(text: &str) -> Result<Vec<u8>, CommandError> {
-    let rules = GeneralPurposeConfig::new()
+    let config = GeneralPurposeConfig::new()
         .with_decode_padding_mode(DecodePaddingMode::Indifferent)
         .with_decode_allow_trailing_bits(true);
     if text.ends_with('=') && !text.len().is_multiple_of(4) {
         return Err(CommandError::text("not base64: the padding is incomplete"));
     }
-    let decoded = GeneralPurpose::new(&alphabet::STANDARD, rules).decode(text);
+    let decoded = GeneralPurpose::new(&alphabet::STANDARD, config).decode(text);
     decoded.map_err(|error| CommandError::Text(format!("not base64: {error}")))
 }
 
@@ -166,7 +166,7 @@ pub(super) fn delete_all(shell: &mut Shell, command: &ParsedCommand) -> Result<(
     let mut paths = tree::list(client, path)?;
     paths.reverse();
     match batch {
-        // Without batches: one after the other, until one fails.
+        // Without batching, delete one znode at a time and stop at the first failure.
         None => paths.iter().try_for_each(|path| client.delete(path, -1).wait())?,
         Some(batch) if tree::delete_all(client, &paths, batch) => {}
         Some(_) => print_error_line("Failed to delete some node(s) in the subtree!"),
