@@ -3,10 +3,9 @@
 //! Only a standalone server restores a snapshot: its own log is the quorum. It winds up as at the end of any role, writes the
 //! new database to disk with a zxid above all txns in its log, and only then serves again.
 
-use std::sync::Arc;
 use std::task::Waker;
 
-use super::core::{Core, Leave, Outcome, WalkFor};
+use super::leave::{Leave, Outcome};
 use super::role_status::Mode;
 use super::server::{QuorumPeer, Role};
 use super::standalone::Standalone;
@@ -36,13 +35,17 @@ impl QuorumPeer {
         }
         // A follower's tree has the epoch's zxid only after the first txn of the epoch.
         let applied = self.core.database.read().last_zxid().max(Zxid::new(role_status.epoch, 0));
-        Some(HistoryExtent { applied, durable: self.core.durable.zxid(), epochs: self.core.record.epochs.clone() })
+        Some(HistoryExtent {
+            applied,
+            durable: self.core.log.durable.zxid(),
+            epochs: self.core.provenance.record.epochs.clone(),
+        })
     }
 
     /// Everything up to here is committed and on this server's disk.
     #[must_use]
     pub fn committed_on_disk(&self) -> Zxid {
-        self.core.committed.min(self.core.durable.zxid())
+        self.core.log.committed.min(self.core.log.durable.zxid())
     }
 
     /// Begins a snapshot that the caller writes to a file, and then reports with
@@ -82,10 +85,10 @@ impl QuorumPeer {
 
     /// Replaces the database once nothing is in flight any more, and serves again once the new one is on disk.
     pub(super) fn try_restore(&mut self, now: Now, wake: &mut Vec<Waker>) {
-        if !self.core.is_settled() || self.core.is_writing_file() {
+        if !self.core.is_settled() || self.core.snapshots.is_writing_file() {
             return;
         }
-        let last = self.core.last_logged;
+        let last = self.core.log.last;
         let _nobody_is_connected = self.core.apply(now, last, &[], wake);
         if let Some(mut load) = self.to_restore.take() {
             // This leaves a gap in the log. Without it, txns after the restore would seem to lead on from those before.
@@ -98,20 +101,5 @@ impl QuorumPeer {
             Ok(standalone) => self.role = Role::Standalone(Box::new(standalone)),
             Err(leave) => self.core.outbox.push(Output::Fail(leave.reason)),
         }
-    }
-}
-
-impl Core {
-    /// Begins a snapshot that the caller writes to a file.
-    fn begin_asked(&mut self) -> Option<SnapshotStart> {
-        // While the log is being truncated, the database is about to be replaced.
-        if !self.is_free() {
-            return None;
-        }
-        let database = Arc::clone(&self.database);
-        let start = self.begin_walk(&mut database.write(), WalkFor::File)?;
-        self.snapshots.begun();
-        self.outbox.after_log(Output::RollLog);
-        Some(start)
     }
 }

@@ -90,7 +90,7 @@ impl Clients {
             heard.extend(session.unreported(*id));
             session.told_ms = session.heartbeat.heard_ms();
             let is_silent = session.is_silent(now);
-            core.cut_connection(is_silent.then_some(session.connection), wake);
+            core.clients.cut_connection(is_silent.then_some(session.connection), wake);
             !is_silent
         });
         heard
@@ -100,7 +100,7 @@ impl Clients {
     pub(super) fn ended(&mut self, core: &mut Core, ended: &[SessionId], wake: &mut Vec<Waker>) {
         for session in ended {
             let connection = self.known.remove(session).map(|session| session.connection);
-            core.close_connection(connection, wake);
+            core.clients.close_connection(connection, wake);
         }
     }
 
@@ -128,13 +128,13 @@ impl Clients {
         let session = request.session;
         core.config.metrics.count(Counter::connection_revalidate_count, 1);
         // The old connection is closed before the password is checked (CL-10).
-        core.warn_of_takeover(session, self.known.get(&session).map(|known| known.connection), connection);
+        core.clients.warn_of_takeover(session, self.known.get(&session).map(|known| known.connection), connection);
         self.close_old(core, session, wake);
         if request.password != password(session) {
             wake.extend(connection.refuse(read_only));
             return false;
         }
-        core.connections.insert(Arc::clone(connection));
+        core.clients.connections.insert(Arc::clone(connection));
         self.ask(core, session, timeout_ms, ClientPlace::Here(Arc::clone(connection), read_only));
         true
     }
@@ -155,10 +155,10 @@ impl Clients {
     /// Closes the connections that have this session, or have asked for it.
     fn close_old(&mut self, core: &mut Core, session: SessionId, wake: &mut Vec<Waker>) {
         let known = self.known.remove(&session).map(|session| session.connection);
-        core.cut_connection(known, wake);
+        core.clients.cut_connection(known, wake);
         for returning in self.returning.iter().filter(|returning| returning.session == session) {
             if let ClientPlace::Here(connection, _) = &returning.place {
-                core.cut_connection(Some(connection.id), wake);
+                core.clients.cut_connection(Some(connection.id), wake);
             }
         }
     }
@@ -177,7 +177,7 @@ impl Clients {
     ) {
         let session = core.new_session(|id| self.known.contains_key(&id));
         let heartbeat = self.admit(now, session, connection.id, timeout_ms);
-        core.connections.insert(Arc::clone(connection));
+        core.clients.connections.insert(Arc::clone(connection));
         let (connection, asked_ms) = (Arc::clone(connection), now.steady_ms);
         let origin = Origin::Connect { connection, session, timeout_ms, heartbeat, read_only, asked_ms };
         forward_session(core, session, timeout_ms, origin);
@@ -207,19 +207,19 @@ impl Clients {
             ClientPlace::AtObserver(link) => {
                 // The client was here for a moment after it had connected there.
                 let old = if valid { self.known.remove(&session) } else { None };
-                core.cut_connection(old.map(|session| session.connection), wake);
+                core.clients.cut_connection(old.map(|session| session.connection), wake);
                 return Some(link);
             }
         };
         // The connection may have been closed while the leader was asked.
-        if !core.connections.contains(connection.id) {
+        if !core.clients.connections.contains(connection.id) {
             return None;
         }
         if valid {
             let heartbeat = self.admit(now, session, connection.id, timeout_ms);
             core.open_connection(&connection, (session, timeout_ms), heartbeat, read_only, wake);
         } else {
-            core.connections.remove(connection.id);
+            core.clients.connections.remove(connection.id);
             wake.extend(connection.refuse(read_only));
         }
         None
@@ -241,20 +241,20 @@ impl Clients {
         let result_ops = multi_result_ops(op, &body);
         let origin = Origin::Request { connection, xid, op, received_ms, result_ops };
         if let Some(error) = self.answer_local(core, is_local, session, (op, &body)) {
-            core.forwarded.answer(error, origin, &core.database.read(), now, wake);
+            core.clients.forwarded.answer(error, origin, &core.database.read(), now, wake);
             return;
         }
         if let Some(error) = refuse_unsafe_for_apache(op, &body) {
-            core.forwarded.answer(error, origin, &core.database.read(), now, wake);
+            core.clients.forwarded.answer(error, origin, &core.database.read(), now, wake);
             return;
         }
         if op == OpCode::SYNC
             && let Ok((_, Request::Sync(path))) = Request::decode(op, &body)
         {
             let path = path.map(std::borrow::Cow::into_owned);
-            core.forwarded.push_sync(SyncRequest { origin, path });
+            core.clients.forwarded.push_sync(SyncRequest { origin, path });
         } else {
-            core.forwarded.push(session, xid, core.last_logged, origin);
+            core.clients.forwarded.push(session, xid, core.log.last, origin);
         }
         let identities = Some(identities.to_vec());
         core.outbox.send_to_leader(&Packet::Request(LearnerRequest { session, cxid: xid, op, body, identities }));
@@ -312,7 +312,7 @@ impl Clients {
 
 /// Asks the leader to create a session.
 fn forward_session(core: &mut Core, session: SessionId, timeout_ms: i32, origin: Origin) {
-    core.forwarded.push(session, 0, core.last_logged, origin);
+    core.clients.forwarded.push(session, 0, core.log.last, origin);
     let mut body = Vec::with_capacity(4);
     body.int(timeout_ms);
     let op = OpCode::CREATE_SESSION;

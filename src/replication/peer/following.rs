@@ -22,7 +22,8 @@ use self::serving::{ReceivedPackets, Serving};
 use self::synchronisation::Synchronisation;
 use super::Output;
 use super::clients::Clients;
-use super::core::{Core, Leave, Outcome, WalkFor, drop_request};
+use super::core::{Core, WalkFor, drop_request};
+use super::leave::{Leave, Outcome};
 use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use crate::database::storage::epochs::EpochFile;
 use crate::metrics::BasicSummary;
@@ -213,7 +214,7 @@ impl Learner {
         if !is_zkd {
             return Err(core.refuse_leader(self.leader));
         }
-        core.outbox.send_to_leader(&Packet::Refuse(core.last_logged));
+        core.outbox.send_to_leader(&Packet::Refuse(core.log.last));
         self.phase = LearnerPhase::Refused;
         Ok(())
     }
@@ -258,7 +259,7 @@ impl Learner {
         while !matches!(self.phase, LearnerPhase::Truncating(_))
             && let Some(message) = self.inbox.pop_front()
         {
-            if core.is_writing_file() && changes_files(&message) {
+            if core.snapshots.is_writing_file() && changes_files(&message) {
                 self.inbox.push_front(message);
                 return Ok(());
             }
@@ -298,7 +299,7 @@ impl Learner {
             )),
             (LearnerPhase::AwaitingSync(_), Packet::Diff(_) | Packet::Trunc(_))
                 if self.has_asked_for_snapshot
-                    || core.history_state != HistoryState::Known && core.last_zxid() > Zxid::ZERO =>
+                    || core.provenance.state != HistoryState::Known && core.last_zxid() > Zxid::ZERO =>
             {
                 Err(Leave::avoiding(
                     self.leader,
@@ -370,9 +371,9 @@ impl Learner {
         }
     }
 
-    /// This server's log is synced up to `core.durable`.
+    /// This server's log is synced up to `core.log.durable`.
     pub(super) fn log_synced(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
-        core.outbox.log_synced(core.durable);
+        core.outbox.log_synced(core.log.durable);
         if let LearnerPhase::Synchronising(synchronisation) = &mut self.phase {
             synchronisation.log_history(core, now, wake);
         }

@@ -23,9 +23,10 @@ use self::broadcast::Broadcast;
 use self::duplicate_myid::Duplicates;
 use self::establishment::{Discovery, Establishment, NewEpoch};
 use self::support::GivingWay;
-use super::core::{Core, Leave, Outcome, WalkFor, refuse_all};
+use super::core::{Core, WalkFor, refuse_all};
 use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage, learner_statuses};
 use super::learner_sync::{LearnersEpoch, Rejected, log_read, synchronise_waiting};
+use super::leave::{Leave, Outcome};
 use super::role_status::{Mode, RoleStatus};
 use super::write_coordinator::WriteCoordinator;
 use super::{LearnerPort, Output};
@@ -87,7 +88,11 @@ impl Leader {
     /// Begins to lead: after an election, or because the last leader has named this server its successor. A quorum has to
     /// connect within `timeout_ms`.
     pub(super) fn begin(core: &mut Core, now: Now, timeout_ms: u64) -> Self {
-        assert!(core.history_state == HistoryState::Known, "a server leads with a {:?} history", core.history_state);
+        assert!(
+            core.provenance.state == HistoryState::Known,
+            "a server leads with a {:?} history",
+            core.provenance.state
+        );
         assert!(core.is_settled(), "a server leads before its history is on disk");
         core.outbox.after_log(Output::Listen(Some(LearnerPort::Quorum)));
         let mut leader = Self {
@@ -202,7 +207,7 @@ impl Leader {
         core.outbox.learner_gone(link);
         self.duplicates.remove(&link);
         if let LearnerStage::ReadingLog { .. } = learner.stage {
-            core.history.release();
+            core.log.history.release();
         }
         if let Some(sid) = learner.sid
             && !self.learners.values().any(|other| other.sid == Some(sid) && other.stage >= LearnerStage::Synced)
@@ -391,7 +396,7 @@ impl Leader {
     fn ping(&mut self, core: &mut Core, now: Now) {
         let (first_ms, timeout_ms) = core.timeout_ms();
         let begins_with = self.phase.epoch().map_or(Zxid::ZERO, NewEpoch::zxid);
-        let last = core.last_logged.max(begins_with);
+        let last = core.log.last.max(begins_with);
         let last_proposal = Some(last).filter(|last| *last > begins_with);
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {

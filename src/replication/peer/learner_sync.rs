@@ -111,7 +111,7 @@ fn synchronise(
     link: LinkId,
     epoch: LearnersEpoch,
 ) -> Option<Rejected> {
-    let concurrent = Concurrent::count(learners, core.walks_for_learner());
+    let concurrent = Concurrent::count(learners, core.snapshots.walks_for_learner());
     let learner = learners.get(&link)?;
     let LearnerStage::Unsynced(zxid) = learner.stage else { return None };
     let applied = core.database.read().last_zxid();
@@ -122,7 +122,7 @@ fn synchronise(
     }
     let learner_log = LearnerLog { zxid, is_zkd: learner.is_zkd() };
     let config = core.ensemble();
-    let mut plan = plan_sync(&core.history, last, learner_log, config.force_snapshot);
+    let mut plan = plan_sync(&core.log.history, last, learner_log, config.force_snapshot);
     if matches!(plan, SyncPlan::Log { .. }) && !config.sync_from_log {
         plan = SyncPlan::Snap;
     }
@@ -142,22 +142,22 @@ fn synchronise(
     match plan {
         SyncPlan::Diff { from, to } => {
             core.outbox.send_to_learner(link, &Packet::Diff(to));
-            core.outbox.committed_to_learner(link, core.history.after(from));
+            core.outbox.committed_to_learner(link, core.log.history.after(from));
             send_new_leader(learners, core, link, epoch, SyncMethod::Txns);
         }
         SyncPlan::Trunc { to } => {
             core.outbox.send_to_learner(link, &Packet::Trunc(to));
-            core.outbox.committed_to_learner(link, core.history.after(to));
+            core.outbox.committed_to_learner(link, core.log.history.after(to));
             send_new_leader(learners, core, link, epoch, SyncMethod::Txns);
         }
         SyncPlan::Log { from, until } => {
             learner.stage = LearnerStage::ReadingLog { from, until };
-            core.history.hold();
+            core.log.history.hold();
             core.outbox.after_log(Output::ReadLog(link, from, until));
         }
         SyncPlan::Snap => {
             let database = Arc::clone(&core.database);
-            let start = core.begin_walk(&mut database.write(), WalkFor::Learner(link));
+            let start = core.snapshots.begin_walk(&mut database.write(), WalkFor::Learner(link));
             // While the tree is walked for another snapshot, this learner goes on waiting.
             learner.awaits_snapshot = start.is_none();
             let mut start = start?;
@@ -182,20 +182,20 @@ pub(super) fn log_read(
     let learner = learners.get_mut(&link)?;
     let LearnerStage::ReadingLog { from, until } = learner.stage else { return None };
     // The txns in memory are limited in bytes even while they are needed, so the oldest may be gone.
-    let is_kept = core.history.bounds().is_none_or(|(min, _)| min <= until);
+    let is_kept = core.log.history.bounds().is_none_or(|(min, _)| min <= until);
     let Some(txns) = txns.filter(|_| is_kept) else {
-        core.history.release();
+        core.log.history.release();
         // The learner gets a snapshot.
         learner.stage = LearnerStage::Unsynced(Zxid(-1));
         return synchronise(learners, core, link, epoch);
     };
     let read = txns.last().map_or(from, |(zxid, _)| *zxid);
-    let last = core.history.bounds().map_or(read, |(_, max)| max);
+    let last = core.log.history.bounds().map_or(read, |(_, max)| max);
     core.outbox.send_to_learner(link, &Packet::Diff(last));
     core.outbox.committed_to_learner(link, txns.iter());
-    core.outbox.committed_to_learner(link, core.history.after(read));
+    core.outbox.committed_to_learner(link, core.log.history.after(read));
     // Only now may the txns in memory be dropped.
-    core.history.release();
+    core.log.history.release();
     send_new_leader(learners, core, link, epoch, SyncMethod::Txns);
     None
 }
@@ -214,8 +214,8 @@ fn send_new_leader(
     let members = if epoch.has_begun { membership.of_leader() } else { membership.newest() };
     let new_leader = Packet::NewLeader { zxid: epoch.zxid, config: Some(members.text().into()) };
     core.outbox.send_to_learner(learner.link, &new_leader);
-    for (zxid, txn) in core.in_flight.txns() {
-        let is_committed = zxid <= core.committed;
+    for (zxid, txn) in core.log.in_flight.txns() {
+        let is_committed = zxid <= core.log.committed;
         let txn = txn.clone();
         if !learner.is_observer() {
             core.outbox.send_to_learner(learner.link, &Packet::Proposal { zxid, txn });

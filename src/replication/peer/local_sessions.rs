@@ -54,8 +54,8 @@ impl LocalSessions {
         let old = tracked.connection();
         tracked.owner = None;
         // The old connection is closed before the password is checked (CL-10).
-        core.warn_of_takeover(session, old, connection);
-        core.cut_connection(old, wake);
+        core.clients.warn_of_takeover(session, old, connection);
+        core.clients.cut_connection(old, wake);
         if request.password == password(session) {
             self.open(core, now, connection, session, request, wake);
         } else {
@@ -78,7 +78,7 @@ impl LocalSessions {
         tracked.owner = Some(SessionOwner::Connection(connection.id));
         let read_only = request.read_only.map(|_| self.read_only);
         core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only, wake);
-        core.connections.insert(Arc::clone(connection));
+        core.clients.connections.insert(Arc::clone(connection));
     }
 
     /// Whether this connection belongs to this local session.
@@ -103,7 +103,7 @@ impl LocalSessions {
         for session in self.sessions.expire(now) {
             tracing::info!(%session, "local session expired");
             let connection = self.sessions.remove(session).and_then(|session| session.connection());
-            core.cut_connection(connection, wake);
+            core.clients.cut_connection(connection, wake);
         }
     }
 

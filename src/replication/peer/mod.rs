@@ -16,21 +16,18 @@ mod clients;
 mod config;
 mod core;
 mod database_loader;
-mod divergence;
 mod following;
 mod leading;
 mod learner_handler;
 mod learner_sync;
+mod leave;
 mod local_sessions;
-mod members;
 mod no_service;
-mod oracle;
 mod outbox;
 mod read_only;
 mod role_change;
 mod role_status;
 mod server;
-mod snapshot_schedule;
 mod standalone;
 mod write_coordinator;
 
@@ -45,10 +42,10 @@ use crate::database::storage::snapshot::SnapshotDigest;
 use crate::replication::zab::{EnsembleRecord, LeaderMessage, LoggedTxn, Membership, Notification, Packet};
 use crate::wire::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
 
+pub use self::core::OracleAnswer;
 pub use backups::HistoryExtent;
 pub use config::{EnsembleConfig, PeerConfig, ReaperConfig, SnapshotConfig};
 pub use database_loader::DatabaseLoader;
-pub use oracle::OracleAnswer;
 pub use role_status::{ExpirySets, LearnerStatus, Mode, PeerCounters, RoleStatus};
 pub use server::QuorumPeer;
 

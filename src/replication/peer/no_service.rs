@@ -86,8 +86,8 @@ impl QuorumPeer {
 }
 
 fn why_no_leader(core: &Core, election: &Election) -> String {
-    match core.history_state {
-        HistoryState::Lost if core.last_logged == Zxid(-1) => {
+    match core.provenance.state {
+        HistoryState::Lost if core.log.last == Zxid(-1) => {
             return "logged transactions are missing here, so that it does not vote before a leader has sent it the database; \
                     if the other members cannot elect one, restore the files, or accept the loss with an empty file \
                     `initialize` in dataDir and a restart"

@@ -61,7 +61,7 @@ impl ReadOnlyService {
                 error = ErrorCode::OK;
             }
             let origin = Origin::Request { connection, xid, op, received_ms, result_ops: Box::default() };
-            core.in_flight.refuse(error, origin, &core.database.read(), now, wake);
+            core.log.in_flight.refuse(error, origin, &core.database.read(), now, wake);
         }
     }
 

@@ -3,9 +3,9 @@
 use std::task::Waker;
 
 use super::Output;
-use super::core::{AfterRole, HandOver, Leave, Outcome};
 use super::following::Learner;
 use super::leading::Leader;
+use super::leave::{AfterRole, HandOver, Leave, Outcome};
 use super::role_status::{Mode, RoleStatus};
 use super::server::{QuorumPeer, Role};
 use crate::replication::zab::{HistoryState, Notification};
@@ -48,7 +48,7 @@ impl QuorumPeer {
         self.core.outbox.discard_packets();
         self.no_service.role_ended(now, &reason);
         self.role = Role::WindingUp { not_before_ms, hand_over };
-        self.core.history.release_all();
+        self.core.log.history.release_all();
         self.core.cut_clients(wake);
         self.core.report_status(RoleStatus { mode: Mode::Looking, ..RoleStatus::default() });
     }
@@ -60,7 +60,7 @@ impl QuorumPeer {
         if !self.core.is_settled() || now.steady_ms < not_before_ms {
             return;
         }
-        let last = self.core.last_logged;
+        let last = self.core.log.last;
         let _nobody_is_connected = self.core.apply(now, last, &[], wake);
         match hand_over {
             Some(hand_over) => self.take_over(now, hand_over, wake),
@@ -74,7 +74,7 @@ impl QuorumPeer {
         assert!(self.core.is_settled(), "a server votes before its history is on disk");
         let timeout_ms = self.core.config.tick_ms.max(READ_ONLY_AFTER_MS);
         // Without its data it would tell clients that their znodes do not exist.
-        let reads = self.core.ensemble().read_only_mode && self.core.history_state == HistoryState::Known;
+        let reads = self.core.ensemble().read_only_mode && self.core.provenance.state == HistoryState::Known;
         let read_only_at_ms = reads.then_some(now.steady_ms + timeout_ms);
         self.role = Role::Looking { read_only_at_ms, read_only: None };
         self.core.outbox.after_log(Output::ElectionStarted);
@@ -91,7 +91,7 @@ impl QuorumPeer {
         if !is_news {
             return Ok(());
         }
-        if self.core.has_unlogged {
+        if self.core.snapshots.has_unlogged {
             return Err(Leave::because("this server has become a voter, and has to write its database to disk first"));
         }
         election.look(now, self.core.own_history());

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use super::config::PeerConfig;
-use super::core::{Core, HandOver, Leave, Outcome, WalkFor, refuse_all};
+use super::core::{Core, WalkFor, refuse_all};
 use super::following::Learner;
 use super::leading::Leader;
+use super::leave::{HandOver, Leave, Outcome};
 use super::local_sessions::LocalSessions;
 use super::no_service::NoService;
 use super::read_only::ReadOnlyService;
@@ -72,7 +73,7 @@ impl QuorumPeer {
             peer.look(now);
             peer.elect(now, &mut Vec::new());
         } else {
-            peer.core.forks_after = (peer.core.epochs.current > 0).then_some(peer.core.last_logged);
+            peer.core.provenance.forks_after = (peer.core.epochs.current > 0).then_some(peer.core.log.last);
             match Standalone::begin(&mut peer.core, now) {
                 Ok(standalone) => {
                     peer.role = Role::Standalone(Box::new(standalone));
@@ -99,7 +100,7 @@ impl QuorumPeer {
     pub fn report(&self) -> PeerCounters {
         PeerCounters {
             local_sessions: self.local_sessions().map_or(0, |local| local.sessions().len()),
-            proposal_bytes: self.core.proposal_bytes,
+            proposal_bytes: self.core.log.proposal_bytes,
             pending_syncs: match &self.role {
                 Role::Leading(leader) => leader.pending_syncs(),
                 Role::Standalone(_) | Role::Following(_) | Role::WindingUp { .. } | Role::Looking { .. } => 0,
@@ -128,20 +129,20 @@ impl QuorumPeer {
 
     /// `srst`: resets the sizes of proposals.
     pub const fn reset_report(&mut self) {
-        self.core.proposal_bytes = None;
+        self.core.log.proposal_bytes = None;
     }
 
     /// The last txn in the log that is known to be committed. The server needs it at its next start. An observer that keeps
     /// no log names none: its disk may still have a log that ends with txns which were never committed.
     #[must_use]
     pub fn known_committed(&self) -> Zxid {
-        if self.core.keeps_log() { self.core.known_committed } else { Zxid::ZERO }
+        if self.core.keeps_log() { self.core.provenance.known_committed } else { Zxid::ZERO }
     }
 
     /// The last txn that is known to be committed.
     #[must_use]
     pub const fn committed(&self) -> Zxid {
-        self.core.committed
+        self.core.log.committed
     }
 
     /// Whether a server that has to stop has finished what it has accepted. On a full disk it cannot finish the rest, and no
@@ -149,7 +150,7 @@ impl QuorumPeer {
     #[must_use]
     pub fn is_idle(&self, now: Now) -> bool {
         let is_done = match &self.role {
-            Role::Standalone(_) => self.core.in_flight.is_empty(),
+            Role::Standalone(_) => self.core.log.in_flight.is_empty(),
             Role::Leading(leader) => leader.can_stop(&self.core),
             Role::Following(_) | Role::WindingUp { .. } | Role::Looking { .. } => true,
         };
@@ -171,14 +172,14 @@ impl QuorumPeer {
             },
             Input::Writes(requests) => self.writes(now, requests, wake)?,
             Input::Disconnected(connection) => {
-                if let Some(connection) = self.core.connections.remove(connection) {
+                if let Some(connection) = self.core.clients.connections.remove(connection) {
                     self.disconnected(&connection);
                 }
             }
             Input::Durable(durable) => {
                 self.core.log_synced(now, durable);
                 match &mut self.role {
-                    Role::Standalone(_) => self.core.commit(self.core.durable.zxid()),
+                    Role::Standalone(_) => self.core.commit(self.core.log.durable.zxid()),
                     Role::Leading(leader) => leader.log_synced(&mut self.core, now),
                     Role::Following(learner) => learner.log_synced(&mut self.core, now, wake),
                     Role::WindingUp { .. } | Role::Looking { .. } => {}
@@ -395,7 +396,9 @@ impl QuorumPeer {
 
 impl StateMachine for QuorumPeer {
     fn handle(&mut self, now: Now, input: Input, wake: &mut Vec<Waker>) {
-        if self.core.oracle_answer.is_some_and(|answer| answer.has_expired(now)) && !matches!(input, Input::Oracle(_)) {
+        if self.core.members.oracle_answer.is_some_and(|answer| answer.has_expired(now))
+            && !matches!(input, Input::Oracle(_))
+        {
             self.handle(now, Input::Oracle(OracleAnswer::No), wake);
         }
         if let Err(leave) = self.dispatch(now, input, wake).and_then(|()| self.check_support(now)) {

@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
 
 use super::Output;
-use super::core::{Core, Leave, Outcome, drop_request};
+use super::core::{Core, drop_request};
+use super::leave::{Leave, Outcome};
 use super::local_sessions::LocalSessions;
 use crate::database::pipeline::{
     ClientConnection, Origin, Prepared, Requester, SessionRequest, SyncRequest, TxnPreparer, WriteRequest,
@@ -55,7 +56,7 @@ impl WriteCoordinator {
         latencies: &[AdvancedSummary],
         wake: &mut Vec<Waker>,
     ) -> Zxid {
-        let applied = core.apply(now, core.committed, latencies, wake);
+        let applied = core.apply(now, core.log.committed, latencies, wake);
         let last = core.database.read().last_zxid();
         let changes = self.prepare.applied(last);
         for (counter, count) in [
@@ -68,7 +69,7 @@ impl WriteCoordinator {
         }
         for session in applied.ended {
             let connection = self.sessions.remove(session).and_then(|session| session.connection());
-            core.close_connection(connection, wake);
+            core.clients.close_connection(connection, wake);
         }
         last
     }
@@ -117,8 +118,8 @@ impl WriteCoordinator {
         core.config.metrics.count(Counter::connection_revalidate_count, 1);
         // The old connection is closed before the password is checked (CL-10).
         let old = self.sessions.get(session).and_then(Session::connection);
-        core.warn_of_takeover(session, old, connection);
-        core.cut_connection(old, wake);
+        core.clients.warn_of_takeover(session, old, connection);
+        core.clients.cut_connection(old, wake);
         let known = self.sessions.get(session).is_some_and(|session| !session.closing);
         if !known || request.password != password(session) {
             wake.extend(connection.refuse(read_only));
@@ -127,7 +128,7 @@ impl WriteCoordinator {
         let tracked = self.sessions.track(now, session, timeout_ms);
         tracked.owner = Some(SessionOwner::Connection(connection.id));
         core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only, wake);
-        core.connections.insert(Arc::clone(connection));
+        core.clients.connections.insert(Arc::clone(connection));
         Ok(())
     }
 
@@ -143,7 +144,7 @@ impl WriteCoordinator {
         let tracked = self.sessions.track(now, session, timeout_ms);
         tracked.owner = Some(SessionOwner::Connection(connection.id));
         let heartbeat = Arc::clone(&tracked.heartbeat);
-        core.connections.insert(Arc::clone(connection));
+        core.clients.connections.insert(Arc::clone(connection));
         let prepared = self.prepare.create_session(now, core.database.read().tree(), session, timeout_ms);
         let (connection, asked_ms) = (Arc::clone(connection), now.steady_ms);
         let origin = Origin::Connect { connection, session, timeout_ms, heartbeat, read_only, asked_ms };
@@ -184,7 +185,7 @@ impl WriteCoordinator {
             }
             if core.disk_full {
                 // A write that cannot be logged gets no zxid and no txn.
-                core.in_flight.refuse(ErrorCode::SYSTEM_ERROR, origin, &database, now, wake);
+                core.log.in_flight.refuse(ErrorCode::SYSTEM_ERROR, origin, &database, now, wake);
                 continue;
             }
             let requester = Requester { session, cxid: xid, identities: &identities, is_local: false };
@@ -192,7 +193,7 @@ impl WriteCoordinator {
             if self.is_local_here(session, connection.id) {
                 if op == OpCode::CLOSE_SESSION {
                     self.local.as_mut().map(|local| local.remove(session));
-                    core.in_flight.refuse(ErrorCode::OK, origin, &database, now, wake);
+                    core.log.in_flight.refuse(ErrorCode::OK, origin, &database, now, wake);
                     continue;
                 }
                 if core.ensemble().local_sessions_upgrade
@@ -226,7 +227,7 @@ impl WriteCoordinator {
                 result_ops.clone_from(prepared);
             }
             match prepared {
-                Prepared::Refused(error) => core.in_flight.refuse(error, origin, &database, now, wake),
+                Prepared::Refused(error) => core.log.in_flight.refuse(error, origin, &database, now, wake),
                 prepared => {
                     if let Err(leave) = propose(core, prepared, origin) {
                         drop_all(&connection, requests, wake);
@@ -319,7 +320,7 @@ impl WriteCoordinator {
         }
         self.prepare.reconfig(now, tree, requester, body, |request, zxid| {
             // A standalone server cannot be reconfigured (EN-27).
-            let membership = core.membership.as_ref().ok_or(ErrorCode::UNIMPLEMENTED)?;
+            let membership = core.members.membership.as_ref().ok_or(ErrorCode::UNIMPLEMENTED)?;
             let follows = |sid: Sid| sid == core.me() || followers.contains(&sid);
             let config = core.ensemble();
             let limits = ReconfigLimits {
@@ -345,7 +346,7 @@ impl WriteCoordinator {
             return false;
         }
         let tracked = self.sessions.track(now, session, timeout_ms);
-        core.cut_connection(tracked.connection(), wake);
+        core.clients.cut_connection(tracked.connection(), wake);
         tracked.owner = Some(SessionOwner::Learner(link));
         true
     }
@@ -375,7 +376,7 @@ impl WriteCoordinator {
                 .sessions
                 .get(session)
                 .and_then(|session| session.connection())
-                .and_then(|c| core.connections.get(c));
+                .and_then(|c| core.clients.connections.get(c));
             if let Some(connection) = connection {
                 wake.extend(connection.lock().cut());
             }
@@ -432,7 +433,7 @@ fn error_without_session(core: &Core, op: OpCode) -> ErrorCode {
 fn propose(core: &mut Core, prepared: Prepared, origin: Origin) -> Outcome {
     match prepared {
         Prepared::Txn { zxid, body, .. } => {
-            core.log(zxid, body, origin);
+            core.append(zxid, body, origin);
             Ok(())
         }
         Prepared::Refused(error) => unreachable!("only what a client sends is refused before it is a txn: {error:?}"),
@@ -452,8 +453,8 @@ fn sync(
         Ok((_, Request::Sync(path))) => {
             let path = path.map(std::borrow::Cow::into_owned);
             // On a full disk, writes may stay in flight for long, and no client has an answer to them.
-            core.in_flight.sync(SyncRequest { origin, path }, core.disk_full, database, now, wake);
+            core.log.in_flight.sync(SyncRequest { origin, path }, core.disk_full, database, now, wake);
         }
-        Ok(_) | Err(_) => core.in_flight.refuse(ErrorCode::MARSHALLING, origin, database, now, wake),
+        Ok(_) | Err(_) => core.log.in_flight.refuse(ErrorCode::MARSHALLING, origin, database, now, wake),
     }
 }

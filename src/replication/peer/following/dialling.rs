@@ -1,7 +1,8 @@
 //! Connecting to the server to learn from: the leader, or for an observer one of the observer masters, if there are any.
 
 use super::super::LearnerPort;
-use super::super::core::{Core, Leave};
+use crate::replication::peer::core::Core;
+use crate::replication::peer::leave::Leave;
 use crate::wire::ids::{LinkId, Now, Sid};
 
 /// How many times this server tries the leader, or all observer masters, before it looks for a leader again. The leader may

@@ -71,7 +71,7 @@ impl Observers {
         let Some(learner) = self.learners.remove(&link) else { return };
         core.outbox.learner_gone(link);
         if let LearnerStage::ReadingLog { .. } = learner.stage {
-            core.history.release();
+            core.log.history.release();
         }
         self.report_status(core);
     }
@@ -159,7 +159,7 @@ impl Observers {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         tracing::info!(observer = sid.map(|sid| sid.0), "an observer has connected");
         (learner.info, learner.sid, learner.stage) = (Some(info), sid, LearnerStage::EpochSent);
-        let epochs = info.is_zkd.then(|| core.record.epochs.clone());
+        let epochs = info.is_zkd.then(|| core.provenance.record.epochs.clone());
         // The observer's writes go to the leader.
         let knows_clickhouse = core.database.read().leader_knows_clickhouse();
         let (zxid, protocol) = (self.epoch.zxid, PROTOCOL_VERSION);
@@ -225,7 +225,7 @@ impl Observers {
     fn forward(&mut self, core: &mut Core, link: LinkId, request: LearnerRequest) {
         let request = match request.op {
             OpCode::SYNC => {
-                core.forwarded.push_relayed(link);
+                core.clients.forwarded.push_relayed(link);
                 request
             }
             // A client may end its session at any server where it was.
@@ -269,11 +269,11 @@ impl Observers {
     /// Sends observers the newly committed txns, before they are applied. `activates` is a reconfiguration among them, and the
     /// server that leads from then on.
     pub(super) fn pass_on(&mut self, core: &mut Core, activates: Option<(Zxid, i64)>) {
-        let (passed_on, committed) = (self.passed_on, core.committed);
+        let (passed_on, committed) = (self.passed_on, core.log.committed);
         if self.learners.is_empty() || committed <= passed_on {
             return;
         }
-        let txns = core.in_flight.txns().skip_while(|(zxid, _)| *zxid <= passed_on);
+        let txns = core.log.in_flight.txns().skip_while(|(zxid, _)| *zxid <= passed_on);
         for (zxid, txn) in txns.take_while(|(zxid, _)| *zxid <= committed) {
             let txn = txn.clone();
             let packet = match activates {

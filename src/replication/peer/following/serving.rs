@@ -14,7 +14,8 @@ use crate::database::pipeline::{ClientConnection, Origin, SessionRequest, SyncOu
 use crate::database::storage::log_files::follows;
 use crate::metrics::{AdvancedSummary, Counter, Metrics, SampleBatch};
 use crate::replication::peer::clients::Clients;
-use crate::replication::peer::core::{Core, Leave, Outcome, age_ms};
+use crate::replication::peer::core::{Core, age_ms};
+use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::zab::Packet;
 use crate::wire::ids::{Epoch, Now, SessionId, Zxid};
 
@@ -62,7 +63,7 @@ impl Serving {
 
     /// Logs a proposal.
     pub(super) fn log(&mut self, core: &mut Core, zxid: Zxid, txn: Bytes) {
-        core.log(zxid, txn, Origin::NoClientRecorded);
+        core.append(zxid, txn, Origin::NoClientRecorded);
         self.pending.push_back(zxid);
         if self.acknowledges {
             core.outbox.ack_when_synced(zxid);
@@ -84,7 +85,7 @@ impl Serving {
 
     /// No COMMIT will come for what is committed already.
     pub(super) fn forget_committed(&mut self, core: &Core) {
-        self.pending.retain(|zxid| *zxid > core.committed);
+        self.pending.retain(|zxid| *zxid > core.log.committed);
     }
 
     fn commit(&mut self, core: &mut Core, zxid: Zxid) -> Outcome {
@@ -105,20 +106,20 @@ impl Serving {
     fn inform(&mut self, core: &mut Core, zxid: Zxid, txn: &Bytes) -> Outcome {
         self.check_order(core, zxid)?;
         check_txn(core, txn, zxid)?;
-        core.log(zxid, self.copy(txn), Origin::NoClientRecorded);
+        core.append(zxid, self.copy(txn), Origin::NoClientRecorded);
         core.commit(zxid);
         Ok(())
     }
 
     /// Proposals have to come in the order of their zxids, and without gaps.
     fn check_order(&self, core: &Core, zxid: Zxid) -> Outcome {
-        if zxid <= core.last_logged {
-            return Err(Leave::because(format!("the leader proposes {zxid} after {}", core.last_logged)));
+        if zxid <= core.log.last {
+            return Err(Leave::because(format!("the leader proposes {zxid} after {}", core.log.last)));
         }
-        if !follows(core.last_logged.max(Zxid::new(self.epoch, 0)), zxid) {
+        if !follows(core.log.last.max(Zxid::new(self.epoch, 0)), zxid) {
             return Err(Leave::because(format!(
                 "the leader proposes {zxid} after {}: transactions between them are missing",
-                core.last_logged
+                core.log.last
             )));
         }
         Ok(())
@@ -128,7 +129,7 @@ impl Serving {
     pub(super) fn apply(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
         self.pass_on(core, None);
         let latencies = [AdvancedSummary::propagation_latency, AdvancedSummary::commit_propagation_latency];
-        let applied = core.apply(now, core.committed, &latencies, wake);
+        let applied = core.apply(now, core.log.committed, &latencies, wake);
         self.clients.ended(core, &applied.ended, wake);
         if let Some(observers) = &mut self.observers {
             observers.applied(core, &applied.ended);
@@ -156,12 +157,12 @@ impl Serving {
 
     /// The leader has answered the oldest SYNC.
     fn synced(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
-        let synced = core.forwarded.synced(&core.database.read(), now, wake);
+        let synced = core.clients.forwarded.synced(&core.database.read(), now, wake);
         match synced {
             SyncOutcome::Answered => {}
             SyncOutcome::Relayed(link) => core.outbox.send_to_learner(link, &Packet::Sync),
             SyncOutcome::OutOfTurn => {
-                let oldest = core.forwarded.oldest();
+                let oldest = core.clients.forwarded.oldest();
                 return Err(Leave::because(format!("the leader answers a sync out of order: {oldest} is older")));
             }
         }
@@ -199,7 +200,7 @@ impl Serving {
             observers.tick(core, now);
         }
         if self.acknowledges && now.steady_ms >= self.speak_at_ms {
-            self.send_pong(core, now, core.last_logged, wake);
+            self.send_pong(core, now, core.log.last, wake);
         }
     }
 

@@ -15,7 +15,8 @@ use crate::database::pipeline::{DatabaseBuilder, Origin};
 use crate::database::storage::epochs::EpochFile;
 use crate::database::storage::log_files::follows;
 use crate::replication::peer::Output;
-use crate::replication::peer::core::{Core, Leave, Outcome};
+use crate::replication::peer::core::Core;
+use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::peer::role_status::{Mode, RoleStatus};
 use crate::replication::zab::{Ensemble, EpochHistory, EpochStart, HistoryState, LoggedTxn, Packet, reconfiguration};
 use crate::wire::ids::{Epoch, Now, Sid, Zxid};
@@ -63,14 +64,14 @@ impl Synchronisation {
     /// Before anything of the leader's history reaches this server's disk, records the quorums that go with that history: after
     /// a crash this server could be elected with it.
     pub(super) fn record_leader(&self, core: &mut Core) {
-        let mut epochs = core.record.epochs.clone();
+        let mut epochs = core.provenance.record.epochs.clone();
         match &self.epoch.history {
             // After a crash the disk has either history, so the marks of neither may vouch for it.
-            _ if core.history_state == HistoryState::Replaceable => epochs = EpochHistory::default(),
+            _ if core.provenance.state == HistoryState::Replaceable => epochs = EpochHistory::default(),
             Some(of_leader) if core.last_zxid() <= Zxid::ZERO => epochs.clone_from(of_leader),
             Some(_) => {}
             // An epoch without txns may never have been established, and then is not in this leader's history.
-            None => epochs.truncate(core.last_logged.epoch()),
+            None => epochs.truncate(core.log.last.epoch()),
         }
         core.write_record(epochs, self.configurations(core));
     }
@@ -80,7 +81,7 @@ impl Synchronisation {
         if !self.epoch.configurations.is_empty() {
             return self.epoch.configurations.clone();
         }
-        let earlier = &core.record.configurations;
+        let earlier = &core.provenance.record.configurations;
         let is_new = |members: &&Ensemble| !earlier.iter().any(|known| known.same_quorums(members));
         earlier.iter().chain(self.leader_members.as_ref().filter(is_new)).cloned().collect()
     }
@@ -102,12 +103,12 @@ impl Synchronisation {
 
     /// Logs the history that the epoch begins with. Once it is synced, the epoch is written to disk.
     pub(super) fn log_history(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
-        if self.step != SyncStep::Logging || core.is_installing() {
+        if self.step != SyncStep::Logging || core.snapshots.is_installing() {
             return;
         }
         let committed = self.committed_at_new_leader;
         while let Some((zxid, txn)) = self.received.pop_front_if(|(zxid, _)| *zxid <= committed) {
-            core.log(zxid, txn, Origin::NoClientRecorded);
+            core.append(zxid, txn, Origin::NoClientRecorded);
         }
         let _nobody_is_connected = core.apply(now, committed, &[], wake);
         if !core.is_log_synced() {
@@ -121,9 +122,9 @@ impl Synchronisation {
     /// The epochs of the history that this server has now. An Apache leader tells none, so only its own epoch can be added.
     fn epochs(&self, core: &Core) -> EpochHistory {
         self.epoch.history.clone().unwrap_or_else(|| {
-            let mut epochs = core.record.epochs.clone();
+            let mut epochs = core.provenance.record.epochs.clone();
             let before = Zxid(self.epoch.zxid().0 - 1);
-            epochs.begin(EpochStart { epoch: self.epoch.number, after: core.last_logged.min(before), mark: 0 });
+            epochs.begin(EpochStart { epoch: self.epoch.number, after: core.log.last.min(before), mark: 0 });
             epochs
         })
     }
@@ -134,9 +135,14 @@ impl Synchronisation {
         if self.step != SyncStep::Joining || epoch != self.epoch.number {
             return false;
         }
-        assert!(core.is_log_synced(), "acking an epoch over an unsynced log: {:?}, {}", core.durable, core.last_logged);
+        assert!(
+            core.is_log_synced(),
+            "acking an epoch over an unsynced log: {:?}, {}",
+            core.log.durable,
+            core.log.last
+        );
         self.step = SyncStep::Joined;
-        core.history_state = HistoryState::Known;
+        core.provenance.state = HistoryState::Known;
         core.outbox.send_to_leader(&Packet::Ack(self.epoch.zxid()));
         true
     }
@@ -171,7 +177,8 @@ impl Learner {
                 return self.diverged(core, true);
             }
             // An Apache leader may only have a gap in the part of its log that it looks at (ZOOKEEPER-4925).
-            let reason = format!("it wants {zxid} to be the last txn, but {} is committed", core.known_committed);
+            let reason =
+                format!("it wants {zxid} to be the last txn, but {} is committed", core.provenance.known_committed);
             return self.ask_for_snapshot(core, now, &reason);
         }
         if core.doubts_origin(epoch.history.as_ref()) {
@@ -217,7 +224,7 @@ impl Learner {
         synchronisation.record_leader(core);
         synchronisation.snapshot = Some(load.last_zxid());
         core.take_over(now, load);
-        tracing::info!(zxid = %core.last_logged, "the leader's snapshot has arrived");
+        tracing::info!(zxid = %core.log.last, "the leader's snapshot has arrived");
         Ok(())
     }
 
@@ -304,14 +311,14 @@ impl Learner {
             observer = self.is_observer,
             "this server follows the leader"
         );
-        let began_with = core.last_logged.max(epoch.zxid());
+        let began_with = core.log.last.max(epoch.zxid());
         let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(self.leader, next));
         core.commit(began_with);
-        core.refusals = 0;
+        core.provenance.refusals = 0;
         // The epoch is established, so its leader's configuration alone is enough from now on.
         core.write_record(
             epochs,
-            leader_members.map_or_else(|| core.record.configurations.clone(), |members| vec![members]),
+            leader_members.map_or_else(|| core.provenance.record.configurations.clone(), |members| vec![members]),
         );
         core.publish_members(now);
         let mut serving = Serving::begin(core, now, epoch.number, !self.is_observer);
@@ -327,7 +334,7 @@ impl Learner {
             serves: true,
             epoch: epoch.number,
             leader: Some(self.dialling.target()),
-            since: core.last_logged,
+            since: core.log.last,
             since_ms: now.steady_ms,
             ..RoleStatus::default()
         });

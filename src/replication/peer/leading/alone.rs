@@ -1,7 +1,8 @@
 //! Leading without the other of two voters, while the oracle allows it.
 
 use super::{Leader, LeaderPhase};
-use crate::replication::peer::core::{Core, Outcome};
+use crate::replication::peer::core::Core;
+use crate::replication::peer::leave::Outcome;
 use crate::replication::zab::Oracle;
 use crate::wire::ids::{LinkId, Now};
 

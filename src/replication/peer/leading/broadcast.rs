@@ -9,11 +9,12 @@ use super::establishment::NewEpoch;
 use super::silence::Silence;
 use super::{Leader, LeaderPhase};
 use crate::metrics::{AdvancedSummary, Counter};
-use crate::replication::peer::core::{Core, Leave, Outcome};
+use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::{
     LearnerHandler, LearnerStage, Successor, designated_leader, find_successor,
 };
 use crate::replication::peer::learner_sync::{LearnersEpoch, sample_syncs, waits_for};
+use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::peer::write_coordinator::WriteCoordinator;
 use crate::replication::zab::{Oracle, Packet};
 use crate::wire::ids::{LinkId, Now, Sid, Zxid};
@@ -56,7 +57,7 @@ impl Broadcast {
         assert!(core.epochs.current == epoch.number, "epoch {} begins unjoined: {:?}", epoch.number, core.epochs);
         // A quorum of the previous configurations has joined this epoch, so they can elect nobody with an older history.
         core.write_record(epoch.history.clone(), vec![core.members().clone()]);
-        core.refusals = 0;
+        core.provenance.refusals = 0;
         let zxid = epoch.zxid();
         core.database.write().begin_epoch(zxid);
         tracing::info!(epoch = epoch.number, "this server leads the ensemble");
@@ -103,9 +104,9 @@ impl Broadcast {
 }
 
 impl Leader {
-    /// This server's own log is synced up to `core.durable`.
+    /// This server's own log is synced up to `core.log.durable`.
     pub(in crate::replication::peer) fn log_synced(&mut self, core: &mut Core, now: Now) {
-        self.acks.note(core.me(), core.durable.zxid());
+        self.acks.note(core.me(), core.log.durable.zxid());
         self.commit(core, now);
     }
 
@@ -115,7 +116,7 @@ impl Leader {
         let Some(epoch) = self.phase.epoch().map(NewEpoch::zxid) else { return Ok(()) };
         let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
         if zxid != epoch {
-            if zxid.epoch() == epoch.epoch() && zxid <= core.last_logged {
+            if zxid.epoch() == epoch.epoch() && zxid <= core.log.last {
                 learner.acked = learner.acked.max(zxid);
                 learner.sid.into_iter().for_each(|sid| core.observe_ack(now, sid, zxid));
                 if let Some(sid) = learner.follower().filter(|_| learner.stage >= LearnerStage::Synced) {
@@ -156,24 +157,24 @@ impl Leader {
     /// Sends followers the proposals since the last call.
     pub(in crate::replication::peer) fn send_proposals(&mut self, core: &mut Core) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
-        if core.last_logged <= broadcast.proposed {
+        if core.log.last <= broadcast.proposed {
             return;
         }
-        let new: Vec<_> = core.in_flight.txns().skip_while(|(zxid, _)| *zxid <= broadcast.proposed).collect();
+        let new: Vec<_> = core.log.in_flight.txns().skip_while(|(zxid, _)| *zxid <= broadcast.proposed).collect();
         for follower in self.learners.values().filter(|learner| learner.is_forwarded_to() && !learner.is_observer()) {
             core.outbox.propose_to_learner(follower.link, &new);
         }
         core.config.metrics.count(Counter::proposal_count, new.len() as u64);
-        broadcast.proposed = core.last_logged;
+        broadcast.proposed = core.log.last;
     }
 
     /// Commits what a quorum has synced. After a reconfiguration the quorums are different ones, so it is committed by itself.
     pub(super) fn commit(&mut self, core: &mut Core, now: Now) {
         self.send_proposals(core);
         while self.takes_writes()
-            && let Some(upto) = self.committable(core).filter(|upto| *upto > core.committed)
+            && let Some(upto) = self.committable(core).filter(|upto| *upto > core.log.committed)
         {
-            assert!(upto <= core.last_logged, "{upto} is committed, and the last proposal is {}", core.last_logged);
+            assert!(upto <= core.log.last, "{upto} is committed, and the last proposal is {}", core.log.last);
             match core.membership().pending().filter(|reconfig| *reconfig <= upto) {
                 Some(reconfig) => {
                     self.commit_upto(core, Zxid(reconfig.0 - 1));
@@ -190,7 +191,7 @@ impl Leader {
 
     fn commit_upto(&mut self, core: &mut Core, upto: Zxid) {
         self.send_commits(core, upto, Packet::Commit, |zxid, txn| Packet::Inform { zxid, txn });
-        core.commit(upto.max(core.committed));
+        core.commit(upto.max(core.log.committed));
     }
 
     /// Commits a reconfiguration, and tells everybody who leads from now on. If that is another server, the followers leave
@@ -224,8 +225,8 @@ impl Leader {
         inform: impl Fn(Zxid, Bytes) -> Packet,
     ) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
-        let (committed, mut count) = (core.committed, 0);
-        for (zxid, txn) in core.in_flight.txns().filter(|(zxid, _)| *zxid > committed && *zxid <= upto) {
+        let (committed, mut count) = (core.log.committed, 0);
+        for (zxid, txn) in core.log.in_flight.txns().filter(|(zxid, _)| *zxid > committed && *zxid <= upto) {
             count += 1;
             let commit = commit(zxid);
             for learner in self.learners.values_mut().filter(|learner| learner.is_forwarded_to()) {
@@ -247,8 +248,8 @@ impl Leader {
     /// once.
     pub(super) fn sync(&mut self, core: &mut Core, link: LinkId) {
         match &mut self.phase {
-            LeaderPhase::Broadcast(broadcast) if core.last_logged > core.committed => {
-                broadcast.syncs.push_back((core.last_logged, link));
+            LeaderPhase::Broadcast(broadcast) if core.log.last > core.log.committed => {
+                broadcast.syncs.push_back((core.log.last, link));
             }
             LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) | LeaderPhase::Broadcast(_) => {
                 core.outbox.send_to_learner(link, &Packet::Sync);
@@ -278,10 +279,10 @@ impl Leader {
     /// follow now. Apache servers find out by an election.
     pub(in crate::replication::peer) fn hand_over(&mut self, core: &mut Core) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
-        if broadcast.has_handed_over || broadcast.is_replaced() || !core.in_flight.is_empty() {
+        if broadcast.has_handed_over || broadcast.is_replaced() || !core.log.in_flight.is_empty() {
             return;
         }
-        let last = Some(core.last_logged).filter(|last| last.epoch() == broadcast.epoch.number);
+        let last = Some(core.log.last).filter(|last| last.epoch() == broadcast.epoch.number);
         match find_successor(&self.learners, core.members(), core.me(), last) {
             Successor::Ready(successor) => {
                 tracing::info!(successor = successor.0, "this leader stops, and hands over to another server");
@@ -298,7 +299,7 @@ impl Leader {
     pub(in crate::replication::peer) fn can_stop(&self, core: &Core) -> bool {
         match &self.phase {
             LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) => true,
-            LeaderPhase::Broadcast(broadcast) => core.in_flight.is_empty() && broadcast.has_handed_over,
+            LeaderPhase::Broadcast(broadcast) => core.log.in_flight.is_empty() && broadcast.has_handed_over,
         }
     }
 

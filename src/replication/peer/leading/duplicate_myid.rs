@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 
 use super::{Leader, LeaderPhase};
 use crate::replication::peer::Output;
-use crate::replication::peer::core::{Core, Outcome};
+use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::{earlier_connection, sid_of};
+use crate::replication::peer::leave::Outcome;
 use crate::replication::zab::{LearnerInfo, Packet};
 use crate::wire::ids::{LinkId, Now};
 

@@ -6,8 +6,9 @@ use super::broadcast::Broadcast;
 use super::{Leader, LeaderPhase};
 use crate::database::storage::epochs::EpochFile;
 use crate::replication::peer::Output;
-use crate::replication::peer::core::{Core, Leave, Outcome};
+use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage, sid_of, too_new};
+use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::zab::{
     EpochAgreement, EpochHistory, EpochStart, LearnerInfo, PROTOCOL_VERSION, Packet, StateSummary,
 };
@@ -122,7 +123,7 @@ impl Leader {
     pub(super) fn try_agree(&mut self, core: &mut Core) {
         let LeaderPhase::Discovery(discovery) = &mut self.phase else { return };
         let Some(number) = discovery.agreement.agree(core.quorums()) else { return };
-        let mut history = core.record.epochs.clone();
+        let mut history = core.provenance.record.epochs.clone();
         history.begin(EpochStart::of_leader(number, core.last_zxid(), &mut core.random));
         let epoch = NewEpoch { number, history };
         name_first_configuration(core, epoch.zxid());

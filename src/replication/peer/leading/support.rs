@@ -3,8 +3,9 @@
 
 use super::{Leader, LeaderPhase};
 use crate::metrics::Counter;
-use crate::replication::peer::core::{Core, Leave, Outcome};
+use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::LearnerHandler;
+use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::zab::{Election, HistoryState, Packet};
 use crate::wire::ids::{LinkId, Now, Sid, Zxid};
 
@@ -28,7 +29,7 @@ impl Leader {
         self.close(core, link, "it refuses to follow this leader");
         match follower.filter(|sid| core.membership().may_lead(*sid) && core.is_untouched()) {
             Some(member) => {
-                core.history_state = HistoryState::Replaceable;
+                core.provenance.state = HistoryState::Replaceable;
                 self.giving_way.get_or_insert(GivingWay { member, last, until_ms: now.steady_ms + GIVING_WAY_MS });
                 // Otherwise the learners would elect one of themselves, with the same history.
                 for learner in self.learners.values().filter(|learner| learner.is_zkd()) {

@@ -1,6 +1,6 @@
 //! Decides when the next snapshot is due.
 
-use super::config::SnapshotConfig;
+use crate::replication::peer::config::SnapshotConfig;
 
 /// Counts txns and bytes until the next snapshot. A part of each limit is random, so that servers do not write their snapshots
 /// at the same time.

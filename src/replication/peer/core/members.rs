@@ -1,41 +1,57 @@
 //! The members of the ensemble, and their changes (zab.md 11). The log decides, and the files follow it: members are proposed
 //! when their txn is about to be logged, and in force once it is known to be committed.
 
-use super::Output;
-use super::core::{Core, Leave};
-use super::role_status::Mode;
+use super::{Core, OracleAnswer};
 use crate::config::{ServerAddress, ServerSpec};
+use crate::replication::peer::Output;
+use crate::replication::peer::leave::Leave;
+use crate::replication::peer::role_status::Mode;
 use crate::replication::zab::{Ensemble, EnsembleRecord, EpochHistory, Membership, Quorums, reconfiguration};
 use crate::wire::ids::{Now, Sid, Zxid};
 use crate::wire::path::CONFIG;
 
+/// Who belongs to the ensemble, and whose votes are needed.
+#[derive(Debug)]
+pub(crate) struct Members {
+    /// `None` on a standalone server.
+    pub(crate) membership: Option<Membership>,
+    /// The oracle's last answer; `None` without an oracle.
+    pub(crate) oracle_answer: Option<OracleAnswer>,
+}
+
+impl Members {
+    pub(super) const fn new(membership: Option<Membership>) -> Self {
+        Self { membership, oracle_answer: None }
+    }
+}
+
 impl Core {
     /// The members of the ensemble. A standalone server must not ask.
-    pub(super) fn membership(&self) -> &Membership {
-        match &self.membership {
+    pub(crate) fn membership(&self) -> &Membership {
+        match &self.members.membership {
             Some(membership) => membership,
             None => unreachable!("a standalone server has no ensemble"),
         }
     }
 
     /// The members in force.
-    pub(super) fn members(&self) -> &Ensemble {
+    pub(crate) fn members(&self) -> &Ensemble {
         self.membership().committed()
     }
 
     /// The quorums for everything but txns.
-    pub(super) fn quorums(&self) -> Quorums<'_> {
+    pub(crate) fn quorums(&self) -> Quorums<'_> {
         self.membership().quorums(self.oracle())
     }
 
     /// Whether this server is an observer.
-    pub(super) fn observes(&self) -> bool {
-        self.membership.as_ref().is_some_and(|membership| membership.committed().is_observer(self.me()))
+    pub(crate) fn observes(&self) -> bool {
+        self.members.membership.as_ref().is_some_and(|membership| membership.committed().is_observer(self.me()))
     }
 
     /// `reconfigEnabled`: whether members may change.
-    pub(super) fn reconfigures(&self) -> bool {
-        self.config.prepare.reconfig_enabled && self.membership.is_some()
+    pub(crate) fn reconfigures(&self) -> bool {
+        self.config.prepare.reconfig_enabled && self.members.membership.is_some()
     }
 
     /// The members in the tree: those of the last reconfiguration in the log, committed or not.
@@ -48,31 +64,32 @@ impl Core {
     }
 
     /// Finds out the members at the start of the server.
-    pub(super) fn recover_members(&mut self, now: Now) {
-        let (last, history) = (self.last_logged, self.members_in_tree());
+    pub(crate) fn recover_members(&mut self, now: Now) {
+        let (last, history) = (self.log.last, self.members_in_tree());
         if !self.reconfigures() {
             self.require_recorded_quorums();
-        } else if self.membership.as_mut().is_some_and(|membership| membership.recover(last, history)) {
+        } else if self.members.membership.as_mut().is_some_and(|membership| membership.recover(last, history)) {
             self.members_changed();
         }
         self.publish_members(now);
     }
 
     /// Another database has replaced this server's.
-    pub(super) fn reload_members(&mut self, now: Now) {
+    pub(crate) fn reload_members(&mut self, now: Now) {
         self.rewrite_members(self.members_in_tree());
         self.publish_members(now);
     }
 
     /// This server has taken over another history, whose last members are these. What it knew of others is void.
-    pub(super) fn rewrite_members(&mut self, history: Option<Ensemble>) {
-        if self.reconfigures() && self.membership.as_mut().is_some_and(|membership| membership.rewrite(history)) {
+    pub(crate) fn rewrite_members(&mut self, history: Option<Ensemble>) {
+        if self.reconfigures() && self.members.membership.as_mut().is_some_and(|membership| membership.rewrite(history))
+        {
             self.members_changed();
         }
     }
 
     /// A txn is about to be logged. If it proposes members, they count from this txn on.
-    pub(super) fn note_members(&mut self, txn: &[u8]) {
+    pub(crate) fn note_members(&mut self, txn: &[u8]) {
         if self.reconfigures()
             && let Ok(Some(members)) = reconfiguration(txn)
         {
@@ -81,25 +98,26 @@ impl Core {
     }
 
     /// Members are proposed. If they are known already, or older, nothing changes.
-    pub(super) fn propose_members(&mut self, members: Ensemble) {
-        if self.reconfigures() && self.membership.as_mut().is_some_and(|membership| membership.propose(members)) {
+    pub(crate) fn propose_members(&mut self, members: Ensemble) {
+        if self.reconfigures() && self.members.membership.as_mut().is_some_and(|membership| membership.propose(members))
+        {
             self.members_changed();
         }
     }
 
     /// Everything up to `upto` is committed. Members that were proposed by then are in force.
-    pub(super) fn commit_members(&mut self, upto: Zxid) {
+    pub(crate) fn commit_members(&mut self, upto: Zxid) {
         let kept_log = self.keeps_log();
-        if self.membership.as_mut().is_some_and(|membership| membership.commit(upto)) {
+        if self.members.membership.as_mut().is_some_and(|membership| membership.commit(upto)) {
             self.members_in_force(kept_log);
         }
     }
 
     /// Other servers say that these members are in force. Returns true if this server did not know (election.md 6).
-    pub(super) fn adopt_members(&mut self, now: Now, members: Ensemble) -> bool {
+    pub(crate) fn adopt_members(&mut self, now: Now, members: Ensemble) -> bool {
         let kept_log = self.keeps_log();
         let is_news =
-            self.reconfigures() && self.membership.as_mut().is_some_and(|membership| membership.adopt(members));
+            self.reconfigures() && self.members.membership.as_mut().is_some_and(|membership| membership.adopt(members));
         if is_news {
             self.members_in_force(kept_log);
             self.publish_members(now);
@@ -109,9 +127,9 @@ impl Core {
 
     /// Notes the possible leaders in the configurations of a notification, if it is from a server that this one knows. With
     /// `reconfigEnabled` only a newer configuration tells something.
-    pub(super) fn learn_candidates(&mut self, from: Sid, members: &Ensemble) {
+    pub(crate) fn learn_candidates(&mut self, from: Sid, members: &Ensemble) {
         let is_outdated = self.reconfigures() && members.version() <= self.members().version();
-        let Some(membership) = &mut self.membership else { return };
+        let Some(membership) = &mut self.members.membership else { return };
         if !is_outdated && (membership.is_voter(from) || membership.is_electable(from)) && membership.learn(members) {
             tracing::info!(
                 from = from.0,
@@ -123,20 +141,20 @@ impl Core {
     }
 
     /// This server serves, so it no longer needs the configurations of others.
-    pub(super) fn forget_reported(&mut self) {
-        if self.membership.as_mut().is_some_and(Membership::forget_reported) {
+    pub(crate) fn forget_reported(&mut self) {
+        if self.members.membership.as_mut().is_some_and(Membership::forget_reported) {
             self.members_changed();
         }
     }
 
     fn members_in_force(&mut self, kept_log: bool) {
-        self.has_unlogged |= !kept_log && self.wants_log();
+        self.snapshots.has_unlogged |= !kept_log && self.wants_log();
         tracing::info!(version = %self.members().zxid(), "members in force: {}", one_line(self.members()));
         self.members_changed();
     }
 
     fn members_changed(&mut self) {
-        if let Some(membership) = self.membership.clone() {
+        if let Some(membership) = self.members.membership.clone() {
             self.outbox.after_log(Output::MembershipChanged(Box::new(membership)));
             if self.role_status.mode != Mode::Looking && self.role_status.membership.is_some() {
                 self.report_status(self.role_status.clone());
@@ -146,8 +164,8 @@ impl Core {
 
     /// Puts the members in force into `/zookeeper/config`, where clients find them. A reconfiguration in the log does that
     /// itself. But the first configuration of an ensemble, and members that other servers have told, are in no log.
-    pub(super) fn publish_members(&mut self, now: Now) {
-        let Some(membership) = &self.membership else { return };
+    pub(crate) fn publish_members(&mut self, now: Now) {
+        let Some(membership) = &self.members.membership else { return };
         let (text, version) = (membership.committed().text(), membership.committed().version());
         let mut database = self.database.write();
         let known = database.tree().find(CONFIG).map_or(0, |znode| znode.stored_stat().mzxid);
@@ -158,7 +176,7 @@ impl Core {
 
     /// Whether `leader` may lead on when the members `next` are in force: it has to be a voter, and to keep its addresses
     /// (zab.md 11).
-    pub(super) fn stays_leader(&self, leader: Sid, next: &Ensemble) -> bool {
+    pub(crate) fn stays_leader(&self, leader: Sid, next: &Ensemble) -> bool {
         let place = |server: &ServerSpec| {
             let at = |address: &ServerAddress| (address.host.clone(), address.quorum_port);
             server.addresses.iter().map(at).collect::<Vec<_>>()
@@ -169,22 +187,22 @@ impl Core {
 
     /// Writes what this server has to know after a restart: the epochs of its history, and without `reconfigEnabled` the
     /// configurations of which the leader of that history requires a quorum.
-    pub(super) fn write_record(&mut self, epochs: EpochHistory, mut configurations: Vec<Ensemble>) {
+    pub(crate) fn write_record(&mut self, epochs: EpochHistory, mut configurations: Vec<Ensemble>) {
         if self.reconfigures() {
             configurations.clear();
         }
         let record = EnsembleRecord { epochs, configurations };
-        if record != self.record {
-            self.record = record;
-            self.outbox.after_log(Output::WriteEnsembleRecord(Box::new(self.record.clone())));
+        if record != self.provenance.record {
+            self.provenance.record = record;
+            self.outbox.after_log(Output::WriteEnsembleRecord(Box::new(self.provenance.record.clone())));
             self.require_recorded_quorums();
         }
     }
 
     /// If the static configuration differs from the last leader's, also requires a quorum of that one.
     fn require_recorded_quorums(&mut self) {
-        let (reconfigures, recorded) = (self.reconfigures(), &self.record.configurations);
-        let Some(membership) = self.membership.as_mut().filter(|_| !reconfigures) else { return };
+        let (reconfigures, recorded) = (self.reconfigures(), &self.provenance.record.configurations);
+        let Some(membership) = self.members.membership.as_mut().filter(|_| !reconfigures) else { return };
         if !membership.require(recorded) {
             return;
         }
@@ -202,7 +220,7 @@ impl Core {
     }
 
     /// Ends the server: the other servers count other quorums than this one, and only the operator can correct that.
-    pub(super) fn refuse_members(&mut self) -> Leave {
+    pub(crate) fn refuse_members(&mut self) -> Leave {
         let reason = "the ensemble has other members than this server's configuration names; correct the server lines, or \
                       set reconfigEnabled=true as on the other servers";
         self.outbox.push(Output::Fail(reason.to_owned()));

@@ -4,7 +4,7 @@
 //! No write is lost if it never allows both, and if it turns from one server to the other only after both have served together.
 //! The servers cannot check that: neither knows what the other has done while they were apart.
 
-use super::core::Core;
+use super::Core;
 use crate::replication::zab::Oracle;
 use crate::wire::ids::Now;
 
@@ -21,15 +21,15 @@ pub enum OracleAnswer {
 }
 
 impl OracleAnswer {
-    pub(super) const fn has_expired(self, now: Now) -> bool {
+    pub(crate) const fn has_expired(self, now: Now) -> bool {
         matches!(self, Self::Yes { until_ms } if until_ms <= now.steady_ms)
     }
 }
 
 impl Core {
     /// What the oracle's last answer means for quorums.
-    pub(super) fn oracle(&self) -> Oracle {
-        match self.oracle_answer.filter(|_| self.members().voters().count() == 2) {
+    pub(crate) fn oracle(&self) -> Oracle {
+        match self.members.oracle_answer.filter(|_| self.members().voters().count() == 2) {
             None => Oracle::Absent,
             Some(OracleAnswer::Yes { .. }) if self.members().is_voter(self.me()) => Oracle::Allows(self.me()),
             Some(_) => Oracle::Denies,
@@ -37,9 +37,9 @@ impl Core {
     }
 
     /// Notes an answer. Returns whether it changes the quorums.
-    pub(super) fn note_oracle(&mut self, now: Now, answer: OracleAnswer) -> bool {
+    pub(crate) fn note_oracle(&mut self, now: Now, answer: OracleAnswer) -> bool {
         let before = self.oracle();
-        self.oracle_answer = Some(if answer.has_expired(now) { OracleAnswer::No } else { answer });
+        self.members.oracle_answer = Some(if answer.has_expired(now) { OracleAnswer::No } else { answer });
         match self.oracle() {
             same if same == before => return false,
             Oracle::Allows(_) => tracing::info!("the oracle allows this server to serve alone"),

@@ -4,10 +4,12 @@
 //! wrong directory, or after a restored backup. The leader's quorum cannot know that, but a member that still has the data can.
 //! Everything that would remove or continue a learner's txns asks here first.
 
-use super::core::{Core, Leave};
+use super::Core;
 use crate::database::pipeline::DatabaseBuilder;
 use crate::database::tree::{Tree, ZnodeRef};
-use crate::replication::zab::{EpochHistory, HistoryState, OwnHistory, StateSummary};
+use crate::replication::peer::Output;
+use crate::replication::peer::leave::Leave;
+use crate::replication::zab::{EnsembleRecord, EpochHistory, HistoryState, OwnHistory, StateSummary};
 use crate::wire::ids::{Sid, Zxid};
 use crate::wire::txn::{LogEntry, Txn};
 
@@ -51,48 +53,81 @@ fn shows_below(tree: &Tree, zxid: Zxid, path: &str) -> bool {
     nearest.is_none_or(|znode| znode.stored_stat().pzxid >= zxid.0)
 }
 
+/// Where this server's history comes from, and how far it can be trusted.
+#[derive(Debug)]
+pub(crate) struct Provenance {
+    /// How far this server can vouch for its history.
+    pub(crate) state: HistoryState,
+    /// The last txn in the log that is known to be committed. Unlike `LogTail::committed`, this is kept over a restart.
+    pub(crate) known_committed: Zxid,
+    /// The content of the file `ensembleRecord`.
+    pub(crate) record: EnsembleRecord,
+    /// On a standalone server with a member's data: their last txn, until this server has logged one of its own.
+    pub(crate) forks_after: Option<Zxid>,
+    /// How many leaders this server has refused since it served last.
+    pub(crate) refusals: u32,
+}
+
+impl Provenance {
+    /// `last` is the last txn on disk; `record` is `None` if its file is damaged.
+    pub(super) fn new(last: Zxid, record: Option<EnsembleRecord>) -> Self {
+        let state = if last == Zxid(-1) || record.is_none() { HistoryState::Lost } else { HistoryState::Known };
+        Self { state, known_committed: Zxid::ZERO, record: record.unwrap_or_default(), forks_after: None, refusals: 0 }
+    }
+}
+
 impl Core {
     /// Everything up to `upto` is committed. Only txns in the log count here: the beginning of an epoch is not a txn.
-    pub(super) fn note_committed(&mut self, upto: Zxid) {
-        let known = upto.min(self.last_logged);
+    pub(crate) fn note_committed(&mut self, upto: Zxid) {
+        let known = upto.min(self.log.last);
         if known.counter() != 0 {
-            self.known_committed = self.known_committed.max(known);
+            self.provenance.known_committed = self.provenance.known_committed.max(known);
         }
     }
 
     /// D1: at the start, what the data show to be committed, also without the file `committedZxid`. A standalone server commits
     /// all that it logs, and an epoch has txns only after everything before it was committed.
-    pub(super) fn infer_committed(&mut self) {
-        let last = self.last_logged;
-        let before_epoch = self.history.back_from(Zxid::new(last.epoch(), 0)).next();
+    pub(crate) fn infer_committed(&mut self) {
+        let last = self.log.last;
+        let before_epoch = self.log.history.back_from(Zxid::new(last.epoch(), 0)).next();
         let committed = before_epoch.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        self.note_committed(if self.record.epochs.is_standalone(last.epoch()) { last } else { committed });
+        self.note_committed(if self.provenance.record.epochs.is_standalone(last.epoch()) { last } else { committed });
+    }
+
+    /// Before the first txn of a standalone server goes into a member's log, records that this history is no longer the
+    /// ensemble's (rule D2 of docs/replication.md).
+    pub(crate) fn fork_if_written(&mut self) {
+        let Some(after) = self.provenance.forks_after.take_if(|after| self.log.last > *after) else { return };
+        self.provenance.record.epochs.fork(after.epoch(), &mut self.random);
+        self.provenance.record.configurations.clear();
+        // This overtakes the txns, which are still in the outbox.
+        self.outbox.push(Output::WriteEnsembleRecord(Box::new(self.provenance.record.clone())));
     }
 
     /// This server's history, for elections and discovery.
-    pub(super) fn own_history(&self) -> OwnHistory {
-        OwnHistory::new(self.history_state, StateSummary::new(self.epochs.current, self.last_zxid()))
+    pub(crate) fn own_history(&self) -> OwnHistory {
+        OwnHistory::new(self.provenance.state, StateSummary::new(self.epochs.current, self.last_zxid()))
     }
 
     /// D2: whether the epochs of a leader show that it lacks a committed txn of this server, or has other txns under its zxids.
     /// Apache servers and the first release of zkd tell no epochs.
-    pub(super) fn has_diverged_from(&self, epochs: Option<&EpochHistory>) -> bool {
-        let (own, none) = (&self.record.epochs, EpochHistory::default());
+    pub(crate) fn has_diverged_from(&self, epochs: Option<&EpochHistory>) -> bool {
+        let (own, none) = (&self.provenance.record.epochs, EpochHistory::default());
         let leader = epochs.unwrap_or(&none);
         self.has_history()
-            && (self.known_committed > Zxid::ZERO && leader.lacks(self.known_committed, own)
-                || self.last_logged.counter() != 0 && leader.differs_in(self.last_logged.epoch(), own))
+            && (self.provenance.known_committed > Zxid::ZERO && leader.lacks(self.provenance.known_committed, own)
+                || self.log.last.counter() != 0 && leader.differs_in(self.log.last.epoch(), own))
     }
 
     /// Whether a committed txn comes after `upto`.
-    pub(super) fn has_committed_after(&self, upto: Zxid) -> bool {
-        self.has_history() && upto < self.known_committed
+    pub(crate) fn has_committed_after(&self, upto: Zxid) -> bool {
+        self.has_history() && upto < self.provenance.known_committed
     }
 
     /// D3: whether nothing proves that this server's history and the leader's have one origin, so that only their trees can tell.
     /// An Apache leader has no such proof to offer, so a server that has followed a leader with its data before trusts it.
-    pub(super) fn doubts_origin(&self, epochs: Option<&EpochHistory>) -> bool {
-        let own = &self.record.epochs;
+    pub(crate) fn doubts_origin(&self, epochs: Option<&EpochHistory>) -> bool {
+        let own = &self.provenance.record.epochs;
         self.has_history()
             && match epochs {
                 Some(leader) => !leader.has_common_epoch(own),
@@ -104,8 +139,8 @@ impl Core {
     /// a mark for the epoch of this server's last txn, that epoch may have had two leaders. So may any epoch of a database to which
     /// no client has written: it drops its marks when it gives way. Members that are restored to different points in time get the
     /// same zxid.
-    pub(super) fn doubts_last_txn(&self, epochs: Option<&EpochHistory>) -> bool {
-        let (last, own) = (self.last_zxid(), &self.record.epochs);
+    pub(crate) fn doubts_last_txn(&self, epochs: Option<&EpochHistory>) -> bool {
+        let (last, own) = (self.last_zxid(), &self.provenance.record.epochs);
         let is_marked = epochs.is_some_and(|leader| leader.is_marked(last.epoch()));
         let may_have_begun_empty = || epochs.is_some() && self.is_untouched();
         self.doubts_origin(epochs) && (is_marked != own.is_marked(last.epoch()) || may_have_begun_empty())
@@ -113,9 +148,9 @@ impl Core {
     }
 
     /// D2 and D3: whether a leader's snapshot is of another history than this server's database.
-    pub(super) fn has_diverged_from_snapshot(&self, load: &DatabaseBuilder, epochs: Option<&EpochHistory>) -> bool {
+    pub(crate) fn has_diverged_from_snapshot(&self, load: &DatabaseBuilder, epochs: Option<&EpochHistory>) -> bool {
         let Some(tree) = load.tree().filter(|_| self.has_history()) else { return false };
-        let newest = self.history.back_from(self.known_committed).take(CHANGES_COMPARED);
+        let newest = self.log.history.back_from(self.provenance.known_committed).take(CHANGES_COMPARED);
         let mut committed = newest.filter_map(|(_, txn)| LogEntry::decode(txn).ok());
         self.has_committed_after(load.last_zxid())
             || !committed.all(|entry| shows(tree, entry.header.zxid, &entry.txn))
@@ -124,30 +159,30 @@ impl Core {
 
     /// Whether this server has a history that a leader has to continue. The beginning of an epoch stands for all txns before it.
     fn has_history(&self) -> bool {
-        self.last_zxid() > Zxid::ZERO && self.history_state != HistoryState::Replaceable
+        self.last_zxid() > Zxid::ZERO && self.provenance.state != HistoryState::Replaceable
     }
 
     /// Whether no client has ever written to this server's database.
-    pub(super) fn is_untouched(&self) -> bool {
+    pub(crate) fn is_untouched(&self) -> bool {
         self.database.read().tree().is_untouched()
     }
 
     /// D4: of two diverged histories, one to which no client has written is given up. Returns whether this server's is.
-    pub(super) fn give_up_untouched_history(&mut self) -> bool {
-        if self.history_state == HistoryState::Known && self.is_untouched() {
-            self.history_state = HistoryState::Replaceable;
+    pub(crate) fn give_up_untouched_history(&mut self) -> bool {
+        if self.provenance.state == HistoryState::Known && self.is_untouched() {
+            self.provenance.state = HistoryState::Replaceable;
         }
-        self.history_state == HistoryState::Replaceable
+        self.provenance.state == HistoryState::Replaceable
     }
 
     /// D4: refuses a leader, and tells the operator, who has to decide which data are the right ones.
-    pub(super) fn refuse_leader(&mut self, leader: Sid) -> Leave {
-        let avoid_ms = self.avoid_ms() << self.refusals.min(AVOID_DOUBLINGS_MAX);
-        self.refusals += 1;
+    pub(crate) fn refuse_leader(&mut self, leader: Sid) -> Leave {
+        let avoid_ms = self.avoid_ms() << self.provenance.refusals.min(AVOID_DOUBLINGS_MAX);
+        self.provenance.refusals += 1;
         tracing::error!(
             leader = leader.0,
-            committed = %self.known_committed,
-            last = %self.last_logged,
+            committed = %self.provenance.known_committed,
+            last = %self.log.last,
             "server {} was elected, and its database lacks committed transactions that this server has. This server keeps its \
              files and does not follow. If its data are the right ones: stop the other servers, move their version-2 \
              directories away, and start them again: they copy this server's. If theirs are the right ones: do that with \

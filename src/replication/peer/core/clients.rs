@@ -1,0 +1,114 @@
+//! The connections of this server's clients, in whichever role it serves them.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
+
+use super::Core;
+use crate::database::pipeline::{ClientConnection, ForwardedRequests, InFlightItem, Origin, WriteRequest};
+use crate::database::session::Heartbeat;
+use crate::replication::peer::leave::Outcome;
+use crate::replication::peer::role_status::Mode;
+use crate::wire::id_table::IdTable;
+use crate::wire::ids::{ConnectionId, SessionId};
+use crate::wire::proto::ErrorCode;
+
+/// The clients that are connected to this server.
+#[derive(Debug)]
+pub(crate) struct ConnectedClients {
+    pub(crate) connections: IdTable<Arc<ClientConnection>>,
+    /// On a learner: the requests that wait for the leader.
+    pub(crate) forwarded: ForwardedRequests,
+    next_session: SessionId,
+}
+
+impl ConnectedClients {
+    pub(super) fn new(first_session: SessionId) -> Self {
+        Self { connections: IdTable::default(), forwarded: ForwardedRequests::default(), next_session: first_session }
+    }
+
+    /// Closes a client's connection after everything that was sent on it.
+    pub(crate) fn close_connection(&mut self, connection: Option<ConnectionId>, wake: &mut Vec<Waker>) {
+        if let Some(connection) = connection.and_then(|connection| self.connections.remove(connection)) {
+            wake.extend(connection.lock().close());
+        }
+    }
+
+    /// Closes a client's connection at once.
+    pub(crate) fn cut_connection(&mut self, connection: Option<ConnectionId>, wake: &mut Vec<Waker>) {
+        if let Some(connection) = connection.and_then(|connection| self.connections.remove(connection)) {
+            wake.extend(connection.lock().cut());
+        }
+    }
+
+    /// Warns if a client at another address takes over a session, whose old connection is closed then.
+    pub(crate) fn warn_of_takeover(&self, session: SessionId, old: Option<ConnectionId>, client: &ClientConnection) {
+        let old = old.and_then(|old| self.connections.get(old)).map(|connection| connection.address());
+        if let Some(old) = old.filter(|old| old.ip() != client.address().ip()) {
+            tracing::warn!(%session, %old, new = %client.address(), "a client at another address wants this session: its old connection is closed");
+        }
+    }
+}
+
+impl Core {
+    /// The next id for a session of a client of this server.
+    pub(crate) fn new_session(&mut self, is_taken: impl Fn(SessionId) -> bool) -> SessionId {
+        let database = Arc::clone(&self.database);
+        let database = database.read();
+        while is_taken(self.clients.next_session) || database.sessions().contains_key(&self.clients.next_session) {
+            self.clients.next_session = self.clients.next_session.next();
+        }
+        let session = self.clients.next_session;
+        self.clients.next_session = session.next();
+        session
+    }
+
+    /// Opens a connection for an existing session. Its reads come after the writes that the session has in flight: a client
+    /// that has lost its connection comes back to see whether its writes have succeeded.
+    pub(crate) fn open_connection(
+        &mut self,
+        connection: &Arc<ClientConnection>,
+        (session, timeout_ms): (SessionId, i32),
+        heartbeat: Arc<Heartbeat>,
+        read_only: Option<bool>,
+        wake: &mut Vec<Waker>,
+    ) {
+        // On a learner, the writes of its clients are in `forwarded` until they come back from the leader.
+        let learns = matches!(self.role_status.mode, Mode::Follower | Mode::Observer);
+        // On a full disk, writes may stay in flight for long, and no client has an answer to them. So reads do not wait for
+        // them.
+        let behind = if learns {
+            self.clients.forwarded.has_request_of(session)
+        } else {
+            !self.disk_full && self.log.in_flight.has_request_of(session)
+        };
+        wake.extend(connection.open(session, timeout_ms, heartbeat, read_only, behind));
+        let origin = Origin::Reconnected(Arc::clone(connection));
+        match (behind, learns) {
+            (false, _) => {}
+            (true, true) => self.clients.forwarded.push_answer(ErrorCode::OK, origin),
+            (true, false) => self.log.in_flight.push(InFlightItem::Answer { error: ErrorCode::OK, origin }),
+        }
+    }
+
+    /// This server does not serve any more: it closes all connections of clients, and answers none of the requests in flight.
+    pub(crate) fn cut_clients(&mut self, wake: &mut Vec<Waker>) {
+        for connection in self.clients.connections.take_all() {
+            wake.extend(connection.lock().cut());
+        }
+        self.clients.forwarded.abandon();
+        self.log.in_flight.abandon();
+    }
+}
+
+/// Closes a connection without an answer to what it asked.
+pub(crate) fn drop_request(connection: &ClientConnection, wake: &mut Vec<Waker>) {
+    connection.statistics().outstanding.fetch_sub(1, Relaxed);
+    wake.extend(connection.lock().cut());
+}
+
+/// Closes the connections of these requests, because this server cannot order writes.
+pub(crate) fn refuse_all(requests: &[WriteRequest], wake: &mut Vec<Waker>) -> Outcome {
+    requests.iter().for_each(|request| drop_request(&request.connection, wake));
+    Ok(())
+}

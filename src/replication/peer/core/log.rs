@@ -1,0 +1,166 @@
+//! The way of a txn through this server: it is logged, flushed, committed and applied.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
+
+use bytes::Bytes;
+
+use super::Core;
+use crate::database::pipeline::{Applied, InFlight, InFlightItem, Origin};
+use crate::database::storage::Durable;
+use crate::metrics::{AdvancedSummary, BasicSummary, SampleBatch};
+use crate::replication::peer::TxnRecord;
+use crate::replication::peer::role_status::Mode;
+use crate::replication::zab::{History, LoggedTxn};
+use crate::wire::ids::{Now, Sid, Zxid};
+use crate::wire::txn::TxnHeader;
+
+/// The end of the transaction log.
+#[derive(Debug)]
+pub(crate) struct LogTail {
+    /// The last txns that were applied.
+    pub(crate) history: History,
+    /// The txns that are logged and not applied yet, and the responses that wait behind them.
+    pub(crate) in_flight: InFlight,
+    /// The last txn in the log, or on its way there; -1 if the database is lost.
+    pub(crate) last: Zxid,
+    /// The log is synced up to here.
+    pub(crate) durable: Durable,
+    /// The last txn that is known to be committed.
+    pub(crate) committed: Zxid,
+    /// The size of the last proposal, the smallest and the largest, bytes.
+    pub(crate) proposal_bytes: Option<(usize, usize, usize)>,
+}
+
+impl LogTail {
+    /// A log that ends with `txns`. At most `history_txns` applied ones are kept in memory.
+    pub(super) fn new(history_txns: usize, txns: impl IntoIterator<Item = LoggedTxn>, durable: Durable) -> Self {
+        let mut history = History::new(history_txns);
+        txns.into_iter().for_each(|(zxid, body)| history.push(zxid, body));
+        let in_flight = InFlight::default();
+        Self { history, in_flight, last: durable.zxid(), durable, committed: Zxid::ZERO, proposal_bytes: None }
+    }
+}
+
+impl Core {
+    /// The last zxid of this server's history, for votes: the last logged txn, or the beginning of an epoch.
+    pub(crate) fn last_zxid(&self) -> Zxid {
+        if self.log.last == Zxid(-1) { self.log.last } else { self.log.last.max(self.database.read().last_zxid()) }
+    }
+
+    /// Whether txns and snapshots go to disk now. An observer may work without (EN-23).
+    pub(crate) fn keeps_log(&self) -> bool {
+        self.wants_log() && !self.snapshots.has_unlogged
+    }
+
+    /// Whether txns and snapshots should go to disk in this server's present role among the members.
+    pub(crate) fn wants_log(&self) -> bool {
+        self.config.ensemble.as_ref().is_none_or(|config| config.observer_writes || !self.observes())
+    }
+
+    /// Logs the next txn. It is applied once it is committed.
+    pub(crate) fn append(&mut self, zxid: Zxid, body: TxnRecord, origin: Origin) {
+        self.note_members(&body);
+        self.snapshots.schedule.logged(body.len() as u64);
+        self.log.last = zxid;
+        let (bytes, known) = (body.len(), self.log.proposal_bytes);
+        self.log.proposal_bytes =
+            Some(known.map_or((bytes, bytes, bytes), |(_, min, max)| (bytes, min.min(bytes), max.max(bytes))));
+        if self.keeps_log() {
+            self.outbox.log(zxid, body.clone());
+        }
+        self.log.in_flight.push(InFlightItem::Txn { zxid, body, origin });
+    }
+
+    /// The log is synced up to `durable`. Members of an ensemble acknowledge these txns now: their ages go into a metric.
+    pub(crate) fn log_synced(&mut self, now: Now, durable: Durable) {
+        let (before, upto) = (self.log.durable.zxid(), durable.zxid());
+        self.log.durable = self.log.durable.max(durable);
+        if self.config.ensemble.is_none() || self.observes() {
+            return;
+        }
+        // Txns may be committed by a quorum without this server, and then they are applied already.
+        let applied = self.log.history.after(before).map(|(zxid, txn)| (*zxid, txn));
+        let in_flight = self.log.in_flight.txns().skip_while(|(zxid, _)| *zxid <= before);
+        let mut ages = SampleBatch::new(&self.config.metrics, &[AdvancedSummary::proposal_ack_creation_latency]);
+        for (zxid, txn) in applied.chain(in_flight).take_while(|(zxid, _)| *zxid <= upto) {
+            ages.extend(age_ms(now, txn));
+            if self.role_status.mode == Mode::Leader {
+                self.observe_ack(now, self.me(), zxid);
+            }
+        }
+    }
+
+    /// Whether the whole log is synced, if this server has one.
+    pub(crate) fn is_log_synced(&self) -> bool {
+        !self.keeps_log() || self.log.durable.zxid() >= self.log.last
+    }
+
+    /// A server has synced its log up to this txn. The age of each n-th txn goes into that server's `ack_latency`.
+    pub(crate) fn observe_ack(&self, now: Now, server: Sid, zxid: Zxid) {
+        let every = self.ensemble().ack_latency_every;
+        if every == 0 || !zxid.0.unsigned_abs().is_multiple_of(every) {
+            return;
+        }
+        // If a quorum has acknowledged it before, it is applied already.
+        let applied = self.log.history.back_from(zxid).next().filter(|(of, _)| *of == zxid).map(|(_, txn)| txn);
+        let txn = applied.or_else(|| self.log.in_flight.txns().find(|(of, _)| *of == zxid).map(|(_, txn)| txn));
+        if let Some(age_ms) = txn.and_then(|txn| age_ms(now, txn)) {
+            self.config.metrics.learners.of(server).ack_latency.add(age_ms);
+        }
+    }
+
+    /// Everything up to `upto` is committed. A leader decides that when a quorum has synced it; a learner hears it from its
+    /// leader; on a standalone server it is what the log has synced.
+    pub(crate) fn commit(&mut self, upto: Zxid) {
+        self.log.committed = self.log.committed.max(upto);
+        self.note_committed(upto);
+        self.commit_members(upto);
+    }
+
+    /// Applies everything in flight up to `upto`, and begins a snapshot if one is due. `latencies` are the metrics that get the
+    /// age of each txn.
+    pub(crate) fn apply(
+        &mut self,
+        now: Now,
+        upto: Zxid,
+        latencies: &[AdvancedSummary],
+        wake: &mut Vec<Waker>,
+    ) -> Applied {
+        if !self.log.in_flight.is_ready(upto) {
+            return Applied::default();
+        }
+        let (keeps, keeps_log) = (self.config.ensemble.is_some(), self.keeps_log());
+        let database = Arc::clone(&self.database);
+        let mut database = database.write();
+        let history = &mut self.log.history;
+        let metrics = &self.config.metrics;
+        let mut ages = SampleBatch::new(metrics, latencies);
+        let keep = move |zxid, body: Bytes, time_ms| {
+            ages.extend(ms_since(now, time_ms));
+            if keeps {
+                history.push(zxid, body);
+            }
+        };
+        let applied = self.log.in_flight.apply(upto, &mut database, &mut self.clients.forwarded, now, keep, wake);
+        if applied.txns > 0 {
+            metrics.sample(BasicSummary::commit_commit_proc_req_queued, applied.txns as u64);
+            metrics.own_commits.fetch_add(applied.own_txns as u64, Relaxed);
+        }
+        if self.snapshots.can_begin_due() && keeps_log {
+            self.begin_file(&mut database);
+        }
+        applied
+    }
+}
+
+/// The age of a txn. `None` if it comes from the future, because the clocks of two servers differ.
+pub(crate) fn age_ms(now: Now, txn: &[u8]) -> Option<u64> {
+    let (_, TxnHeader { time_ms, .. }) = TxnHeader::decode(txn).ok()?;
+    ms_since(now, time_ms)
+}
+
+fn ms_since(now: Now, time_ms: i64) -> Option<u64> {
+    u64::try_from(now.wall_ms.checked_sub(time_ms)?).ok()
+}

@@ -1,0 +1,173 @@
+//! What a server keeps in every role. Each subject has a file here, with its state and the methods that change it.
+
+mod clients;
+mod divergence;
+mod log;
+mod members;
+mod oracle;
+mod snapshot_schedule;
+mod snapshots;
+
+use std::sync::Arc;
+
+pub(super) use self::clients::{drop_request, refuse_all};
+pub(super) use self::log::age_ms;
+pub use self::oracle::OracleAnswer;
+pub(super) use self::snapshots::WalkFor;
+
+use self::clients::ConnectedClients;
+use self::divergence::Provenance;
+use self::log::LogTail;
+use self::members::Members;
+use self::snapshot_schedule::SnapshotSchedule;
+use self::snapshots::Snapshots;
+use super::config::{EnsembleConfig, PeerConfig};
+use super::local_sessions::LocalSessions;
+use super::outbox::Outbox;
+use super::role_status::RoleStatus;
+use super::{Output, RecoveredState};
+use crate::database::pipeline::SharedDatabase;
+use crate::database::storage::epochs::{EpochFile, Epochs};
+use crate::wire::ids::{Epoch, LinkId, Now, SessionId, Sid};
+
+/// A leader that could not be joined is avoided for at least this multiple of the wait for a better vote.
+const AVOID_FINALIZE_WAITS: u64 = 5;
+
+/// What a server keeps in every role.
+#[derive(Debug)]
+pub(super) struct Core {
+    pub(super) config: PeerConfig,
+    pub(super) database: SharedDatabase,
+    pub(super) log: LogTail,
+    pub(super) snapshots: Snapshots,
+    pub(super) clients: ConnectedClients,
+    pub(super) members: Members,
+    pub(super) provenance: Provenance,
+    pub(super) epochs: Epochs,
+    /// The newest epoch that a voter had accepted while this server led with an older one.
+    pub(super) promised: Epoch,
+    /// How many epoch files are being written, and logs truncated. No new role begins before that is done.
+    disk_work: usize,
+    next_link: u64,
+    pub(super) random: fastrand::Rng,
+    pub(super) disk_full: bool,
+    pub(super) stopping: bool,
+    /// The last status that was reported.
+    pub(super) role_status: RoleStatus,
+    pub(super) outbox: Outbox,
+}
+
+impl Core {
+    pub(super) fn new(config: PeerConfig, recovered_state: RecoveredState, now: Now) -> Self {
+        let RecoveredState { database, history, durable, replayed_txns, epochs, committed, record } = recovered_state;
+        let ensemble = config.ensemble.as_ref();
+        let origin = fastrand::Rng::with_seed(config.seed).u64(..);
+        let mut core = Self {
+            log: LogTail::new(ensemble.map_or(0, |ensemble| ensemble.history_txns), history, durable),
+            snapshots: Snapshots::new(SnapshotSchedule::new(config.snapshots, replayed_txns, config.seed)),
+            clients: ConnectedClients::new(SessionId::first(config.sid, now.wall_ms.unsigned_abs(), origin)),
+            members: Members::new(ensemble.map(|ensemble| ensemble.membership.clone())),
+            provenance: Provenance::new(durable.zxid(), record),
+            random: fastrand::Rng::with_seed(config.seed),
+            config,
+            database,
+            epochs,
+            promised: 0,
+            disk_work: 0,
+            next_link: 0,
+            disk_full: false,
+            stopping: false,
+            role_status: RoleStatus::default(),
+            outbox: Outbox::default(),
+        };
+        core.note_committed(committed);
+        core.infer_committed();
+        core.recover_members(now);
+        core
+    }
+
+    pub(super) const fn me(&self) -> Sid {
+        self.config.sid
+    }
+
+    /// The settings of the ensemble. A standalone server must not ask.
+    pub(super) fn ensemble(&self) -> &EnsembleConfig {
+        match &self.config.ensemble {
+            Some(ensemble) => ensemble,
+            None => unreachable!("a standalone server has no ensemble"),
+        }
+    }
+
+    /// An empty table of local sessions, if they are enabled.
+    pub(super) fn local_sessions(&self) -> Option<LocalSessions> {
+        let wanted = self.config.ensemble.as_ref().is_some_and(|ensemble| ensemble.local_sessions);
+        wanted.then(|| LocalSessions::new(self, false))
+    }
+
+    /// How long a leader that was replaced by a reconfiguration waits for its followers to leave, ms.
+    pub(super) fn leave_timeout_ms(&self) -> u64 {
+        self.ticks_ms(self.ensemble().sync_limit)
+    }
+
+    /// How long a leader that could not be joined is passed over, ms: long enough for the others to elect another one.
+    pub(super) fn avoid_ms(&self) -> u64 {
+        self.config.tick_ms.max(AVOID_FINALIZE_WAITS * self.ensemble().election.finalize_ms)
+    }
+
+    pub(super) fn ticks_ms(&self, ticks: u32) -> u64 {
+        self.config.tick_ms * u64::from(ticks)
+    }
+
+    /// How long a learner may be silent, ms: until it is synchronised, and from then on (zab.md 2).
+    pub(super) fn timeout_ms(&self) -> (u64, u64) {
+        let config = self.ensemble();
+        (self.ticks_ms(config.init_limit), self.ticks_ms(config.sync_limit))
+    }
+
+    /// An epoch file is written.
+    pub(super) fn epoch_written(&mut self, file: EpochFile, epoch: Epoch) {
+        self.disk_work_done();
+        assert!(epoch >= self.epochs.accepted, "{file:?} epoch {epoch} breaks a promise: {:?}", self.epochs);
+        match file {
+            EpochFile::Accepted => self.epochs.accepted = epoch,
+            EpochFile::Current => {
+                assert!(epoch == self.epochs.accepted, "epoch {epoch} is joined and not accepted: {:?}", self.epochs);
+                self.epochs.current = epoch;
+            }
+        }
+    }
+
+    /// Reports this server's role.
+    pub(super) fn report_status(&mut self, role_status: RoleStatus) {
+        if role_status.epoch > 0 {
+            self.forget_reported();
+        }
+        self.role_status = RoleStatus { membership: self.members.membership.clone(), ..role_status };
+        self.outbox.push(Output::RoleStatus(Arc::new(self.role_status.clone())));
+    }
+
+    pub(super) fn new_link(&mut self) -> LinkId {
+        self.next_link += 1;
+        LinkId(self.next_link)
+    }
+
+    /// Begins work on disk. [`Core::disk_work_done`] has to follow.
+    pub(super) fn disk_work(&mut self, output: Output) {
+        self.disk_work += 1;
+        self.outbox.after_log(output);
+    }
+
+    pub(super) const fn disk_work_done(&mut self) {
+        self.disk_work = self.disk_work.saturating_sub(1);
+    }
+
+    /// Whether no work on disk is under way that a new role has to wait for, except for the log.
+    pub(super) fn is_free(&self) -> bool {
+        self.disk_work == 0 && !self.snapshots.is_installing()
+    }
+
+    /// Whether everything that this server has begun to write is on disk.
+    pub(super) fn is_settled(&self) -> bool {
+        self.is_free() && !self.snapshots.has_unlogged && self.is_log_synced()
+    }
+}

@@ -1,0 +1,56 @@
+//! Why a role ends, and what follows it.
+
+use crate::wire::ids::Sid;
+
+/// The end of a role.
+#[derive(Debug)]
+pub(super) struct Leave {
+    /// The reason, for the operator.
+    pub(super) reason: String,
+    pub(super) next: AfterRole,
+}
+
+/// What follows the end of a role.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum AfterRole {
+    /// An election.
+    Election,
+    /// An election after this time, ms.
+    Pause(u64),
+    /// An election in which this leader is passed over for this time, ms.
+    Avoid(Sid, u64),
+    /// The next role without an election.
+    HandOver(HandOver),
+}
+
+/// A leader has named its successor.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct HandOver {
+    pub(super) successor: Sid,
+    /// The old leader, if it stops.
+    pub(super) stopping: Option<Sid>,
+}
+
+impl Leave {
+    pub(super) fn because(reason: impl Into<String>) -> Self {
+        Self { reason: reason.into(), next: AfterRole::Election }
+    }
+
+    pub(super) fn to(successor: Sid, stopping: Option<Sid>, reason: &str) -> Self {
+        let next = AfterRole::HandOver(HandOver { successor, stopping });
+        Self { reason: format!("{reason} server {}", successor.0), next }
+    }
+
+    /// Leaves, and stays out of elections for a while.
+    pub(super) fn for_a_while(reason: &str, pause_ms: u64) -> Self {
+        Self { reason: reason.to_owned(), next: AfterRole::Pause(pause_ms) }
+    }
+
+    /// Leaves a leader that this server cannot join. The next election would have the same result, so it passes that one over.
+    pub(super) fn avoiding(leader: Sid, avoid_ms: u64, reason: &str) -> Self {
+        Self { reason: reason.to_owned(), next: AfterRole::Avoid(leader, avoid_ms) }
+    }
+}
+
+/// The result of handling an input. An error ends the role.
+pub(super) type Outcome = Result<(), Leave>;
