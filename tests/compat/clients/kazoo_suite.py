@@ -1,8 +1,8 @@
 """Do kazoo 2.11.0's own tests end on zkd as they end on Apache ZooKeeper?
 
-    kazoo_suite.py --zkd target/release/zkd [--only TEST]... [--verbose]
-    kazoo_suite.py --zkd target/release/zkd --apache [--servers 3] [--serial]
-    kazoo_suite.py --download
+    tests/compat/run clients/kazoo_suite.py --zkd target/release/zkd [--only TEST]... [--verbose]
+    tests/compat/run clients/kazoo_suite.py --zkd target/release/zkd --apache [--servers 3] [--serial]
+    tests/compat/run clients/kazoo_suite.py --download
 
 Runs the tests against one server, without SASL. Some do not pass on Apache either (ENDS_ON_APACHE); they must
 end on zkd in the same way. With --apache they run on Apache 3.8 as well, and the outcomes are compared one by
@@ -99,7 +99,7 @@ class Run:
             ZOOKEEPER_VERSION="3.8.6", ZOOKEEPER_CLUSTER_SIZE=str(size), PYTHONDONTWRITEBYTECODE="1",
             # Apache hashes digest passwords in the JVM's charset, and kazoo in UTF-8.
             JAVA_TOOL_OPTIONS="-Dfile.encoding=UTF-8",
-            PYTHONPATH=os.pathsep.join((source, packages, HERE, os.path.join(HERE, "kazoo_harness"))))
+            PYTHONPATH=os.pathsep.join((source, packages, os.path.dirname(HERE), os.path.join(HERE, "kazoo_harness"))))
         left_out = [arg for test in left_out_tests(size) for arg in ("--deselect", test)]
         self.started = time.monotonic()
         self.process = subprocess.Popen(

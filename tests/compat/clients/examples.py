@@ -1,7 +1,7 @@
 """Do the programs in examples/ do what they say, also when sessions expire?
 
-    examples.py --zkd target/release/zkd [--only python|java|go|node|c|rust|all_at_once]
-    examples.py --install
+    tests/compat/run clients/examples.py --zkd target/release/zkd [--only python|java|go|node|c|rust|all_at_once]
+    tests/compat/run clients/examples.py --install
 
 Runs each program with the command in its first lines, against a server with examples/zoo.cfg and short sessions:
 
@@ -33,7 +33,7 @@ from support.ensemble import PATIENCE_SECONDS, wait_until
 from support.ports import reserve_port
 from support.servers import Zkd, mntr
 
-EXAMPLES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "examples")
+EXAMPLES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..", "examples")
 # Libraries and compiled programs stay here. The tests have no network.
 COPY = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "zkd-tests", "examples")
 # Sessions of four seconds: longer than a busy machine lets a client wait, and short enough to wait until one has expired.
