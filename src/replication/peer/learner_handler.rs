@@ -1,5 +1,6 @@
 //! A learner as the server that it learns from sees it: the leader, or an observer master.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::core::Core;
@@ -211,21 +212,23 @@ pub(super) enum Successor {
 
 /// Looks for a successor among the zkds. Apache servers do not understand HANDOVER and would not follow, so the zkds alone must
 /// be a quorum. `last` is the last txn of this epoch, if it has one.
-pub(super) fn find_successor(
-    learners: &LearnerHandlers,
-    ensemble: &Ensemble,
-    me: Sid,
-    last: Option<Zxid>,
-) -> Successor {
+///
+/// It prefers the server that the fewest learners have removed from their static configurations. That change ends only under a
+/// leader that has the new configuration, and until then the removed voters cannot be stopped.
+pub(super) fn find_successor(learners: &LearnerHandlers, core: &Core, last: Option<Zxid>) -> Successor {
+    let (ensemble, me) = (core.members(), core.me());
     let serving = || learners.values().filter(|learner| learner.is_serving() && learner.is_zkd());
     if !ensemble.is_quorum(|sid| sid != me && serving().any(|learner| learner.sid == Some(sid))) {
         return Successor::Nobody;
     }
     let may_lead = |learner: &LearnerHandler| learner.follower().filter(|sid| ensemble.may_lead(*sid));
     let has_all = |learner: &LearnerHandler| last.is_none_or(|last| learner.acked >= last);
-    match serving().filter_map(|learner| Some((has_all(learner), may_lead(learner)?))).max() {
-        Some((true, sid)) => Successor::Ready(sid),
-        Some((false, _)) => Successor::NotYet,
+    let removals =
+        |sid| serving().filter_map(|learner| learner.sid).filter(|at| core.members.is_removed_at(*at, sid)).count();
+    let rank = |learner| may_lead(learner).map(|sid| (Reverse(removals(sid)), has_all(learner), sid));
+    match serving().filter_map(rank).max() {
+        Some((_, true, sid)) => Successor::Ready(sid),
+        Some((_, false, _)) => Successor::NotYet,
         None => Successor::Nobody,
     }
 }

@@ -1,6 +1,8 @@
 //! The members of the ensemble, and their changes (zab.md 11). The log decides, and the files follow it: members are proposed
 //! when their txn is about to be logged, and in force once it is known to be committed.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Core, OracleAnswer};
 use crate::config::{ServerAddress, ServerSpec};
 use crate::replication::peer::Output;
@@ -17,11 +19,18 @@ pub(crate) struct Members {
     pub(crate) membership: Option<Membership>,
     /// The oracle's last answer; `None` without an oracle.
     pub(crate) oracle_answer: Option<OracleAnswer>,
+    /// For each other server, the voters of the static configuration in its last notification.
+    voters_of: BTreeMap<Sid, BTreeSet<Sid>>,
 }
 
 impl Members {
     pub(super) const fn new(membership: Option<Membership>) -> Self {
-        Self { membership, oracle_answer: None }
+        Self { membership, oracle_answer: None, voters_of: BTreeMap::new() }
+    }
+
+    /// Whether `candidate` is no voter in the static configuration of `server`, as far as this server has heard.
+    pub(crate) fn is_removed_at(&self, server: Sid, candidate: Sid) -> bool {
+        self.voters_of.get(&server).is_some_and(|voters| !voters.contains(&candidate))
     }
 }
 
@@ -123,6 +132,13 @@ impl Core {
             self.publish_members(now);
         }
         is_news
+    }
+
+    /// Notes the static configuration of another server, for the choice of a successor.
+    pub(crate) fn note_static_config(&mut self, from: Sid, members: &Ensemble) {
+        if !self.reconfigures() {
+            self.members.voters_of.insert(from, members.voters().collect());
+        }
     }
 
     /// Notes the possible leaders in the configurations of a notification, if it is from a server that this one knows. With

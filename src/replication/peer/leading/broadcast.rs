@@ -283,7 +283,7 @@ impl Leader {
             return;
         }
         let last = Some(core.log.last).filter(|last| last.epoch() == broadcast.epoch.number);
-        match find_successor(&self.learners, core.members(), core.me(), last) {
+        match find_successor(&self.learners, core, last) {
             Successor::Ready(successor) => {
                 tracing::info!(successor = successor.0, "this leader stops, and hands over to another server");
                 let told = self.learners.values().filter(|learner| learner.is_zkd() && learner.is_serving());
