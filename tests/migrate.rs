@@ -100,7 +100,7 @@ fn migrate_check_lists_understood_ignored_and_refused_settings() {
     assert!(ready.ready, "{:?}", ready.problems);
     assert_eq!(ready.keys.understood, ["dataDir", "clientPort", "tickTime", "jute.maxbuffer"]);
     assert!(ready.keys.ignored[0].contains("nio.numWorkerThreads has no effect in zkd"));
-    assert!(ready.notes.iter().any(|note| note.starts_with("jute.maxbuffer: Apache does not read")));
+    assert!(ready.notes.iter().any(|note| note.starts_with("jute.maxbuffer: Apache reads this setting only as")));
     assert_eq!(ready.same_everywhere["jute.maxbuffer"], "2000000");
     assert_eq!(ready.server.as_deref(), Some("standalone"));
     let refused = check_with(root.path(), "ssl.trustStore.type=BCFKS\n", &[]);

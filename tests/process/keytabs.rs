@@ -69,7 +69,7 @@ fn a_client_with_a_password_is_told_apart() {
     let server = Server::standalone(&good_settings(directory.path()));
     let empty_token = 0_i32.to_be_bytes();
     assert_eq!(server.connect().request(OpCode::SASL, &empty_token), Err(ErrorCode::AUTH_FAILED));
-    assert!(server.log().contains("no ticket of Kerberos"), "{}", server.log());
+    assert!(server.log().contains("no Kerberos ticket"), "{}", server.log());
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn a_server_does_not_start_without_its_key() {
     let keytab = directory.join("zk.keytab").display().to_string();
     refuses(
         &good_settings(directory),
-        &format!("the keytab {keytab} has no key of {PRINCIPAL} (it has keys of zookeeper/other@"),
+        &format!("the keytab {keytab} has no key for {PRINCIPAL} (it has keys for zookeeper/other@"),
     );
     refuses(&settings(directory, "useKeyTab=true keyTab=\"KEYTAB\""), "there is no principal; add principal=");
     refuses(&settings(directory, "principal=\"zookeeper/h@R\""), "there is no keytab");

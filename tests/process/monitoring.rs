@@ -28,11 +28,11 @@ fn status_says_what_the_loss_of_a_member_means() {
     };
     let (code, text) = status(&ensemble, "60");
     assert_eq!(code, Some(0), "{text}");
-    assert!(text.ends_with("Healthy: all members are there.\n"), "{text}");
+    assert!(text.ends_with("Healthy: all members are up.\n"), "{text}");
     let leader = ensemble.leader();
     let follower = ensemble.sids().find(|sid| *sid != leader).expect("a follower");
     ensemble[follower].kill();
     let (code, text) = status(&ensemble, "0");
     assert_eq!(code, Some(4), "{text}");
-    assert!(text.ends_with("One more failure stops writes.\n"), "{text}");
+    assert!(text.ends_with("Writable, but one more failure would lose the quorum.\n"), "{text}");
 }

@@ -127,7 +127,7 @@ fn what_is_no_database_is_named() {
         let file = dir.path().join("log.1");
         fs::write(&file, "ZKLG and more").expect("written");
         let output = zkd(&[command], &file);
-        assert!(text(&output.stderr).contains("log.1 is one file of a database"), "{output:?}");
+        assert!(text(&output.stderr).contains("log.1 is a single snapshot or log file"), "{output:?}");
     }
 }
 

@@ -231,7 +231,7 @@ fn container_variables_enable_authentication_and_files_stay_private() {
     assert!(container(root.path(), &user).status.success(), "a restart finds its files");
     fs::write(root.path().join("CONF/zoo.cfg"), "clientPort=2181\n").expect("written");
     let other = container(root.path(), &user);
-    assert!(!other.status.success() && text(&other.stderr).contains("exists already and does not set it"), "{other:?}");
+    assert!(!other.status.success() && text(&other.stderr).contains("already exists and does not set it"), "{other:?}");
 }
 
 #[test]
@@ -250,7 +250,7 @@ fn a_new_server_takes_its_own_line_from_zoo_cfg_bak_if_the_dynamic_file_lacks_it
     fs::write(config.with_file_name("zoo.cfg.bak"), own).expect("written");
     let refused =
         zkd().arg("--config").arg(&config).args(["--set", "reconfigEnabled=false"]).output().expect("zkd runs");
-    assert!(text(&refused.stderr).contains("no server line names this server"), "{refused:?}");
+    assert!(text(&refused.stderr).contains("but the configuration has no server."), "{refused:?}");
     server.launch();
     eventually("it looks for a leader", || server.four_letter_word("srvr").ok());
     server.kill();

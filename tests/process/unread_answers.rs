@@ -30,7 +30,7 @@ fn above_the_limit_of_unread_answers_the_clients_with_most_of_them_are_disconnec
         silent
     });
     eventually("a client is disconnected", || {
-        server.log().contains("the connections that hold most are closed").then_some(())
+        server.log().contains("connections with the largest backlog").then_some(())
     });
     client.set("/big", "small").expect("others go on");
 }

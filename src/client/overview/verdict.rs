@@ -21,7 +21,7 @@ pub enum Level {
     Healthy,
     /// Something is wrong, but writes would continue after one more failure.
     Degraded,
-    /// One more failure stops writes.
+    /// Writable, but one more failure would lose the quorum.
     AtRisk,
     /// Writes are not possible.
     Failed,

@@ -63,7 +63,7 @@ def status_names_a_paused_follower(binary, ensemble):
     assert (code, "Healthy" in text) == (0, True), text
     follower.pause()
     code, text = run(binary, "status", *addresses)
-    assert (code, "Server %d does not answer" % follower.number in text, "One more failure stops writes" in text) == (
+    assert (code, "Server %d does not answer" % follower.number in text, "would lose the quorum" in text) == (
         4, True, True), text
     code, text = run(binary, "status", "--json", *addresses)
     assert (code, json.loads(text)["verdict"]["level"]) == (4, "at-risk"), text

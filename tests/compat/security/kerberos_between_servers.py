@@ -25,7 +25,7 @@ from support.program import argument_parser, run_parts
 SERVER = "zkquorum/127.0.0.1"
 REQUIRE = {"quorum.auth.enableSasl": "true", "quorum.auth.learnerRequireSasl": "true",
            "quorum.auth.serverRequireSasl": "true", "quorum.auth.kerberos.servicePrincipal": "zkquorum/_HOST"}
-REFUSED = "refused a server: it has shown no valid ticket of Kerberos"
+REFUSED = "refused a server: it presented no valid Kerberos ticket"
 TICKET_SECONDS = 8
 
 
@@ -59,7 +59,7 @@ def check_mixed(binary, kdc):
         numbers = sorted({leader.number for leader in leaders})
         assert numbers == [1, 2, 3], "expected that each server leads once, the leaders are %s" % numbers
         log = "".join(member.log_text() for member in ensemble)
-        assert "no valid ticket" not in log and "cannot log in" not in log, "no login should fail, but the logs have:\n%s" % log
+        assert "no valid Kerberos ticket" not in log and "cannot log in" not in log, "no login should fail, but the logs have:\n%s" % log
     return "Apache 3.9 and zkd accept each other's tickets, whoever leads"
 
 

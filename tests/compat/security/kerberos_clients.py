@@ -138,7 +138,7 @@ def check_refusals(binary, realm):
         ticket = realm.ticket()
         assert log_in(server.port, ticket)[1][1] == (0, None), "bob should be able to log in"
         assert_refused(server, ticket.token, "bob@EXAMPLE.COM has sent a token that was used before")
-        assert_refused(server, b"", "no ticket of Kerberos")
+        assert_refused(server, b"", "no Kerberos ticket")
     strict = realm.kdc.write("strict.conf", open(realm.kdc.config).read().replace(
         "[libdefaults]\n", "[libdefaults]\n    clockskew = 1\n"))
     with servers.Zkd(binary, extra=realm.settings(**{"java.security.krb5.conf": strict})) as server:
@@ -177,9 +177,9 @@ def check_settings(binary, realm):
     keytab, principal = realm.keytab, SERVICE + "@EXAMPLE.COM"
     for login, changed, reason in (
             (section("Server", useKeyTab="true", keyTab=keytab), {}, ":2: there is no principal; add principal="),
-            (section("Server", useKeyTab="true", principal=principal), {}, ":2: useKeyTab=true needs the file; add keyTab="),
+            (section("Server", useKeyTab="true", principal=principal), {}, ":2: useKeyTab=true needs a keytab file; add keyTab="),
             (keytab_section("Server", "/nowhere/zk.keytab", principal), {}, ":2: cannot read the keytab /nowhere/zk.keytab"),
-            (keytab_section("Server", keytab, "zk/localhost"), {}, "has no key of zk/localhost@EXAMPLE.COM (it has keys of " + principal),
+            (keytab_section("Server", keytab, "zk/localhost"), {}, "has no key for zk/localhost@EXAMPLE.COM (it has keys for " + principal),
             (None, {"security.auth_to_local": "RULE:[1:$2]"}, "not followed by a number from 0 to 1"),
             (None, {"java.security.krb5.conf": "/nowhere/krb5.conf"}, "/nowhere/krb5.conf")):
         server = servers.Zkd(binary, extra=realm.settings(login, **changed))

@@ -71,7 +71,7 @@ def check(binary, directory, kdc):
                 assert code == 0 and "for bob" in output, output
             no_tickets = login_file(directory, section("Client", useTicketCache="true", ticketCache="/nowhere"))
             code, output = run([binary, "cli", "-server", here, "ls", "/"], kdc, ["-D%s=%s" % (LOGIN_CONFIG, no_tickets)])
-            assert code == 1 and "there is no ticket of Kerberos for the server: /nowhere cannot be used" in output, output
+            assert code == 1 and "cannot get a Kerberos ticket for the server: /nowhere cannot be used" in output, output
 
 
 def main():

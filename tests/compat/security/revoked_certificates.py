@@ -115,7 +115,7 @@ def check_clients(binary, authority):
             wrong = {name: (found[name], expected[name]) for name in expected if found[name] != expected[name]}
             assert not wrong, "with %s=true, (found, expected) differ: %s\n%s" % (setting, wrong, log[-6000:])
         for text in ("the certificate CN=revoked (serial number ", " was revoked at 2020-01-01T00:00:00Z, according to " +
-                     authority.address, "the list has expired at 2020-01-02T00:00:00Z", "switch these checks off with ssl.crl=false"):
+                     authority.address, "the CRL expired at 2020-01-02T00:00:00Z", "disable revocation checks with ssl.crl=false"):
             assert text in log, "expected %r in zkd's log:\n%s" % (text, log[-6000:])
     return "%d kinds of certificates are accepted or refused as on Apache, with ssl.crl and with ssl.ocsp" % len(EXPECTED)
 

@@ -26,7 +26,7 @@ SHOW = {**ASK, "quorum.auth.learnerRequireSasl": "true"}
 REQUIRE = {**SHOW, "quorum.auth.serverRequireSasl": "true"}
 # The beginning of a learner's first packet, which a server must not read before it has seen a password.
 LEARNER_PACKET = bytes.fromhex("0000000b00000000")
-REFUSAL = re.compile("shown no valid password|Failed to authenticate using SASL")
+REFUSAL = re.compile("presented no valid password|Failed to authenticate using SASL")
 
 
 def password_file(password="mypassword", shown_password=None):

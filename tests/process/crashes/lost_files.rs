@@ -58,7 +58,7 @@ fn a_member_that_lost_its_log_gets_the_database_from_the_leader() {
     lose_log(&mut ensemble[member]);
 
     ensemble[member].start();
-    assert!(ensemble[member].log().contains("not voting before a leader has sent the database"));
+    assert!(ensemble[member].log().contains("not voting until a leader has sent the database"));
     let mut client = ensemble[member].connect();
     client.sync().expect("the leader answers");
     assert_eq!(client.get("/a").expect("there").0, "1");

@@ -32,7 +32,7 @@ impl Answer {
 pub(crate) fn admin_address(server: &Server) -> SocketAddr {
     eventually("the log says where the admin server is", || {
         let log = server.log();
-        let line = log.lines().rfind(|line| line.contains("the admin server answers"))?;
+        let line = log.lines().rfind(|line| line.contains("the admin server is ready"))?;
         line.split("address=").nth(1)?.split(' ').next()?.parse().ok()
     })
 }
