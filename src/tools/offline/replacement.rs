@@ -55,19 +55,26 @@ impl Replacement {
         let Directories { data_dir, data_log_dir, .. } = &self.directories;
         let (current, new) = (data_dir.join(VERSION_DIR), self.staging.join(VERSION_DIR));
         give_to_owner(&new, data_dir)?;
-        let mut kept = Vec::new();
-        exchange(&current, &new)?;
+        let mut name = format!("{VERSION_DIR}.{suffix}");
+        while data_dir.join(&name).exists() || data_log_dir.join(&name).exists() {
+            name.push('+');
+        }
+        // The old files never pass through the staging directory, which is removed after an error.
+        let mut kept = vec![data_dir.join(&name)];
+        fs::rename(&new, &kept[0])?;
+        exchange(&current, &kept[0])?;
         sync_dir(data_dir)?;
-        // Now `new` has the old files.
-        keep(&new, &data_dir.join(format!("{VERSION_DIR}.{suffix}")), &mut kept)?;
         // The old logs end before the new snapshot, so they do no harm until they are moved as well.
         let logs = data_log_dir.join(VERSION_DIR);
         if logs.exists() && !is_same(&logs, &current)? {
-            keep(&logs, &data_log_dir.join(format!("{VERSION_DIR}.{suffix}")), &mut kept)?;
+            kept.push(data_log_dir.join(&name));
+            fs::rename(&logs, &kept[1])?;
             fs::create_dir_all(&logs)?;
             give_to_owner(&logs, data_log_dir)?;
             sync_dir(data_log_dir)?;
         }
+        // Only an empty directory can be removed like this.
+        kept.retain(|dir| fs::remove_dir(dir).is_err());
         Ok(kept)
     }
 }
@@ -84,20 +91,10 @@ fn exchange(current: &Path, new: &Path) -> io::Result<()> {
     if renameat_with(CWD, current, CWD, new, RenameFlags::EXCHANGE).is_ok() {
         return Ok(());
     }
-    let old = new.with_extension("old");
+    let old = new.with_added_extension("swap");
     fs::rename(current, &old)?;
     fs::rename(new, current)?;
     fs::rename(&old, new)
-}
-
-/// Moves a directory with files to `to`, and removes an empty one.
-fn keep(dir: &Path, to: &Path, kept: &mut Vec<PathBuf>) -> io::Result<()> {
-    if dir.read_dir()?.next().is_none() {
-        return fs::remove_dir(dir);
-    }
-    fs::rename(dir, to)?;
-    kept.push(to.to_owned());
-    Ok(())
 }
 
 /// If root restores the data of a server that runs as another user, that user must be able to write there.
@@ -157,5 +154,11 @@ mod tests {
         assert_eq!(names(&data_dir.join(VERSION_DIR)), ["snapshot.7"]);
         assert_eq!(names(&kept[0]), ["snapshot.5"]);
         assert_eq!((names(&kept[1]), names(&data_log_dir.join(VERSION_DIR))), (vec!["log.1".to_owned()], Vec::new()));
+
+        let again = Replacement::begin(&directories).expect("begins");
+        put(again.disk(), "snapshot.9");
+        assert_eq!(again.finish("old").expect("finishes"), [data_dir.join("version-2.old+")]);
+        assert_eq!(names(&data_dir.join("version-2.old+")), ["snapshot.7"]);
+        assert_eq!(names(&kept[0]), ["snapshot.5"]);
     }
 }
