@@ -79,6 +79,7 @@ impl Servers {
         ca: Option<&Path>,
         interrupt: Interrupt,
     ) -> anyhow::Result<Self> {
+        let urls: Vec<String> = addresses.iter().map(|address| url(address)).collect::<anyhow::Result<_>>()?;
         // Proxy variables are meant for reaching a bucket. The admin server is nearby, and a proxy must not see the password.
         let mut http = Client::builder().no_proxy().connect_timeout(TIMEOUT);
         if let Some(file) = ca {
@@ -87,11 +88,13 @@ impl Servers {
             let certificates = Certificate::from_pem_bundle(&pem).with_context(read)?;
             ensure!(!certificates.is_empty(), "{} has no certificate", file.display());
             http = http.tls_certs_only(certificates);
+        } else if urls.iter().all(|url| url.starts_with("http://")) {
+            // Loading the system's certificates fails on a host that has none.
+            http = http.tls_certs_only([]);
         }
         let mut authorization = HeaderValue::from_str(auth.trim())
             .context("the value of --auth is not valid in an HTTP header: use printable characters")?;
         authorization.set_sensitive(true);
-        let urls = addresses.iter().map(|address| url(address)).collect::<anyhow::Result<_>>()?;
         let runtime = Builder::new_current_thread().enable_all().build()?;
         Ok(Self { http: http.build()?, runtime, interrupt, authorization, urls })
     }
