@@ -190,7 +190,7 @@ fn logged_problems(source: &str) -> Vec<String> {
 #[test]
 fn the_manual_explains_each_warning_and_error() {
     let manual =
-        ["docs/operations.md", "docs/backup.md"].map(|page| fs::read_to_string(root().join(page)).unwrap()).concat();
+        ["docs/log-messages.md", "docs/backup.md"].map(|page| fs::read_to_string(root().join(page)).unwrap()).concat();
     let sources: Vec<_> = texts().into_iter().filter(|text| text.path.starts_with("src")).collect();
     let problems: Vec<_> = sources.iter().flat_map(|source| logged_problems(&source.text)).collect();
     assert!(problems.len() > 50, "only {} messages were found", problems.len());

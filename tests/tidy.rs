@@ -1,6 +1,7 @@
 //! Checks that the code keeps to ARCHITECTURE.md: modules import only from lower layers, the sans-I/O core does no I/O, and every
 //! file begins with a description.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -206,6 +207,22 @@ fn no_file_is_longer_than_700_lines() {
     let long = |source: &&Source| source.text.lines().count() > LINES_MAX;
     let complaints: Vec<_> = sources().iter().filter(long).map(|source| source.path.display().to_string()).collect();
     complain("files that are too long", &complaints);
+}
+
+#[test]
+fn one_type_name_means_one_thing() {
+    let mut places: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for source in sources().iter().filter(|source| !source.is_test()) {
+        for (_, line) in source.lines().filter(|(_, line)| !line.starts_with(' ')) {
+            let mut words = line.split([' ', '<', '(', ';', ':']);
+            if words.any(|word| ["struct", "enum", "trait", "type"].contains(&word)) {
+                places.entry(words.next().unwrap_or_default().to_owned()).or_default().push(source.module.clone());
+            }
+        }
+    }
+    assert!(places.len() > 500, "only {} types were found", places.len());
+    let repeated = places.iter().filter(|(_, modules)| modules.len() > 1);
+    complain("type names that are used twice", &repeated.map(|place| format!("{place:?}")).collect::<Vec<_>>());
 }
 
 #[test]

@@ -8,39 +8,39 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: no server takes clients"
+          summary: "{{ $labels.job }}: no server is serving clients"
       - alert: ZooKeeperQuorumAtRisk
-        # Voters that are there, less those that a majority needs: with none to spare, one more failure stops writes.
+        # The voters that are up, minus those that a majority needs.
         expr: |
           (1 + synced_followers - synced_non_voting_followers) - (floor(quorum_size / 2) + 1) < 1
           and quorum_size > 2
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: one more failure stops writes"
+          summary: "{{ $labels.job }}: one more failure would lose the quorum"
       - alert: ZooKeeperMemberDown
         expr: up{job="zookeeper"} == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} gives no metrics: the server or its machine is down"
+          summary: "{{ $labels.instance }} cannot be scraped: the server or its host is down"
       - alert: ZooKeeperMemberNotServing
         expr: serving == 0 and on (job) sum by (job) (serving) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} runs, but takes no clients, while others of {{ $labels.job }} do"
+          summary: "{{ $labels.instance }} is running but not serving clients, while other members of {{ $labels.job }} are"
       - alert: ZooKeeperFollowerBehind
         expr: max by (job) (last_processed_zxid) - on (job) group_right () last_processed_zxid > 10000
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is {{ $value }} transactions behind: its clients read old data"
+          summary: "{{ $labels.instance }} is {{ $value }} transactions behind: its clients read stale data"
       - alert: ZooKeeperElectsOften
         expr: increase(looking_count[15m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} looked for a leader {{ $value | printf \"%.0f\" }} times in 15 minutes"
+          summary: "{{ $labels.instance }} took part in {{ $value | printf \"%.0f\" }} leader elections in 15 minutes"
       - alert: ZooKeeperSlowFsync
         expr: rate(fsynctime_sum[5m]) / rate(fsynctime_count[5m]) > 100
         for: 5m
@@ -52,7 +52,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} requests that wait for an answer"
+          summary: "{{ $labels.instance }} has {{ $value }} outstanding requests"
       - alert: ZooKeeperFileDescriptors
         expr: open_file_descriptor_count / max_file_descriptor_count > 0.8
         for: 5m
@@ -81,7 +81,7 @@ groups:
         expr: increase(digest_mismatches_count[1h]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has other data than the server that wrote its transactions"
+          summary: "{{ $labels.instance }} has a digest mismatch: its data differ from those of the leader"
       - alert: ZooKeeperSnapshotFails
         expr: increase(snapshot_error_count[1h]) > 0
         labels: {severity: warning}

@@ -57,17 +57,17 @@ tests:
         alertname: ZooKeeperQuorumAtRisk
         exp_alerts:
           - exp_labels: {severity: critical, job: zookeeper, instance: a}
-            exp_annotations: {summary: 'zookeeper: one more failure stops writes'}
+            exp_annotations: {summary: 'zookeeper: one more failure would lose the quorum'}
       - eval_time: 10m
         alertname: ZooKeeperMemberDown
         exp_alerts:
           - exp_labels: {severity: warning, job: zookeeper, instance: c}
-            exp_annotations: {summary: 'c gives no metrics: the server or its machine is down'}
+            exp_annotations: {summary: 'c cannot be scraped: the server or its host is down'}
       - eval_time: 10m
         alertname: ZooKeeperMemberNotServing
         exp_alerts:
           - exp_labels: {severity: warning, job: zookeeper, instance: b}
-            exp_annotations: {summary: 'b runs, but takes no clients, while others of zookeeper do'}
+            exp_annotations: {summary: 'b is running but not serving clients, while other members of zookeeper are'}
 
   - name: five members, of which one is away, can lose another one
     interval: 15s
@@ -87,7 +87,7 @@ tests:
         alertname: ZooKeeperQuorumLost
         exp_alerts:
           - exp_labels: {severity: critical, job: zookeeper}
-            exp_annotations: {summary: 'zookeeper: no server takes clients'}
+            exp_annotations: {summary: 'zookeeper: no server is serving clients'}
       - {eval_time: 10m, alertname: ZooKeeperMemberNotServing}
 
   - name: a member in trouble
@@ -112,12 +112,12 @@ tests:
         alertname: ZooKeeperFollowerBehind
         exp_alerts:
           - exp_labels: {severity: warning, job: zookeeper, instance: b}
-            exp_annotations: {summary: 'b is 60000 transactions behind: its clients read old data'}
+            exp_annotations: {summary: 'b is 60000 transactions behind: its clients read stale data'}
       - eval_time: 15m
         alertname: ZooKeeperElectsOften
         exp_alerts:
           - exp_labels: {severity: warning, job: zookeeper, instance: b}
-            exp_annotations: {summary: 'b looked for a leader 60 times in 15 minutes'}
+            exp_annotations: {summary: 'b took part in 60 leader elections in 15 minutes'}
       - eval_time: 15m
         alertname: ZooKeeperSlowFsync
         exp_alerts:
@@ -127,7 +127,7 @@ tests:
         alertname: ZooKeeperOutstandingRequests
         exp_alerts:
           - exp_labels: {severity: warning, job: zookeeper, instance: b}
-            exp_annotations: {summary: 'b has 900 requests that wait for an answer'}
+            exp_annotations: {summary: 'b has 900 outstanding requests'}
       - eval_time: 15m
         alertname: ZooKeeperFileDescriptors
         exp_alerts:
@@ -152,7 +152,7 @@ tests:
         alertname: ZooKeeperDataDiffers
         exp_alerts:
           - exp_labels: {severity: critical, job: zookeeper, instance: b}
-            exp_annotations: {summary: 'b has other data than the server that wrote its transactions'}
+            exp_annotations: {summary: 'b has a digest mismatch: its data differ from those of the leader'}
       - eval_time: 15m
         alertname: ZooKeeperSnapshotFails
         exp_alerts:

@@ -1,4 +1,4 @@
-//! The oracle of two voters. It changes its mind at random, within the rules of docs/operations.md.
+//! The oracle of two voters. It changes its mind at random, within the rules of docs/membership.md.
 
 use zkd::replication::peer::{Input, Mode, OracleAnswer, RoleStatus};
 
