@@ -80,7 +80,7 @@ impl QuorumPeer {
             return Ok(());
         }
         self.to_restore = Some(load);
-        Err(Leave::because("an operator has restored a snapshot, which replaces the database"))
+        Err(Leave::because("the database is being replaced by a restored snapshot"))
     }
 
     /// Replaces the database once nothing is in flight any more, and serves again once the new one is on disk.

@@ -84,7 +84,7 @@ impl DatabaseLoader {
             tracing::error!(
                 txns = self.mismatches,
                 snapshot = self.snapshot_differs,
-                "the tree's digest differs from what the files say"
+                "the loaded database does not match the digests in the snapshot or the log"
             );
         }
     }
@@ -94,7 +94,7 @@ impl DatabaseLoader {
         self.compared += u64::from(self.database.digest().is_some());
         self.snapshot_differs = self.database.digest().is_some_and(|found| found != said);
         if self.snapshot_differs {
-            tracing::debug!(%zxid, said, found = self.database.digest(), "the snapshot's digest differs; the next txn tells");
+            tracing::debug!(%zxid, said, found = self.database.digest(), "the snapshot's digest differs; checking again at the next txn");
         }
     }
 

@@ -37,7 +37,8 @@ use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
 const DUPLICATE_MYID_PAUSE_MS: u64 = 30_000;
 
 /// Why a server asks for a snapshot if only that can show that its history and the leader's belong together.
-const UNKNOWN_ORIGIN: &str = "nothing shows that its history is this server's, so their databases have to be compared";
+const UNKNOWN_ORIGIN: &str =
+    "the leader's history is not known to match this server's, so the databases must be compared";
 
 /// The role of a server that follows a leader, with a vote or without.
 #[derive(Debug)]
@@ -102,7 +103,7 @@ impl LearnerPhase {
             Self::Connecting => "a connection",
             Self::AwaitingEpoch => "LEADERINFO",
             Self::Refused => "the end of the connection",
-            Self::AcceptingEpoch(_) => "its own disk to accept the epoch",
+            Self::AcceptingEpoch(_) => "acceptedEpoch to be written to disk",
             Self::AwaitingSync(_) => "DIFF, TRUNC or SNAP",
             Self::Truncating(_) => "its own log to be truncated",
             Self::Synchronising(synchronisation) => synchronisation.awaited(),
@@ -201,7 +202,7 @@ impl Learner {
     pub(super) fn check_support(&self, election: &Election) -> Outcome {
         let is_waiting = matches!(self.phase, LearnerPhase::Connecting | LearnerPhase::AwaitingEpoch);
         if is_waiting && !election.is_supporter(self.leader) {
-            return Err(Leave::because(format!("server {} was elected, and does not lead", self.leader.0)));
+            return Err(Leave::because(format!("server {} was elected but is not leading", self.leader.0)));
         }
         Ok(())
     }
@@ -209,7 +210,9 @@ impl Learner {
     /// The leader's history has diverged from this server's (rule D4 of docs/replication.md).
     fn diverged(&mut self, core: &mut Core, is_zkd: bool) -> Outcome {
         if core.give_up_untouched_history() {
-            return Err(Leave::because("the leader has another history, and no client has written to this server's"));
+            return Err(Leave::because(
+                "the leader has a different history; this server's has no client writes and will be replaced",
+            ));
         }
         if !is_zkd {
             return Err(core.refuse_leader(self.leader));
@@ -222,7 +225,7 @@ impl Learner {
     /// Connects to this leader again, and asks for a snapshot.
     fn ask_for_snapshot(&mut self, core: &mut Core, now: Now, reason: &str) -> Outcome {
         if self.has_asked_for_snapshot {
-            let reason = format!("this server has asked for a snapshot, and still {reason}");
+            let reason = format!("synchronisation failed even after asking for a snapshot: {reason}");
             return Err(Leave::avoiding(self.leader, core.avoid_ms(), &reason));
         }
         tracing::warn!(leader = self.leader.0, reason, "asking the leader for a snapshot");
@@ -267,7 +270,9 @@ impl Learner {
                 _ if matches!(self.phase, LearnerPhase::Refused) => {}
                 LeaderMessage::Packet(Packet::Refuse(last)) => {
                     core.give_up_untouched_history();
-                    return Err(Leave::because(format!("the leader gives way to a member with data up to {last}")));
+                    return Err(Leave::because(format!(
+                        "the leader is stepping down for a member that has data up to {last}"
+                    )));
                 }
                 LeaderMessage::Database(load) => self.take_database(core, now, *load)?,
                 LeaderMessage::Packet(packet) => match &mut self.phase {
@@ -293,8 +298,8 @@ impl Learner {
                 self.accept_epoch(core, LeaderEpoch { number: zxid.epoch(), history: epochs, configurations })
             }
             (LearnerPhase::AwaitingEpoch, Packet::DuplicateMyid) => Err(Leave::for_a_while(
-                "another server with the same myid follows the leader, so this one takes no part in the ensemble for 30 s; \
-                 give one of them another myid, and a server line of its own",
+                "another server with the same myid follows the leader, so this one stays out of the ensemble for 30 s; \
+                 give one of them a different myid and its own server.N entry",
                 DUPLICATE_MYID_PAUSE_MS,
             )),
             (LearnerPhase::AwaitingSync(_), Packet::Diff(_) | Packet::Trunc(_))
@@ -322,7 +327,7 @@ impl Learner {
             }
             (LearnerPhase::AwaitingSync(_), Packet::Trunc(zxid)) => self.truncate(core, now, zxid),
             (phase, packet) => Err(Leave::because(format!(
-                "the leader sent {packet:?} while this server waits for {}",
+                "the leader sent {packet:?} while this server was waiting for {}",
                 phase.awaited()
             ))),
         }
@@ -332,7 +337,7 @@ impl Learner {
     fn accept_epoch(&mut self, core: &mut Core, epoch: LeaderEpoch) -> Outcome {
         let (number, accepted) = (epoch.number, core.epochs.accepted);
         if number < accepted {
-            let reason = format!("the leader's epoch {number} is older than the accepted {accepted}");
+            let reason = format!("the leader's epoch {number} is older than the accepted epoch {accepted}");
             return Err(Leave::avoiding(self.leader, core.avoid_ms(), &reason));
         }
         if number == accepted {
@@ -347,7 +352,7 @@ impl Learner {
     /// Sends ACKEPOCH. This server can be part of the leader's quorum only with a new promise: if it had accepted the epoch
     /// before, that may have been for another server.
     fn acknowledge_epoch(&mut self, core: &mut Core, epoch: LeaderEpoch, is_new_promise: bool) {
-        assert!(core.epochs.accepted == epoch.number, "epoch {} is promised, and not on disk", epoch.number);
+        assert!(core.epochs.accepted == epoch.number, "epoch {} is acknowledged before it is on disk", epoch.number);
         let history =
             if self.has_asked_for_snapshot { StateSummary::SNAPSHOT_REQUEST } else { core.own_history().reported() };
         let joined = Epoch::try_from(history.epoch).ok().filter(|_| is_new_promise).unwrap_or(-1);

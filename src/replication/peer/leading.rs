@@ -267,7 +267,7 @@ impl Leader {
                 }
                 (stage, packet) if stage >= LearnerStage::Synced => self.request(core, now, link, packet, wake)?,
                 (_, packet) => {
-                    let reason = format!("it sent {packet:?} out of turn");
+                    let reason = format!("it sent an unexpected packet: {packet:?}");
                     self.close(core, link, &reason);
                 }
             }
@@ -372,7 +372,7 @@ impl Leader {
         if let Some((until_ms, awaited)) = self.timeout()
             && now.steady_ms >= until_ms
         {
-            return Err(Leave::because(format!("this leader has waited too long for {awaited}")));
+            return Err(Leave::because(format!("this leader timed out waiting for {awaited}")));
         }
         if now.steady_ms >= self.ping_at_ms {
             self.ping_at_ms = now.steady_ms + core.config.tick_ms / 2;

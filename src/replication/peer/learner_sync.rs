@@ -128,7 +128,7 @@ fn synchronise(
     }
     // Followers are never sent away: without them there is no quorum.
     if learner.is_observer() && !learner.awaits_snapshot && concurrent.is_full_for(&plan, config) {
-        return Some((link, "too many other learners are being synchronised; it has to connect again later (EN-16)"));
+        return Some((link, "too many other learners are being synchronised; it has to reconnect later"));
     }
     // An Apache server with more txns gets the tree. Once the epoch has begun, the snapshot has the epoch's zxid. Before, it
     // must not: whoever has the beginning of an epoch has everything before it. Then the snapshot gets the learner's own last

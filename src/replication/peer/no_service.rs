@@ -37,7 +37,7 @@ impl NoService {
     }
 
     fn why_ended(&self) -> String {
-        self.ended.as_ref().map_or_else(|| "it has not begun".to_owned(), |(reason, _)| reason.clone())
+        self.ended.as_ref().map_or_else(|| "it is still starting".to_owned(), |(reason, _)| reason.clone())
     }
 
     /// Why the last role ended, if that was a moment ago.
@@ -66,7 +66,7 @@ impl QuorumPeer {
         if self.no_service.is_due(now) {
             let reason = match &self.role {
                 Role::Looking { .. } => match self.no_service.just_ended(now) {
-                    Some(ended) => format!("it looks for a leader again, because {ended}"),
+                    Some(ended) => format!("a new leader election has started: {ended}"),
                     None => why_no_leader(&self.core, election),
                 },
                 Role::Leading(leading) => why_no_followers(&self.core, leading),
@@ -74,7 +74,7 @@ impl QuorumPeer {
                     let leader = following.leader();
                     let at = place(&self.core, leader, |address| address.quorum_port);
                     format!(
-                        "server {} ({at}) was elected, and has not admitted this server yet; its log may say why",
+                        "server {} ({at}) was elected but has not admitted this server yet; its log may say why",
                         leader.0
                     )
                 }
@@ -88,21 +88,21 @@ impl QuorumPeer {
 fn why_no_leader(core: &Core, election: &Election) -> String {
     match core.provenance.state {
         HistoryState::Lost if core.log.last == Zxid(-1) => {
-            return "logged transactions are missing here, so that it does not vote before a leader has sent it the database; \
-                    if the other members cannot elect one, restore the files, or accept the loss with an empty file \
-                    `initialize` in dataDir and a restart"
+            return "logged transactions are missing here, so this server does not vote until a leader has sent it the database; \
+                    if the other members cannot elect a leader, restore the files, or accept the loss by creating an empty \
+                    file `initialize` in dataDir and restarting"
                 .to_owned();
         }
         HistoryState::Lost => {
             return format!(
-                "{} is damaged, so that it does not vote before a leader has sent it the database; if the other members \
-                 cannot elect one and all have the same server.N entries, remove that file and restart",
+                "{} is damaged, so this server does not vote until a leader has sent it the database; if the other members \
+                 cannot elect a leader and all have the same server.N entries, remove that file and restart",
                 EnsembleRecord::FILE
             );
         }
         HistoryState::Replaceable => {
-            return "another member has data that this server lacks, and it waits for that member to lead; to go on with the \
-                    empty database instead, stop that member and restart this server"
+            return "another member has data that this server lacks, so this server waits for that member to lead; to continue \
+                    with the empty database instead, stop that member and restart this server"
                 .to_owned();
         }
         HistoryState::Known => {}
@@ -110,7 +110,7 @@ fn why_no_leader(core: &Core, election: &Election) -> String {
     let quorums = core.quorums();
     let silent = election.silent(core.membership());
     if quorums.is_quorum(|sid| !silent.contains(&sid)) {
-        return "the members that answer have not agreed on a leader yet; those without their logs do not vote"
+        return "the reachable members have not agreed on a leader yet; members that have lost their logs do not vote"
             .to_owned();
     }
     let silent = list(core, silent, |address| address.election_port);
@@ -120,7 +120,7 @@ fn why_no_leader(core: &Core, election: &Election) -> String {
         ""
     };
     format!(
-        "there is no quorum without {silent}{oracle}; start the servers that are down, or find out why their election ports do not answer"
+        "there is no quorum without {silent}{oracle}; start the servers that are down, or find out why their election ports are unreachable"
     )
 }
 
@@ -130,9 +130,9 @@ fn why_no_followers(core: &Core, leading: &Leader) -> String {
         core.membership().voters().into_iter().filter(|sid| *sid != core.me() && !followers.contains(sid)).collect();
     let absent = list(core, absent, |address| address.election_port);
     if absent.is_empty() {
-        return "it was elected, and its followers are being brought up to date".to_owned();
+        return "it was elected leader and is synchronising its followers".to_owned();
     }
-    format!("it was elected, and waits for a quorum to follow; not connected: {absent}")
+    format!("it was elected leader and is waiting for a quorum of followers; not connected: {absent}")
 }
 
 /// Lists servers as `server 2 (host:3888), server 3 (host:3888)`.

@@ -21,7 +21,7 @@ impl QuorumPeer {
     pub(super) fn wind_up(&mut self, now: Now, leave: Leave, wake: &mut Vec<Waker>) {
         let Leave { reason, next } = leave;
         match self.election {
-            Some(_) => tracing::warn!(reason, "this server gives up its role"),
+            Some(_) => tracing::warn!(reason, "this server steps down or leaves its leader"),
             None => tracing::warn!(reason, "clients are not served"),
         }
         let (mut not_before_ms, mut hand_over) = (now.steady_ms, None);

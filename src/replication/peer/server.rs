@@ -331,7 +331,7 @@ impl QuorumPeer {
     fn disk_full(&mut self, full: bool) -> Outcome {
         self.core.disk_full = full;
         if full && matches!(self.role, Role::Leading(_) | Role::Following(_)) {
-            return Err(Leave::because("the disk of the log is full"));
+            return Err(Leave::because("the transaction log's disk is full"));
         }
         Ok(())
     }

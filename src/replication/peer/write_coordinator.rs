@@ -437,7 +437,9 @@ fn propose(core: &mut Core, prepared: Prepared, origin: Origin) -> Outcome {
             Ok(())
         }
         Prepared::Refused(error) => unreachable!("only what a client sends is refused before it is a txn: {error:?}"),
-        Prepared::EpochFull => Err(Leave::because("this epoch's zxids are used up; a new one is needed (EN-17)")),
+        Prepared::EpochFull => {
+            Err(Leave::because("the zxid counter of this epoch is exhausted; a new epoch is needed"))
+        }
     }
 }
 

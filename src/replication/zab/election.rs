@@ -138,7 +138,7 @@ impl Election {
             return;
         }
         if heard.vote.round > ROUND_MAX {
-            tracing::warn!(from = from.0, round = heard.vote.round, "ignoring a vote of an impossible round");
+            tracing::warn!(from = from.0, round = heard.vote.round, "ignoring a vote with an invalid election round");
             return;
         }
         self.context.unreachable.remove(&from);

@@ -36,13 +36,13 @@ pub enum EnsembleError {
     #[error("no server is a participant")]
     NoParticipants,
     /// The server's vote would count twice.
-    #[error("server {} is in more than one place in the groups", .0.0)]
+    #[error("server {} is listed more than once in the groups", .0.0)]
     GroupedTwice(Sid),
     /// The server's vote would not count.
-    #[error("server {} is in no group, and with groups or weights every participant must be in one", .0.0)]
+    #[error("server {} is not in any group; with groups or weights, every participant must be in a group", .0.0)]
     Ungrouped(Sid),
     /// The server has no vote, and no weight either.
-    #[error("server {} is in a group, but it is no participant and has no weight", .0.0)]
+    #[error("server {} is in a group, but it is not a participant and has no weight", .0.0)]
     Weightless(Sid),
 }
 

@@ -41,7 +41,7 @@ impl EnsembleRecord {
                 members.push_str(line);
                 members.push('\n');
             } else {
-                let start = epoch(line).ok_or_else(|| format!("{line:?} is no epoch"))?;
+                let start = epoch(line).ok_or_else(|| format!("{line:?} is not a valid epoch entry"))?;
                 record.epochs.begin(start);
             }
         }
@@ -125,7 +125,10 @@ mod tests {
 
     #[test]
     fn an_invalid_line_is_named() {
-        assert_eq!(EnsembleRecord::parse("epoch 1 after"), Err("\"epoch 1 after\" is no epoch".to_owned()));
+        assert_eq!(
+            EnsembleRecord::parse("epoch 1 after"),
+            Err("\"epoch 1 after\" is not a valid epoch entry".to_owned())
+        );
         assert!(EnsembleRecord::parse("members\nversion=0").is_err(), "nobody votes");
         assert!(EnsembleRecord::parse("members\nserver.1=a:1:2").is_err(), "the rest of the servers is missing");
         assert_eq!(EnsembleRecord::parse(""), Err("it is empty".to_owned()));

@@ -16,13 +16,13 @@ pub enum StreamError {
     #[error(transparent)]
     Packet(#[from] PacketError),
     /// The snapshot is invalid.
-    #[error("the database that the leader sends is bad: {0}")]
+    #[error("the leader's snapshot is invalid: {0}")]
     Database(SnapshotBodyFault),
     /// A record above [`RECORD_BYTES_MAX`].
-    #[error("the database that the leader sends has a record above {RECORD_BYTES_MAX} bytes")]
+    #[error("the leader's snapshot has a record larger than {RECORD_BYTES_MAX} bytes")]
     RecordTooLong,
     /// The signature after the snapshot is missing.
-    #[error("the database that the leader sends does not end as one")]
+    #[error("the leader's snapshot does not end with the expected signature")]
     Signature,
 }
 

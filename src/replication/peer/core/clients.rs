@@ -45,7 +45,7 @@ impl ConnectedClients {
     pub(crate) fn warn_of_takeover(&self, session: SessionId, old: Option<ConnectionId>, client: &ClientConnection) {
         let old = old.and_then(|old| self.connections.get(old)).map(|connection| connection.address());
         if let Some(old) = old.filter(|old| old.ip() != client.address().ip()) {
-            tracing::warn!(%session, %old, new = %client.address(), "a client at another address wants this session: its old connection is closed");
+            tracing::warn!(%session, %old, new = %client.address(), "a client has resumed this session from another address; closing its old connection");
         }
     }
 }

@@ -183,10 +183,10 @@ impl Core {
             leader = leader.0,
             committed = %self.provenance.known_committed,
             last = %self.log.last,
-            "server {} was elected, and its database lacks committed transactions that this server has. This server keeps its \
-             files and does not follow. If its data are the right ones: stop the other servers, move their version-2 \
-             directories away, and start them again: they copy this server's. If theirs are the right ones: do that with \
-             this server's version-2 directories",
+            "server {} was elected, and its database lacks committed transactions that this server has. The histories \
+             have diverged (split brain). This server keeps its files and does not follow. To keep this server's data, stop \
+             the other servers, move their version-2 directories away, and start them again; they will copy this server's \
+             data. To keep their data, do the same on this server instead",
             leader.0
         );
         Leave::avoiding(leader, avoid_ms, "the leader lacks committed transactions")

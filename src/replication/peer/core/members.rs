@@ -150,7 +150,7 @@ impl Core {
             tracing::info!(
                 from = from.0,
                 members = one_line(members),
-                "another server's configuration names voters that this one's does not"
+                "another server's configuration lists voters that are not in this server's configuration"
             );
             self.members_changed();
         }
@@ -165,7 +165,7 @@ impl Core {
 
     fn members_in_force(&mut self, kept_log: bool) {
         self.snapshots.has_unlogged |= !kept_log && self.wants_log();
-        tracing::info!(version = %self.members().zxid(), "members in force: {}", one_line(self.members()));
+        tracing::info!(version = %self.members().zxid(), "active ensemble configuration: {}", one_line(self.members()));
         self.members_changed();
     }
 
@@ -226,8 +226,8 @@ impl Core {
             tracing::warn!(
                 counted_last = one_line(members),
                 configured = one_line(membership.committed()),
-                "the server lines name other voters than the last leader counted: a leader needs a majority of both once. If \
-                 servers that were removed are needed for it and never come back, stop all members and remove the file {} \
+                "the configured voters differ from the last leader's; a majority of both is required until a leader is \
+                 established. If that needs removed servers that will never return, stop all members and delete the file {} \
                  from the version-2 directory of each dataDir",
                 EnsembleRecord::FILE
             );
@@ -237,8 +237,8 @@ impl Core {
 
     /// Ends the server: the other servers count other quorums than this one, and only the operator can correct that.
     pub(crate) fn refuse_members(&mut self) -> Leave {
-        let reason = "the ensemble has other members than this server's configuration names; correct the server lines, or \
-                      set reconfigEnabled=true as on the other servers";
+        let reason = "the ensemble's members differ from those in this server's configuration; correct the server.N entries, \
+                      or set reconfigEnabled=true as on the other servers";
         self.outbox.push(Output::Fail(reason.to_owned()));
         Leave::because(reason)
     }

@@ -122,9 +122,7 @@ impl Core {
         if let Some(installing) = self.snapshots.installing.take_if(|installing| installing.walk == number) {
             match durable {
                 Some(durable) => self.installed(&installing, durable),
-                None => self.outbox.push(Output::Fail(
-                    "the database that takes the place of this server's cannot be written to disk".to_owned(),
-                )),
+                None => self.outbox.push(Output::Fail("cannot write the replacement database to disk".to_owned())),
             }
         }
     }

@@ -73,7 +73,7 @@ impl Dialling {
     /// will not for some time, so an election has to find out whether another server can lead.
     pub(super) fn failed(&mut self, core: &mut Core, now: Now) -> Result<Option<LinkId>, Leave> {
         if self.port == LearnerPort::Quorum && !self.is_recent(now) {
-            return Err(self.give_up(core, "the leader does not answer"));
+            return Err(self.give_up(core, "the leader does not respond"));
         }
         self.at += 1;
         if self.at < self.candidates.len() {

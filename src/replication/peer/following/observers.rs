@@ -134,7 +134,7 @@ impl Observers {
                 }
                 (LearnerStage::Serving, packet) => self.request(core, link, packet),
                 (_, packet) => {
-                    let reason = format!("it sent {packet:?} out of turn");
+                    let reason = format!("it sent an unexpected packet: {packet:?}");
                     self.close(core, link, &reason);
                 }
             }
@@ -145,7 +145,7 @@ impl Observers {
     /// OBSERVERINFO: an observer has said who it is. The epoch is the leader's, and has begun.
     fn greet(&mut self, core: &mut Core, link: LinkId, info: LearnerInfo) {
         if !info.observer {
-            self.close(core, link, "it is no observer, and only the leader has followers");
+            self.close(core, link, "it is not an observer, and followers must connect to the leader");
             return;
         }
         if let Some(reason) = too_new(info, core) {

@@ -95,9 +95,9 @@ impl Serving {
                 core.commit(zxid);
             }
             Some(first) => {
-                return Err(Leave::because(format!("the leader commits {zxid}, but the next proposal is {first}")));
+                return Err(Leave::because(format!("the leader committed {zxid}, but the next proposal is {first}")));
             }
-            None => tracing::warn!(%zxid, "the leader commits what it has not proposed"),
+            None => tracing::warn!(%zxid, "the leader committed a transaction that it has not proposed"),
         }
         Ok(())
     }
@@ -114,11 +114,11 @@ impl Serving {
     /// Proposals have to come in the order of their zxids, and without gaps.
     fn check_order(&self, core: &Core, zxid: Zxid) -> Outcome {
         if zxid <= core.log.last {
-            return Err(Leave::because(format!("the leader proposes {zxid} after {}", core.log.last)));
+            return Err(Leave::because(format!("the leader proposed {zxid} after {}", core.log.last)));
         }
         if !follows(core.log.last.max(Zxid::new(self.epoch, 0)), zxid) {
             return Err(Leave::because(format!(
-                "the leader proposes {zxid} after {}: transactions between them are missing",
+                "the leader proposed {zxid} after {}: transactions between them are missing",
                 core.log.last
             )));
         }
@@ -163,7 +163,7 @@ impl Serving {
             SyncOutcome::Relayed(link) => core.outbox.send_to_learner(link, &Packet::Sync),
             SyncOutcome::OutOfTurn => {
                 let oldest = core.clients.forwarded.oldest();
-                return Err(Leave::because(format!("the leader answers a sync out of order: {oldest} is older")));
+                return Err(Leave::because(format!("the leader responded to a sync out of order: {oldest} is older")));
             }
         }
         Ok(())
@@ -285,7 +285,7 @@ impl Learner {
             }
             Packet::Revalidated { session, valid } => serving.revalidated(core, now, session, valid, wake),
             Packet::HandOver(next) => {
-                return Err(Leave::to(next, Some(self.leader), "the leader stops, and hands over to"));
+                return Err(Leave::to(next, Some(self.leader), "the leader is shutting down and hands over to"));
             }
             other => tracing::debug!(?other, "ignored"),
         }

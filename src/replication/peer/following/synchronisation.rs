@@ -95,8 +95,8 @@ impl Synchronisation {
     pub(super) const fn awaited(&self) -> &'static str {
         match self.step {
             SyncStep::Receiving => "NEWLEADER",
-            SyncStep::Logging => "its own log",
-            SyncStep::Joining => "its own disk to join the epoch",
+            SyncStep::Logging => "its own log to be flushed",
+            SyncStep::Joining => "currentEpoch to be written to disk",
             SyncStep::Joined => "UPTODATE",
         }
     }
@@ -177,8 +177,10 @@ impl Learner {
                 return self.diverged(core, true);
             }
             // An Apache leader may only have a gap in the part of its log that it looks at (ZOOKEEPER-4925).
-            let reason =
-                format!("it wants {zxid} to be the last txn, but {} is committed", core.provenance.known_committed);
+            let reason = format!(
+                "the leader asked to truncate the log to {zxid}, but {} is committed",
+                core.provenance.known_committed
+            );
             return self.ask_for_snapshot(core, now, &reason);
         }
         if core.doubts_origin(epoch.history.as_ref()) {
@@ -201,7 +203,11 @@ impl Learner {
     ) -> Outcome {
         let LearnerPhase::Truncating(synchronisation) = &mut self.phase else { return Ok(()) };
         if !is_truncated {
-            return self.ask_for_snapshot(core, now, "this server's log cannot be truncated where the leader says");
+            return self.ask_for_snapshot(
+                core,
+                now,
+                "this server's log cannot be truncated to the zxid that the leader requested",
+            );
         }
         self.phase = LearnerPhase::Synchronising(std::mem::take(synchronisation));
         self.handle_inbox(core, now, wake)
@@ -211,7 +217,7 @@ impl Learner {
     /// after it.
     pub(super) fn take_database(&mut self, core: &mut Core, now: Now, load: DatabaseBuilder) -> Outcome {
         let LearnerPhase::Synchronising(synchronisation) = &mut self.phase else {
-            return Err(Leave::because("the leader sent a database that was not asked for"));
+            return Err(Leave::because("the leader sent an unexpected snapshot"));
         };
         if self.dialling.target() != self.leader && core.has_committed_after(load.last_zxid()) {
             return Err(Leave::because("the observer master is behind this server"));
@@ -244,7 +250,7 @@ impl Learner {
             }
             Packet::Commit(zxid) | Packet::CommitAndActivate { zxid, .. } => {
                 if zxid > synchronisation.last {
-                    return Err(Leave::because(format!("the leader commits {zxid}, which it has not proposed")));
+                    return Err(Leave::because(format!("the leader committed {zxid}, which it has not proposed")));
                 }
                 if let Packet::CommitAndActivate { designated, .. } = packet {
                     synchronisation.designated = Some(designated);
@@ -255,7 +261,7 @@ impl Learner {
             Packet::NewLeader { zxid, config } if synchronisation.step == SyncStep::Receiving => {
                 if zxid != synchronisation.epoch.zxid() {
                     let epoch = synchronisation.epoch.number;
-                    return Err(Leave::because(format!("NEWLEADER says {zxid}, and the epoch is {epoch}")));
+                    return Err(Leave::because(format!("NEWLEADER has zxid {zxid}, but the epoch is {epoch}")));
                 }
                 synchronisation.take_members(core, config.as_deref())?;
                 synchronisation.committed_at_new_leader = synchronisation.committed;
@@ -271,7 +277,7 @@ impl Learner {
             Packet::Ping(_) => Ok(()),
             packet => {
                 let awaited = synchronisation.awaited();
-                Err(Leave::because(format!("the leader sent {packet:?} while this server waits for {awaited}")))
+                Err(Leave::because(format!("the leader sent {packet:?} while this server was waiting for {awaited}")))
             }
         }
     }
@@ -291,7 +297,8 @@ impl Learner {
             && zxid.epoch() < core.epochs.current
         {
             // An Apache server keeps txns that were never committed in its log, below the snapshot that has replaced them.
-            let reason = format!("it sends {zxid}, which was not in the history of epoch {}", core.epochs.current);
+            let reason =
+                format!("the leader sent {zxid}, which was not in the history of epoch {}", core.epochs.current);
             return self.ask_for_snapshot(core, now, &reason);
         }
         check_txn(core, txn, zxid)?;
@@ -345,7 +352,7 @@ impl Learner {
         match designated {
             Some(designated) => self.stay(core, designated),
             None if leads_on && self.is_observer == core.observes() => Ok(()),
-            None => Err(Leave::because("the leader's configuration gives it, or this server, another role")),
+            None => Err(Leave::because("the leader's configuration changes the role of the leader or of this server")),
         }
     }
 

@@ -205,7 +205,7 @@ impl Leader {
             leader = successor.unwrap_or(me);
             tracing::warn!(
                 successor = successor.map(|sid| sid.0),
-                "a reconfiguration gives the lead to another server"
+                "a reconfiguration transfers leadership to another server"
             );
             broadcast.replaced = Some(Replaced { successor, until_ms: now.steady_ms + core.leave_timeout_ms() });
         }
@@ -285,7 +285,10 @@ impl Leader {
         let last = Some(core.log.last).filter(|last| last.epoch() == broadcast.epoch.number);
         match find_successor(&self.learners, core, last) {
             Successor::Ready(successor) => {
-                tracing::info!(successor = successor.0, "this leader stops, and hands over to another server");
+                tracing::info!(
+                    successor = successor.0,
+                    "this leader is shutting down and hands over to another server"
+                );
                 let told = self.learners.values().filter(|learner| learner.is_zkd() && learner.is_serving());
                 told.for_each(|learner| core.outbox.send_to_learner(learner.link, &Packet::HandOver(successor)));
                 broadcast.has_handed_over = true;
@@ -354,16 +357,16 @@ impl Leader {
         match replaced {
             Some(Replaced { until_ms, .. }) if has_quorum && now.steady_ms < until_ms => Ok(()),
             Some(Replaced { successor: Some(next), .. }) => {
-                Err(Leave::to(next, None, "a reconfiguration gives the lead to"))
+                Err(Leave::to(next, None, "a reconfiguration transfers leadership to"))
             }
             Some(Replaced { successor: None, .. }) => {
-                Err(Leave::because("a reconfiguration takes the lead from this server"))
+                Err(Leave::because("a reconfiguration ends this server's leadership"))
             }
             None if has_quorum => Ok(()),
             None => {
                 let left: Vec<_> = followers.iter().map(|sid| sid.0.to_string()).collect();
                 let left = if left.is_empty() { "none".to_owned() } else { left.join(", ") };
-                Err(Leave::because(format!("no quorum follows any more; followers left: {left}")))
+                Err(Leave::because(format!("the quorum is lost; remaining followers: {left}")))
             }
         }
     }

@@ -80,10 +80,10 @@ impl Establishment {
     /// What this leader waits for.
     pub(super) const fn awaited(&self) -> &'static str {
         match self.step {
-            EstablishmentStep::Accepting => "its own disk to accept the epoch",
+            EstablishmentStep::Accepting => "acceptedEpoch to be written to disk",
             EstablishmentStep::Comparing { .. } => "a quorum to accept its epoch",
-            EstablishmentStep::Joining => "its own disk to join the epoch",
-            EstablishmentStep::Synchronising { .. } => "a quorum to take over its history",
+            EstablishmentStep::Joining => "currentEpoch to be written to disk",
+            EstablishmentStep::Synchronising { .. } => "a quorum to synchronise with it",
         }
     }
 }
@@ -112,7 +112,7 @@ impl Leader {
             core.promised = info.epoch;
             let (sid, epoch) = (sid.map_or(0, |sid| sid.0), info.epoch);
             return Err(Leave::because(format!(
-                "server {sid} has promised epoch {epoch}, which is newer than this leader's"
+                "server {sid} has accepted epoch {epoch}, which is newer than this leader's"
             )));
         }
         self.send_epoch(core, link);

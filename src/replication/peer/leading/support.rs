@@ -39,8 +39,8 @@ impl Leader {
             None => tracing::error!(
                 member,
                 %last,
-                "server {member} does not follow: it has committed transactions that this ensemble lacks. Its log says what can \
-                 be done"
+                "server {member} does not follow: it has committed transactions that this ensemble lacks. See that server's \
+                 log for what to do"
             ),
         }
     }
@@ -53,7 +53,7 @@ impl Leader {
             }
             let member = member.0;
             return Err(Leave::because(format!(
-                "server {member} has data up to {last}, and this ensemble has none yet: it may lead"
+                "server {member} has data up to {last}, and this ensemble has none yet; stepping down so that it can lead"
             )));
         }
         if let LeaderPhase::Broadcast(_) = self.phase {
@@ -67,6 +67,6 @@ impl Leader {
             return Ok(());
         }
         core.config.metrics.count(Counter::quit_leading_due_to_disloyal_voter, 1);
-        Err(Leave::because("the servers that can still follow this one are no quorum"))
+        Err(Leave::because("too few servers can still follow this one to form a quorum"))
     }
 }
