@@ -1,7 +1,7 @@
 //! Snapshots on request, and the replacement of the database by a snapshot that an operator restores.
 //!
-//! Only a standalone server restores a snapshot: its own log is the quorum. It winds up as at the end of any role, writes the
-//! new database to disk with a zxid above all txns in its log, and only then serves again.
+//! Only a standalone server restores a snapshot: its own log is the quorum. It finishes pending disk work as at the end of any
+//! role, writes the new database to disk with a zxid above all txns in its log, and only then serves again.
 
 use std::task::Waker;
 
@@ -91,7 +91,7 @@ impl QuorumPeer {
         let last = self.core.log.last;
         let _nobody_is_connected = self.core.apply(now, last, &[], wake);
         if let Some(mut load) = self.to_restore.take() {
-            // This leaves a gap in the log. Without it, txns after the restore would seem to lead on from those before.
+            // This leaves a gap in the log. Without it, txns after the restore would appear to continue those before it.
             load.advance_last_zxid(Zxid(last.0 + 1));
             self.restored += 1;
             self.core.take_over(now, *load);

@@ -25,7 +25,7 @@ const SILENCE_MS: u64 = 10_000;
 #[derive(Debug)]
 pub(super) struct Clients {
     known: BTreeMap<SessionId, GlobalSession>,
-    /// Sessions whose connections are gone, and whose last sign of life the leader has not heard of, with their timeouts, ms.
+    /// Disconnected sessions whose last activity has not been reported to the leader yet, with their timeouts, ms.
     departed: Vec<(SessionId, i32)>,
     local: Option<LocalSessions>,
     /// Clients that reconnect to a session, in the order in which the leader was asked whether it is valid.
@@ -38,7 +38,7 @@ struct GlobalSession {
     connection: ConnectionId,
     timeout_ms: i32,
     heartbeat: Arc<Heartbeat>,
-    /// The last sign of life of which the leader has heard.
+    /// The last activity that was reported to the leader.
     told_ms: u64,
 }
 
@@ -60,7 +60,7 @@ enum ClientPlace {
 }
 
 impl GlobalSession {
-    /// The session with its timeout, if the leader has to hear of a new sign of life.
+    /// The session with its timeout, if it has new activity to report to the leader.
     fn unreported(&self, session: SessionId) -> Option<(SessionId, i32)> {
         (self.heartbeat.heard_ms() > self.told_ms).then_some((session, self.timeout_ms))
     }
@@ -82,7 +82,7 @@ impl Clients {
         self.local.as_ref()
     }
 
-    /// Takes the sessions that have shown a sign of life since the last call. A connection that was silent for too long is
+    /// Takes the sessions that have been active since the last call. A connection that was silent for too long is
     /// closed: its client has gone to another server (client-protocol.md 3.6).
     pub(super) fn heard(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Vec<(SessionId, i32)> {
         let mut heard = std::mem::take(&mut self.departed);
@@ -205,7 +205,7 @@ impl Clients {
         let (connection, read_only) = match place {
             ClientPlace::Here(connection, read_only) => (connection, read_only),
             ClientPlace::AtObserver(link) => {
-                // The client was here for a moment after it had connected there.
+                // The client connected here briefly after it had connected there.
                 let old = if valid { self.known.remove(&session) } else { None };
                 core.clients.cut_connection(old.map(|session| session.connection), wake);
                 return Some(link);
@@ -225,7 +225,7 @@ impl Clients {
         None
     }
 
-    /// Forwards a client's write to the leader, or answers it here.
+    /// Forwards a client's write to the leader, or responds to it locally.
     pub(super) fn write(&mut self, core: &mut Core, now: Now, request: WriteRequest, wake: &mut Vec<Waker>) {
         let WriteRequest { connection, session, xid, op, body, identities, received_ms } = request;
         let is_local = self.local.as_ref().is_some_and(|local| local.is_here(session, connection.id));
@@ -260,8 +260,8 @@ impl Clients {
         core.outbox.send_to_leader(&Packet::Request(LearnerRequest { session, cxid: xid, op, body, identities }));
     }
 
-    /// Answers a request of a local session if it does not need the leader. If the session is about to create an ephemeral, it
-    /// becomes a global one first, so that the leader knows it.
+    /// Responds to a request of a local session if it does not need the leader. If the session is about to create an ephemeral,
+    /// it becomes a global one first, so that the leader knows it.
     fn answer_local(
         &mut self,
         core: &mut Core,

@@ -1,4 +1,4 @@
-//! The settings that a server needs.
+//! The configuration of a server, in the form that the sans-I/O core uses.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub struct PeerConfig {
     pub session_timeouts: SessionTimeoutBounds,
     /// The settings for preparing txns.
     pub prepare: PrepareConfig,
-    /// The metrics in which it counts.
+    /// The metrics that it updates.
     pub metrics: Arc<Metrics>,
     /// When it writes snapshots.
     pub snapshots: SnapshotConfig,
@@ -46,7 +46,7 @@ pub struct EnsembleConfig {
     pub sync_limit: u32,
     /// `connectToLearnerMasterLimit`, ticks: how long connecting to the leader may take; 0 means `initLimit`.
     pub connect_limit: u32,
-    /// The waiting times of elections.
+    /// Election timeouts.
     pub election: ElectionConfig,
     /// `leaderServes`: whether a leader accepts clients.
     pub leader_serves: bool,
@@ -56,11 +56,12 @@ pub struct EnsembleConfig {
     pub force_snapshot: bool,
     /// Whether learners may get txns from the log on disk: `zookeeper.snapshotSizeFactor` is not negative.
     pub sync_from_log: bool,
-    /// `leader.ackLoggingFrequency`: the metric `ack_latency` gets the ACKs of each n-th txn. 0: of none.
+    /// `leader.ackLoggingFrequency`: the metric `ack_latency` samples the ACKs of every n-th txn; 0 disables it.
     pub ack_latency_every: u64,
-    /// `leader.maxConcurrentSnapSyncs`: while so many learners get a snapshot, observers that need one are disconnected.
+    /// `leader.maxConcurrentSnapSyncs`: while this many learners are receiving a snapshot, observers that need one are
+    /// disconnected.
     pub snap_syncs_max: usize,
-    /// `leader.maxConcurrentDiffSyncs`: the same while the log on disk is read for so many learners.
+    /// `leader.maxConcurrentDiffSyncs`: the same limit for learners that are being synchronised from the log on disk.
     pub diff_syncs_max: usize,
     /// `localSessionsEnabled`.
     pub local_sessions: bool,
@@ -83,7 +84,7 @@ pub struct EnsembleConfig {
 /// When to write snapshots (ST-11).
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotConfig {
-    /// `snapCount`: a snapshot is written after half as many txns, and a random part of the other half.
+    /// `snapCount`: a snapshot is written after a random number of txns between half of this and all of it.
     pub txns: u64,
     /// `snapSizeLimitInKb`, in bytes: the same for the size of the txns; 0 is no limit.
     pub bytes: u64,

@@ -22,7 +22,7 @@ use crate::wire::txn::{LogEntry, TxnDigest};
 #[derive(Debug)]
 pub struct DatabaseLoader {
     database: DatabaseBuilder,
-    /// The digest that the tree must have at this zxid, according to the snapshot. It is compared once replay has come there.
+    /// The digest that the tree must have at this zxid, according to the snapshot. It is compared once replay reaches that zxid.
     expected: Option<(Zxid, u64)>,
     /// Whether the digests in txns can be compared. They cannot while replay is still inside the range of a fuzzy snapshot. If
     /// the snapshot does not tell where its range ends, the first digest that is equal to the tree's shows it.

@@ -1,4 +1,4 @@
-//! Learning from a leader, as a follower or an observer (zab.md 3, 5, 7, 8, 13).
+//! The follower and observer roles: replicating from a leader (zab.md 3, 5, 7, 8, 13).
 //!
 //! ```text
 //! connecting ─► handshake ─► synchronisation ─► serving
@@ -36,7 +36,7 @@ use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
 /// leaders.
 const DUPLICATE_MYID_PAUSE_MS: u64 = 30_000;
 
-/// Why a server asks for a snapshot if only that can show that its history and the leader's belong together.
+/// The reason that is logged when only a snapshot can show that this server's history and the leader's have a common origin.
 const UNKNOWN_ORIGIN: &str =
     "the leader's history is not known to match this server's, so the databases must be compared";
 
@@ -83,9 +83,9 @@ enum LearnerPhase {
 #[derive(Debug, Default)]
 struct LeaderEpoch {
     number: Epoch,
-    /// The epochs of the leader's history. Only zkds tell them.
+    /// The epochs of the leader's history. Only zkd leaders send them.
     history: Option<EpochHistory>,
-    /// The configurations of which the leader requires a quorum. Only zkds tell them; NEWLEADER has one of them.
+    /// The configurations of which the leader requires a quorum. Only zkd leaders send them; NEWLEADER has one of them.
     configurations: Vec<Ensemble>,
 }
 
@@ -393,7 +393,7 @@ impl Learner {
         self.handle_inbox(core, now, wake)
     }
 
-    /// The tree is not walked any more, for whatever snapshot that was.
+    /// A tree walk has ended, whichever snapshot it was for.
     pub(super) fn walk_ended(&mut self, core: &mut Core, whom: WalkFor, whole: bool) {
         if let Some(observers) = self.observers_mut() {
             observers.walk_ended(core, whom, whole);
@@ -468,7 +468,7 @@ impl Learner {
         }
     }
 
-    /// Applies what is committed, and answers clients.
+    /// Applies what is committed, and sends the responses to clients.
     pub(super) fn apply(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
         if let Some(serving) = self.serving_mut() {
             serving.apply(core, now, wake);

@@ -49,7 +49,7 @@ pub(super) struct Leader {
     ping_at_ms: u64,
     /// Until when supporters that have not connected are expected.
     expects_until_ms: u64,
-    /// Set once this leader gives way to a member with data. From then on it commits nothing.
+    /// Set once this leader begins to step down for a member that has data. From then on it commits nothing.
     giving_way: Option<GivingWay>,
 }
 
@@ -272,14 +272,14 @@ impl Leader {
                 }
             }
         }
-        // Once for all ACKs: each commit counts quorums, and goes through the txns in flight.
+        // Once for all ACKs, because each commit evaluates quorums and iterates over the txns in flight.
         if has_acks {
             self.commit(core, now);
         }
         Ok(())
     }
 
-    /// What a learner asks for its clients.
+    /// Requests that a learner sends on behalf of its clients.
     fn request(&mut self, core: &mut Core, now: Now, link: LinkId, packet: Packet, wake: &mut Vec<Waker>) -> Outcome {
         let takes_writes = self.takes_writes();
         match packet {
@@ -341,7 +341,7 @@ impl Leader {
         }
     }
 
-    /// The tree is not walked any more, for whatever snapshot that was.
+    /// A tree walk has ended, whichever snapshot it was for.
     pub(super) fn walk_ended(&mut self, core: &mut Core, whom: WalkFor, whole: bool) {
         if let (WalkFor::Learner(link), false) = (whom, whole) {
             self.close(core, link, "the snapshot could not be sent");
@@ -383,7 +383,7 @@ impl Leader {
         self.check_quorum(core, now)
     }
 
-    /// Until the epoch has begun: when this leader gives up, and what it waits for.
+    /// Until the epoch has begun: when this leader times out, and what it waits for.
     const fn timeout(&self) -> Option<(u64, &'static str)> {
         match &self.phase {
             LeaderPhase::Discovery(discovery) => Some((discovery.until_ms, "a quorum to connect")),

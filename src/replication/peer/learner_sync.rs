@@ -20,7 +20,7 @@ pub(super) struct LearnersEpoch {
     pub(super) has_begun: bool,
 }
 
-/// What a learner gets to come as far as its leader.
+/// What a learner is sent to catch up with its leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SyncMethod {
     /// The txns that it lacks.
@@ -126,7 +126,7 @@ fn synchronise(
     if matches!(plan, SyncPlan::Log { .. }) && !config.sync_from_log {
         plan = SyncPlan::Snap;
     }
-    // Followers are never sent away: without them there is no quorum.
+    // Followers are never throttled: without them there is no quorum.
     if learner.is_observer() && !learner.awaits_snapshot && concurrent.is_full_for(&plan, config) {
         return Some((link, "too many other learners are being synchronised; it has to reconnect later"));
     }

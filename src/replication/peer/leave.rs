@@ -1,4 +1,4 @@
-//! Why a role ends, and what follows it.
+//! Why a server steps down or leaves its leader, and what it does next.
 
 use crate::wire::ids::Sid;
 

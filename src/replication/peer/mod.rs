@@ -1,4 +1,5 @@
-//! One server as a value: inputs go in, outputs come out. Nothing here waits, reads a clock or touches a file.
+//! The sans-I/O core of a server: a state machine that turns inputs into outputs. Nothing here blocks, reads a clock or touches a
+//! file.
 //!
 //! A server has one role at a time. A standalone server serves at once. A member of an ensemble looks for a leader, then leads
 //! or follows. When that role ends, it winds up (everything that it has logged is synced), and looks for a leader again:
@@ -105,26 +106,29 @@ pub enum Input {
     Stop,
 }
 
-/// Everything that a server wants done. The owner task carries outputs out in their order; `outbox.rs` has the rules for it.
+/// An action that the I/O layer performs for the server. The event loop executes outputs in order; `outbox.rs` has the rules for
+/// it.
 #[derive(Debug)]
 pub enum Output {
-    /// Append these records to the log, and sync it. Then comes [`Input::Durable`].
+    /// Append these records to the log, and sync it. Completion is reported with [`Input::Durable`].
     Append(Vec<LoggedTxn>),
     /// Begin a new log file with the next record.
     RollLog,
-    /// Write a snapshot file: this is its beginning, and a tree walk yields the rest. Then comes [`Input::SnapshotWritten`].
+    /// Write a snapshot file: this is its beginning, and a tree walk yields the rest. Completion is reported with
+    /// [`Input::SnapshotWritten`].
     WriteSnapshot(SnapshotStart),
     /// Remove all txns and snapshots above this zxid, except the snapshot that was just written: it holds the leader's
     /// database, which has replaced them. This has to be done before anything else is appended.
     DiscardAbove(Zxid),
-    /// Write an epoch file. Then comes [`Input::EpochWritten`].
+    /// Write an epoch file. Completion is reported with [`Input::EpochWritten`].
     WriteEpoch(EpochFile, Epoch),
     /// Write the file `ensembleRecord`, before the next output is carried out.
     WriteEnsembleRecord(Box<EnsembleRecord>),
-    /// Remove the txns after this one from the log, and load the database that is left. Then comes [`Input::Truncated`].
+    /// Remove the txns after this one from the log, and load the database that is left. Completion is reported with
+    /// [`Input::Truncated`].
     Truncate(Zxid),
     /// Read the txns between these two from the log for a learner, without the two themselves. The log has to begin at or
-    /// before the first. Then comes [`Input::LogRead`].
+    /// before the first. Completion is reported with [`Input::LogRead`].
     ReadLog(LinkId, Zxid, Zxid),
     /// Send a notification to another server on the election port.
     Notify(Sid, Notification),
@@ -135,7 +139,7 @@ pub enum Output {
     /// Send these bytes to a learner.
     ToLearner(LinkId, Vec<u8>),
     /// Send a snapshot to a learner: SNAP, this beginning, what a tree walk yields, and the signature. It keeps its place among
-    /// the packets before and after it. Then comes [`Input::SnapshotSent`].
+    /// the packets before and after it. Completion is reported with [`Input::SnapshotSent`].
     SnapshotToLearner(LinkId, SnapshotStart),
     /// Close a learner's connection.
     CloseLearner(LinkId),
@@ -148,7 +152,7 @@ pub enum Output {
         /// The connection of the server that came later, and waits.
         waits: LinkId,
     },
-    /// Connect to this port of a server, to learn from it. An earlier connection is closed. Then comes
+    /// Connect to this port of a server, to learn from it. An earlier connection is closed. Completion is reported with
     /// [`Input::LeaderConnected`] or [`Input::LeaderGone`].
     Dial(LinkId, Sid, LearnerPort),
     /// Send these bytes to the leader.
@@ -219,7 +223,7 @@ pub struct RecoveredState {
     pub record: Option<EnsembleRecord>,
 }
 
-/// How the owner task drives a server.
+/// How the event loop drives a server.
 pub trait StateMachine {
     /// Handles one input completely. Its outputs wait in [`StateMachine::poll_output`]. The tasks of connections that have
     /// something to send are put into `wake`.

@@ -1,4 +1,4 @@
-//! Tells the operator why a member of an ensemble does not serve: which servers do not answer, and what can be done.
+//! Tells the operator why a member of an ensemble does not serve: which servers are unreachable, and what to do.
 
 use super::core::Core;
 use super::leading::Leader;
@@ -9,7 +9,7 @@ use crate::wire::ids::{Now, Sid, Zxid};
 
 /// How often the reason is logged, ms.
 const TELL_EVERY_MS: u64 = 10_000;
-/// How long other servers have to answer before they are named as silent, ms.
+/// How long other servers have to respond before they are reported as unreachable, ms.
 const ANSWER_MS: u64 = 2000;
 
 /// What is known about the time without service.
@@ -40,7 +40,7 @@ impl NoService {
         self.ended.as_ref().map_or_else(|| "it is still starting".to_owned(), |(reason, _)| reason.clone())
     }
 
-    /// Why the last role ended, if that was a moment ago.
+    /// Why the last role ended, if it ended recently.
     fn just_ended(&self, now: Now) -> Option<&str> {
         let (reason, ended_ms) = self.ended.as_ref()?;
         (now.steady_ms < ended_ms + ANSWER_MS).then_some(reason)

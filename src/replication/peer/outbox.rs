@@ -1,6 +1,6 @@
-//! What a server wants done, in the order in which it has to happen.
+//! The queue of outputs from the sans-I/O core to the I/O layer, in the order in which they must be executed.
 //!
-//! The owner task carries outputs out one after the other, and Zab's promises rest on their order. These are its rules:
+//! The event loop executes outputs one at a time, and Zab's guarantees depend on their order:
 //!
 //! 1. Records are appended to the log in the order of their zxids. All records of one input go to the log together, so that
 //!    they share a flush.
@@ -9,7 +9,7 @@
 //! 3. Packets to other servers leave at the end of an input ([`Outbox::send_packets`]), after the work on files that the same
 //!    input has caused. So no server hears of members that this one has not written to its disk.
 //! 4. A leader's proposals may leave before its own log has synced them: the disks of all servers work at the same time.
-//! 5. A follower's ACK leaves only after its log has synced what the ACK stands for ([`Outbox::ack_when_synced`]).
+//! 5. A follower's ACK leaves only after its log has synced the txns that the ACK covers ([`Outbox::ack_when_synced`]).
 //! 6. Packets on one connection keep their order, and a snapshot has its place among them.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -24,7 +24,7 @@ use crate::wire::ids::{LinkId, Sid, Zxid};
 /// Type, zxid, length of the data, and number of identities (zab.md 1).
 const PACKET_OVERHEAD_BYTES: usize = 20;
 
-/// Outputs that the owner task has not taken yet, and what will become of them.
+/// Outputs that the event loop has not taken yet, and what will become of them.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     outputs: VecDeque<Output>,
@@ -162,7 +162,8 @@ impl Outbox {
         self.unsynced.push_back(zxid);
     }
 
-    /// The log has synced everything up to `durable`. Each proposal gets an ACK of its own: an Apache leader counts them so.
+    /// The log has synced everything up to `durable`. Each proposal gets an ACK of its own: an Apache leader expects one per
+    /// proposal.
     pub(super) fn log_synced(&mut self, durable: Durable) {
         while let Some(zxid) = self.unsynced.pop_front_if(|zxid| *zxid <= durable.zxid()) {
             self.send_to_leader(&Packet::Ack(zxid));

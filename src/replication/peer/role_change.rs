@@ -1,4 +1,4 @@
-//! From one role to the next: a server winds up, looks for a leader, and then leads or follows.
+//! Role transitions: a server finishes its pending disk work ("winds up"), looks for a leader, and then leads or follows.
 
 use std::task::Waker;
 
@@ -13,7 +13,8 @@ use crate::wire::ids::{Now, Sid};
 
 /// How long a successor waits for the servers that were told to follow it, ticks.
 const SUCCESSOR_TIMEOUT_TICKS: u32 = 1;
-/// How long a server looks for a leader before it serves read-only clients, ms. If a tick is longer, it counts instead (EN-35).
+/// How long a server looks for a leader before it serves read-only clients, ms. If a tick is longer, the tick applies instead
+/// (EN-35).
 const READ_ONLY_AFTER_MS: u64 = 2000;
 
 impl QuorumPeer {
@@ -139,7 +140,7 @@ impl QuorumPeer {
         };
     }
 
-    /// Ends a role that waits for something which cannot come any more.
+    /// Ends a role that is waiting for something that can no longer happen.
     pub(super) fn check_support(&self, now: Now) -> Outcome {
         match (&self.role, &self.election) {
             (Role::Leading(leader), Some(election)) => leader.check_support(&self.core, now, election),

@@ -68,7 +68,7 @@ pub struct ExpirySets {
     pub local: Option<BTreeMap<u64, Vec<SessionId>>>,
 }
 
-/// What reports tell of a server beside its [`RoleStatus`], when they ask: a few numbers, however many sessions there are.
+/// Figures that reports request in addition to the [`RoleStatus`]. Their size does not depend on the number of sessions.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PeerCounters {
     /// The number of local sessions.

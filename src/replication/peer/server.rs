@@ -1,4 +1,4 @@
-//! A server: its role, and the way of inputs to the role.
+//! `QuorumPeer`: holds a server's current role and dispatches inputs to it.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -146,7 +146,7 @@ impl QuorumPeer {
     }
 
     /// Whether a server that has to stop has finished what it has accepted. On a full disk it cannot finish the rest, and no
-    /// client has an answer to that.
+    /// client has received a response to those writes.
     #[must_use]
     pub fn is_idle(&self, now: Now) -> bool {
         let is_done = match &self.role {

@@ -38,7 +38,7 @@ impl Standalone {
         self.coordinator.writes(core, now, requests, &BTreeSet::new(), wake)
     }
 
-    /// Applies what is committed, and answers clients.
+    /// Applies what is committed, and sends the responses to clients.
     pub(super) fn apply(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
         core.fork_if_written();
         self.coordinator.apply(core, now, &[AdvancedSummary::propagation_latency], wake);

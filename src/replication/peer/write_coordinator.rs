@@ -48,7 +48,7 @@ impl WriteCoordinator {
         Ok(serving)
     }
 
-    /// Applies what is committed, and answers clients. Returns the last txn in the tree.
+    /// Applies what is committed, and sends the responses to clients. Returns the last txn in the tree.
     pub(super) fn apply(
         &mut self,
         core: &mut Core,
@@ -212,7 +212,7 @@ impl WriteCoordinator {
                 Some(tracked) if !tracked.closing => {
                     let here = SessionOwner::Connection(connection.id);
                     if *tracked.owner.get_or_insert(here) != here && op != OpCode::CLOSE_SESSION {
-                        // The session has moved to another connection. This one is closed without an answer (CL-58).
+                        // The session has moved to another connection. This one is closed without a response (CL-58).
                         drop_request(&connection, wake);
                         continue;
                     }
@@ -408,7 +408,7 @@ impl WriteCoordinator {
         Ok(())
     }
 
-    /// When [`WriteCoordinator::tick`] is due. Nothing expires whose end cannot be logged.
+    /// When [`WriteCoordinator::tick`] is due. Nothing expires while the expiry cannot be logged.
     pub(super) fn next_deadline(&self, core: &Core) -> Option<u64> {
         if core.disk_full || core.stopping {
             return None;
@@ -454,7 +454,7 @@ fn sync(
     match Request::decode(OpCode::SYNC, body) {
         Ok((_, Request::Sync(path))) => {
             let path = path.map(std::borrow::Cow::into_owned);
-            // On a full disk, writes may stay in flight for long, and no client has an answer to them.
+            // On a full disk, writes may stay in flight for long, and no client has received a response to them.
             core.log.in_flight.sync(SyncRequest { origin, path }, core.disk_full, database, now, wake);
         }
         Ok(_) | Err(_) => core.log.in_flight.refuse(ErrorCode::MARSHALLING, origin, database, now, wake),

@@ -18,12 +18,12 @@ impl Acks {
         *known = zxid.max(*known);
     }
 
-    /// A voter has disconnected. Its log counts again once it sends a new ACK.
+    /// A voter has disconnected. It is part of quorums again once it sends a new ACK.
     pub fn forget(&mut self, sid: Sid) {
         self.durable.remove(&sid);
     }
 
-    /// The highest zxid that can be committed: a quorum of every configuration that counts for it has synced it. A
+    /// The highest zxid that can be committed: a quorum of every configuration that applies to it has synced it. A
     /// reconfiguration, and each txn after it, also needs a quorum of the new members. Until there is one, the result is the
     /// txn before the reconfiguration.
     #[must_use]

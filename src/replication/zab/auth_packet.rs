@@ -52,7 +52,7 @@ impl<'a> AuthPacket<'a> {
     /// The length of the packet that begins with `head`, bytes.
     ///
     /// # Errors
-    /// [`JuteError::Value`] if this is no QuorumAuthPacket, [`JuteError::Length`] if its token is too long.
+    /// [`JuteError::Value`] if this is not a QuorumAuthPacket, [`JuteError::Length`] if its token is too long.
     pub fn length(head: &[u8; AUTH_HEAD_BYTES]) -> Result<usize, JuteError> {
         let (rest, _) = Self::status(head)?;
         match int(rest)?.1 {

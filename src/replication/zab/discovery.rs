@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::quorums::Quorums;
 use crate::wire::ids::{Epoch, Sid};
 
-/// Collects the accepted epochs of servers. Once a quorum has told them, the new epoch is the next one above all of them.
+/// Collects the accepted epochs of servers. Once a quorum has reported them, the new epoch is the next one above all of them.
 #[derive(Clone, Debug)]
 pub struct EpochAgreement {
     highest: Epoch,
@@ -20,7 +20,7 @@ impl EpochAgreement {
         Self { highest: accepted, told: BTreeSet::from([me]), agreed: None }
     }
 
-    /// A server tells its accepted epoch. A server without a vote (`sid` is `None`) can raise the new epoch, but does not count
+    /// A server reports its accepted epoch. A server without a vote (`sid` is `None`) can raise the new epoch, but does not count
     /// towards the quorum. Once the epoch is agreed, nothing changes it.
     pub fn tell(&mut self, sid: Option<Sid>, accepted: Epoch) {
         if self.agreed.is_none() {
@@ -29,7 +29,7 @@ impl EpochAgreement {
         }
     }
 
-    /// The new epoch, once a quorum has told its accepted epochs. `None` as well if one of those is the last possible epoch.
+    /// The new epoch, once a quorum has reported its accepted epochs. `None` as well if one of those is the last possible epoch.
     pub fn agree(&mut self, quorums: Quorums<'_>) -> Option<Epoch> {
         if self.agreed.is_none() && quorums.is_quorum(|sid| self.told.contains(&sid)) {
             self.agreed = self.highest.checked_add(1);

@@ -2,7 +2,7 @@
 //!
 //! An election only proposes a leader. Safety rests on discovery, so a wrong result costs time and nothing else. A server is
 //! in a [`LeaderSearch`] while it is LOOKING. Afterwards it has a [`Decision`], and keeps track of who else supports that leader,
-//! so that it can give up as soon as the leader's quorum cannot come.
+//! so that it can give up as soon as the leader can no longer reach a quorum.
 
 mod decision;
 mod search;
@@ -18,7 +18,7 @@ use crate::wire::ids::{Epoch, Now, Sid};
 /// A vote with a higher round is ignored: the next round must fit into the number as well.
 const ROUND_MAX: i64 = i64::MAX >> 1;
 
-/// The waiting times of elections.
+/// Election timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct ElectionConfig {
     /// `zookeeper.fastleader.minNotificationInterval`, ms: the vote is sent again after this time, ...
@@ -47,7 +47,7 @@ pub struct Election {
 #[derive(Debug)]
 struct Context {
     me: Sid,
-    rules: ElectionConfig,
+    config: ElectionConfig,
     /// The election round, which Apache calls the logical clock. It never decreases, and is only in memory.
     round: i64,
     /// How many elections were decided since this server served last.
@@ -72,9 +72,9 @@ enum Phase {
 impl Election {
     /// The server `me`, which is not LOOKING yet.
     #[must_use]
-    pub fn new(me: Sid, rules: ElectionConfig) -> Self {
+    pub fn new(me: Sid, config: ElectionConfig) -> Self {
         let (unreachable, avoided, outbox) = (BTreeSet::new(), BTreeMap::new(), VecDeque::new());
-        let context = Context { me, rules, round: 0, attempts: 0, unreachable, avoided, outbox };
+        let context = Context { me, config, round: 0, attempts: 0, unreachable, avoided, outbox };
         Self { context, phase: Phase::Paused { has_followed: false } }
     }
 
@@ -102,19 +102,19 @@ impl Election {
         self.phase = Phase::Paused { has_followed };
     }
 
-    /// This server could not join `leader`. It passes that server over until `until_ms`, or until it has connected anew (E6).
+    /// This server could not join `leader`. It passes that server over until `until_ms`, or until it has reconnected (E6).
     pub fn avoid(&mut self, leader: Sid, until_ms: u64) {
         self.context.avoided.insert(leader, until_ms);
     }
 
     /// Starts to look for a leader.
     ///
-    /// A server that has lost its leader skips a round. The old leader begins the next round when it gives up its role, and can
+    /// A server that has lost its leader skips a round. The old leader begins the next round when it steps down, and can
     /// be elected again only after it has heard of the later one. If it can send and not receive, its votes stay too old.
     pub fn look(&mut self, now: Now, own: OwnHistory) {
         let rounds = if matches!(self.phase, Phase::Paused { has_followed: true }) { 2 } else { 1 };
         self.context.round = self.context.round.saturating_add(rounds);
-        self.phase = Phase::Looking(Box::new(LeaderSearch::new(now, own, self.context.rules)));
+        self.phase = Phase::Looking(Box::new(LeaderSearch::new(now, own, self.context.config)));
     }
 
     /// There is a new connection to a server, or it cannot be reached.
@@ -143,9 +143,9 @@ impl Election {
         }
         self.context.unreachable.remove(&from);
         match &mut self.phase {
-            Phase::Looking(search) => search.receive(now, from, heard, self.context.rules),
+            Phase::Looking(search) => search.receive(now, from, heard, self.context.config),
             Phase::Decided(decision) => {
-                if decision.receive(now, from, heard, self.context.rules) {
+                if decision.receive(now, from, heard, self.context.config) {
                     self.context.send([from], decision.state, decision.vote, membership);
                 }
             }
@@ -209,7 +209,7 @@ impl Context {
         }
     }
 
-    /// Sends a vote with the configuration in force, and a second one if the receiver may need it to find the candidate.
+    /// Sends a vote with the active configuration, and a second one if the receiver may need it to find the candidate.
     fn send(&mut self, to: impl IntoIterator<Item = Sid>, state: PeerState, vote: Vote, membership: &Membership) {
         let mut to = to.into_iter().filter(|sid| *sid != self.me).peekable();
         if to.peek().is_none() {

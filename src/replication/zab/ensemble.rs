@@ -29,7 +29,7 @@ struct Groups {
 /// Why servers cannot form an ensemble.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EnsembleError {
-    /// The text is no valid configuration.
+    /// The text is not a valid configuration.
     #[error(transparent)]
     Text(#[from] ConfigError),
     /// No server could ever be elected.
@@ -204,8 +204,8 @@ impl Ensemble {
         self.voters().eq(other.voters()) && self.groups == other.groups
     }
 
-    /// Whether both have the same servers with the same roles, addresses and quorums. Like Apache, this takes two
-    /// configurations with one version for the same.
+    /// Whether both have the same servers with the same roles, addresses and quorums. Like Apache, this treats two configurations
+    /// with the same version as equal.
     #[must_use]
     pub fn same_members(&self, other: &Self) -> bool {
         self.version == other.version || (&self.servers, &self.groups) == (&other.servers, &other.groups)

@@ -2,8 +2,8 @@
 //!
 //! Zxids alone cannot tell two histories apart. Servers that have lost their disks begin again with epoch 1 and the same zxids.
 //! A database that is restored from a backup goes on with zxids that other servers have used in the meantime. So each leader
-//! draws a random mark for its epoch and sends it to the zkds that follow it, and every zkd keeps the list on disk. If a member
-//! knows that a txn is committed, it can then check whether a leader's history includes that txn.
+//! draws a random mark for its epoch and sends it to the zkd servers that follow it, and every zkd server keeps the list on disk.
+//! If a member knows that a txn is committed, it can then check whether a leader's history includes that txn.
 //!
 //! A standalone server that writes on a member's data goes on with the zxids of that member's epoch, as Apache does. It gives the
 //! epoch a mark of a kind that matches no other, not even a missing one.

@@ -1,5 +1,5 @@
-//! The last committed txns, in memory, which Apache calls the committed log: a learner that was away for a short time gets them
-//! as a DIFF. And the choice between DIFF, TRUNC and SNAP (zab.md 4).
+//! The most recent committed txns in memory (Apache's "committed log"), which a briefly disconnected learner gets as a DIFF. Also
+//! chooses between DIFF, TRUNC and SNAP (zab.md 4).
 
 use std::collections::VecDeque;
 
@@ -95,7 +95,7 @@ impl History {
 pub struct LearnerLog {
     /// The last txn in its log.
     pub zxid: Zxid,
-    /// Whether the learner is a zkd. Apache servers may truncate their logs at the wrong place (storage.md 6).
+    /// Whether the learner runs zkd. Apache servers may truncate their logs at the wrong place (storage.md 6).
     pub is_zkd: bool,
 }
 
@@ -126,7 +126,7 @@ pub enum SyncPlan {
 }
 
 /// Chooses how a learner is synchronised, by the table of zab.md 4. `last` is the leader's last txn, or the beginning of its
-/// epoch. Where the way of Apache's leaders can go wrong, this returns [`SyncPlan::Snap`], which is always correct (zab.md
+/// epoch. Where the choice of an Apache leader can be unsafe, this returns [`SyncPlan::Snap`], which is always correct (zab.md
 /// 12.1).
 #[must_use]
 pub fn plan_sync(history: &History, last: Zxid, learner: LearnerLog, force_snapshot: bool) -> SyncPlan {
@@ -166,7 +166,7 @@ pub fn plan_sync(history: &History, last: Zxid, learner: LearnerLog, force_snaps
     }
 }
 
-/// TRUNC to `to` if that is safe: within one epoch, never to its beginning, and only for a zkd.
+/// TRUNC to `to` if that is safe: within one epoch, never to its beginning, and only for a zkd learner.
 fn truncate(to: Zxid, p: Zxid, learner: LearnerLog) -> SyncPlan {
     if learner.is_zkd && to.epoch() == p.epoch() && to.counter() != 0 { SyncPlan::Trunc { to } } else { SyncPlan::Snap }
 }

@@ -1,4 +1,4 @@
-//! How learners are synchronised: the answers of Apache leaders 3.8.0 and 3.9.3, row by row, and where zkd differs (zab.md 4).
+//! How learners are synchronised: the responses of Apache leaders 3.8.0 and 3.9.3, row by row, and where zkd differs (zab.md 4).
 
 use proptest::prelude::*;
 
@@ -26,8 +26,8 @@ struct Leader {
     last: Zxid,
 }
 
-/// The learner's last txn, and the answer of an Apache leader. If zkd answers differently: its answers to a zkd and to an
-/// Apache learner.
+/// The learner's last txn, and the response of an Apache leader. If zkd responds differently: its responses to a zkd learner and
+/// to an Apache learner.
 type Row = (Zxid, &'static str, Option<(&'static str, &'static str)>);
 
 impl Leader {
@@ -35,7 +35,7 @@ impl Leader {
         Self { history: history(window), log: window.to_vec(), last }
     }
 
-    /// zkd's answer, written as in the table: the packet, and how many txns follow it.
+    /// zkd's response, written as in the table: the packet, and how many txns follow it.
     fn answer(&self, zxid: Zxid, is_zkd: bool) -> String {
         let after = |zxid| self.history.after(zxid).count();
         let (packet, count) = match plan_sync(&self.history, self.last, LearnerLog { zxid, is_zkd }, false) {

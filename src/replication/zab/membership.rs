@@ -1,5 +1,5 @@
 //! The members of an ensemble as one server knows them, and the one rule for quorums (docs/replication.md): a quorum is a
-//! quorum of every configuration that the server counts.
+//! quorum of every configuration that applies at the server.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use super::{Ensemble, Oracle, Quorums};
 use crate::config::ServerSpec;
 use crate::wire::ids::{Sid, Zxid};
 
-/// The configurations that a server counts. Its invariants are checked after every change.
+/// The configurations of which a server requires a quorum. Its invariants are checked after every change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Membership {
     committed: Ensemble,
@@ -29,7 +29,7 @@ enum Transition {
 }
 
 impl Membership {
-    /// Members that no change concerns.
+    /// A membership with no change in progress.
     #[must_use]
     pub const fn settled(committed: Ensemble) -> Self {
         Self { committed, transition: Transition::None, reported: BTreeMap::new() }
@@ -43,7 +43,7 @@ impl Membership {
         membership
     }
 
-    /// The configuration in force: the last committed one, or the static configuration.
+    /// The active configuration: the last committed one, or the static configuration.
     #[must_use]
     pub const fn committed(&self) -> &Ensemble {
         &self.committed
@@ -61,7 +61,7 @@ impl Membership {
         if let Transition::From(previous) = &self.transition { previous } else { &[] }
     }
 
-    /// Every configuration of which a quorum is required, the one in force first.
+    /// Every configuration of which a quorum is required, the active one first.
     pub fn configurations(&self) -> impl Iterator<Item = &Ensemble> {
         std::iter::once(&self.committed).chain(self.proposed()).chain(self.previous())
     }
@@ -120,7 +120,7 @@ impl Membership {
         self.proposed().unwrap_or(&self.committed)
     }
 
-    /// While this server serves: the configuration in force at its leader. A follower's static configuration may differ.
+    /// While this server serves: the active configuration at its leader. A follower's static configuration may differ.
     #[must_use]
     pub fn of_leader(&self) -> &Ensemble {
         self.previous().last().unwrap_or(&self.committed)
@@ -138,7 +138,7 @@ impl Membership {
         members.version() > self.newest().version() && self.rewrite(Some(members))
     }
 
-    /// Everything up to this txn is committed. Returns true if that puts new members in force.
+    /// Everything up to this txn is committed. Returns true if that activates new members.
     pub fn commit(&mut self, upto: Zxid) -> bool {
         match self.proposed() {
             Some(proposed) if proposed.zxid() <= upto => self.adopt(proposed.clone()),

@@ -1,7 +1,7 @@
 //! Fast leader election and Zab: the messages between servers, and the rules by which they agree (election.md, zab.md).
 //!
-//! Each type here knows one rule. [`crate::replication::peer`] combines them into a server. docs/replication.md has the rules, and the
-//! argument that they are safe and live.
+//! Each type here implements one rule. [`crate::replication::peer`] combines them into a server. docs/replication.md has the
+//! rules, and the argument that they are safe and live.
 
 mod acks;
 mod auth_packet;

@@ -110,7 +110,7 @@ pub struct Notification {
     pub vote: Vote,
     /// The version of the format: 2 today; 0 and 1 from servers that send no configuration.
     pub version: i32,
-    /// The text of the configuration that is in force at the sender.
+    /// The text of the sender's active configuration.
     pub config: Option<Bytes>,
     /// The text of the configuration that is proposed to replace it. Without `reconfigEnabled`: the previous configuration, if
     /// the vote names a voter that only that one has. Only zkd sends this, after everything that Apache servers read.
@@ -121,7 +121,7 @@ pub struct Notification {
 pub(super) const NOTIFICATION_VERSION: i32 = 2;
 
 impl Notification {
-    /// The configuration in force at the sender; `None` if it is missing or invalid. The vote is valid all the same.
+    /// The active configuration at the sender; `None` if it is missing or invalid. The vote is valid all the same.
     #[must_use]
     pub fn members(&self) -> Option<Ensemble> {
         parse_members(self.config.as_ref()?)

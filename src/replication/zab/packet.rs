@@ -56,7 +56,7 @@ pub enum Packet {
     Commit(Zxid),
     /// PING, leader to learner.
     Ping(Zxid),
-    /// PING, learner to leader: the answer, with the sessions whose clients the learner has heard of since the last one.
+    /// PING, learner to leader: the response, with the sessions that have been active at the learner since the last one.
     Pong {
         /// The zxid of the leader's PING.
         zxid: Zxid,
@@ -70,7 +70,7 @@ pub enum Packet {
         /// Its timeout, ms.
         timeout_ms: i32,
     },
-    /// REVALIDATE, leader to learner: the answer.
+    /// REVALIDATE, leader to learner: the response.
     Revalidated {
         /// The session.
         session: SessionId,
@@ -127,7 +127,7 @@ pub enum Packet {
         configurations: Vec<Ensemble>,
     },
     /// Between zkd servers: a member has txns up to this one in a history that has diverged from the leader's. A learner sends
-    /// it instead of following. A leader that gives way to that member passes it on to its other learners.
+    /// it instead of following. A leader that yields to that member passes it on to its other learners.
     Refuse(Zxid),
     /// ACKEPOCH, learner to leader: the epoch is accepted.
     AckEpoch {
@@ -182,8 +182,8 @@ pub struct LearnerInfo {
     pub protocol: i32,
     /// The version of its configuration.
     pub config_version: i64,
-    /// Whether the learner is a zkd, for which TRUNC is safe (zab.md 12.1). A zkd adds a mark after the 20 bytes that Apache
-    /// servers read.
+    /// Whether the learner runs zkd, for which TRUNC is safe (zab.md 12.1). A zkd server adds a mark after the 20 bytes that
+    /// Apache servers read.
     pub is_zkd: bool,
 }
 
@@ -234,7 +234,7 @@ impl Packet {
     /// The packet shares memory with `input`.
     ///
     /// # Errors
-    /// If the bytes are no valid packet. Then the connection has to be closed.
+    /// If the bytes are not a valid packet. Then the connection has to be closed.
     pub fn decode(
         input: &Bytes,
         reader: Recipient,
@@ -528,7 +528,7 @@ fn put(out: &mut impl BufMut, kind: i32, zxid: Zxid, data: Option<&[u8]>) {
 }
 
 impl LearnerInfo {
-    /// The information that a zkd sends.
+    /// The information that a zkd server sends.
     #[must_use]
     pub fn of_zkd(sid: Sid, observer: bool, epoch: Epoch, config_version: i64) -> Self {
         Self { observer, epoch, sid: Some(sid.0.into()), protocol: PROTOCOL_VERSION, config_version, is_zkd: true }

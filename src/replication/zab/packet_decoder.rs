@@ -1,4 +1,4 @@
-//! Turns the bytes of a quorum connection into packets. On the learner's side also into the snapshot that a leader sends.
+//! Decodes the bytes of a quorum connection into packets and, on the learner's side, into the snapshot that a leader sends.
 
 use bytes::{Buf, BytesMut};
 
@@ -12,7 +12,7 @@ use crate::wire::ids::Zxid;
 /// Why a connection has to be closed.
 #[derive(Debug, thiserror::Error)]
 pub enum StreamError {
-    /// The bytes are no valid packet.
+    /// The bytes are not a valid packet.
     #[error(transparent)]
     Packet(#[from] PacketError),
     /// The snapshot is invalid.

@@ -15,7 +15,7 @@ pub enum Oracle {
     Allows(Sid),
 }
 
-/// The quorums of a [`Membership`] at one moment.
+/// The quorums of a [`Membership`] at one point in time.
 #[derive(Clone, Copy, Debug)]
 pub struct Quorums<'a> {
     membership: &'a Membership,
@@ -41,8 +41,8 @@ impl<'a> Quorums<'a> {
         self.oracle
     }
 
-    /// Whether these servers are a quorum of every configuration. The oracle stands in for the other of the two voters in
-    /// force, and for nobody in a configuration with other voters.
+    /// Whether these servers are a quorum of every configuration. The oracle substitutes for the other of the two active voters,
+    /// and for nobody in a configuration with other voters.
     #[must_use]
     pub fn is_quorum(&self, is_in: impl Fn(Sid) -> bool + Copy) -> bool {
         let committed = self.membership.committed();

@@ -31,7 +31,7 @@ pub fn next_members(
     membership: &Membership,
     request: &Reconfig<'_>,
     zxid: Zxid,
-    rules: ReconfigLimits,
+    limits: ReconfigLimits,
     follows: impl Fn(Sid) -> bool,
 ) -> Result<Option<Ensemble>, ErrorCode> {
     if membership.pending().is_some() {
@@ -42,16 +42,16 @@ pub fn next_members(
         return Err(ErrorCode::BAD_VERSION);
     }
     let members = match &request.new_members {
-        Some(text) => all_members(text, rules.standalone_enabled)?,
+        Some(text) => all_members(text, limits.standalone_enabled)?,
         None => match changed_members(current, request)? {
             Some(members) => members,
             None => return Ok(None),
         },
     };
-    if !rules.several_addresses && members.servers.values().any(|server| server.addresses.len() > 1) {
+    if !limits.several_addresses && members.servers.values().any(|server| server.addresses.len() > 1) {
         return Err(ErrorCode::BAD_ARGUMENTS);
     }
-    let voters_min = if rules.standalone_enabled { 2 } else { 1 };
+    let voters_min = if limits.standalone_enabled { 2 } else { 1 };
     if members.count(ServerRole::Participant) < voters_min {
         return Err(ErrorCode::BAD_ARGUMENTS);
     }
@@ -124,7 +124,7 @@ fn is_everywhere(host: &str) -> bool {
 /// The members that a txn proposes, if it is a reconfiguration. Their version is the txn's zxid, whatever the text says.
 ///
 /// # Errors
-/// If its text is no valid configuration.
+/// If its text is not a valid configuration.
 pub fn reconfiguration(txn: &[u8]) -> Result<Option<Ensemble>, String> {
     const OP: std::ops::Range<usize> = 28..32;
     if txn.get(OP).is_none_or(|op| op != OpCode::RECONFIG.0.to_be_bytes()) {
@@ -148,8 +148,8 @@ mod tests {
     }
 
     fn asked(membership: &Membership, request: &Reconfig<'_>, standalone_enabled: bool) -> Result<String, ErrorCode> {
-        let rules = ReconfigLimits { standalone_enabled, several_addresses: false };
-        let next = next_members(membership, request, Zxid(9), rules, |sid| sid.0 <= 4)?;
+        let limits = ReconfigLimits { standalone_enabled, several_addresses: false };
+        let next = next_members(membership, request, Zxid(9), limits, |sid| sid.0 <= 4)?;
         let Some(next) = next else { return Ok("none".to_owned()) };
         let role = |sid| if next.is_observer(sid) { "o" } else { "" };
         Ok(next.servers().map(|(sid, _)| format!("{}{}", sid.0, role(sid))).collect::<Vec<_>>().join(" "))

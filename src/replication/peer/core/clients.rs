@@ -75,8 +75,8 @@ impl Core {
     ) {
         // On a learner, the writes of its clients are in `forwarded` until they come back from the leader.
         let learns = matches!(self.role_status.mode, Mode::Follower | Mode::Observer);
-        // On a full disk, writes may stay in flight for long, and no client has an answer to them. So reads do not wait for
-        // them.
+        // On a full disk, writes may stay in flight for long, and no client has received a response to them. So reads do not wait
+        // for them.
         let behind = if learns {
             self.clients.forwarded.has_request_of(session)
         } else {
@@ -91,7 +91,7 @@ impl Core {
         }
     }
 
-    /// This server does not serve any more: it closes all connections of clients, and answers none of the requests in flight.
+    /// Stops serving: closes all client connections without responding to the requests in flight.
     pub(crate) fn cut_clients(&mut self, wake: &mut Vec<Waker>) {
         for connection in self.clients.connections.take_all() {
             wake.extend(connection.lock().cut());
@@ -101,7 +101,7 @@ impl Core {
     }
 }
 
-/// Closes a connection without an answer to what it asked.
+/// Closes a connection without responding to its pending requests.
 pub(crate) fn drop_request(connection: &ClientConnection, wake: &mut Vec<Waker>) {
     connection.statistics().outstanding.fetch_sub(1, Relaxed);
     wake.extend(connection.lock().cut());

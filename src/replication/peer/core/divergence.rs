@@ -16,7 +16,8 @@ use crate::wire::txn::{LogEntry, Txn};
 /// How many of the newest txns are looked for in a snapshot that is to replace this server's database.
 const CHANGES_COMPARED: usize = 20;
 
-/// A server that refuses a leader passes it over in elections. With each further refusal this time doubles, at most so often.
+/// A server that refuses a leader passes it over in elections. With each further refusal this time doubles, at most this many
+/// times.
 const AVOID_DOUBLINGS_MAX: u32 = 4;
 
 /// Whether `own` has znodes of clients, and `other` has none of them. A znode is identified by its path, and by the zxid and the
@@ -77,7 +78,7 @@ impl Provenance {
 }
 
 impl Core {
-    /// Everything up to `upto` is committed. Only txns in the log count here: the beginning of an epoch is not a txn.
+    /// Everything up to `upto` is committed. Only txns in the log are considered: the beginning of an epoch is not a txn.
     pub(crate) fn note_committed(&mut self, upto: Zxid) {
         let known = upto.min(self.log.last);
         if known.counter() != 0 {
@@ -137,8 +138,8 @@ impl Core {
 
     /// D3: whether a DIFF could continue this server's log with the txns of another history. If only one of the two servers has
     /// a mark for the epoch of this server's last txn, that epoch may have had two leaders. So may any epoch of a database to which
-    /// no client has written: it drops its marks when it gives way. Members that are restored to different points in time get the
-    /// same zxid.
+    /// no client has written: it drops its marks when it yields to another history. Members that are restored to different points
+    /// in time get the same zxid.
     pub(crate) fn doubts_last_txn(&self, epochs: Option<&EpochHistory>) -> bool {
         let (last, own) = (self.last_zxid(), &self.provenance.record.epochs);
         let is_marked = epochs.is_some_and(|leader| leader.is_marked(last.epoch()));
@@ -175,7 +176,7 @@ impl Core {
         self.provenance.state == HistoryState::Replaceable
     }
 
-    /// D4: refuses a leader, and tells the operator, who has to decide which data are the right ones.
+    /// D4: refuses a leader, and tells the operator, who has to decide which data to keep.
     pub(crate) fn refuse_leader(&mut self, leader: Sid) -> Leave {
         let avoid_ms = self.avoid_ms() << self.provenance.refusals.min(AVOID_DOUBLINGS_MAX);
         self.provenance.refusals += 1;

@@ -1,4 +1,4 @@
-//! The way of a txn through this server: it is logged, flushed, committed and applied.
+//! The life cycle of a txn on this server: it is logged, flushed, committed and applied.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,5 +1,5 @@
-//! The members of the ensemble, and their changes (zab.md 11). The log decides, and the files follow it: members are proposed
-//! when their txn is about to be logged, and in force once it is known to be committed.
+//! The members of the ensemble, and their changes (zab.md 11). The log is authoritative, and the configuration files follow it:
+//! members are proposed when their txn is about to be logged, and active once it is known to be committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,14 +28,14 @@ impl Members {
         Self { membership, oracle_answer: None, voters_of: BTreeMap::new() }
     }
 
-    /// Whether `candidate` is no voter in the static configuration of `server`, as far as this server has heard.
+    /// Whether `candidate` is not a voter in the static configuration of `server`, as far as this server has heard.
     pub(crate) fn is_removed_at(&self, server: Sid, candidate: Sid) -> bool {
         self.voters_of.get(&server).is_some_and(|voters| !voters.contains(&candidate))
     }
 }
 
 impl Core {
-    /// The members of the ensemble. A standalone server must not ask.
+    /// The members of the ensemble. Must not be called on a standalone server.
     pub(crate) fn membership(&self) -> &Membership {
         match &self.members.membership {
             Some(membership) => membership,
@@ -43,7 +43,7 @@ impl Core {
         }
     }
 
-    /// The members in force.
+    /// The active members.
     pub(crate) fn members(&self) -> &Ensemble {
         self.membership().committed()
     }
@@ -97,7 +97,7 @@ impl Core {
         }
     }
 
-    /// A txn is about to be logged. If it proposes members, they count from this txn on.
+    /// A txn is about to be logged. If it proposes members, their quorum is required from this txn on.
     pub(crate) fn note_members(&mut self, txn: &[u8]) {
         if self.reconfigures()
             && let Ok(Some(members)) = reconfiguration(txn)
@@ -114,7 +114,7 @@ impl Core {
         }
     }
 
-    /// Everything up to `upto` is committed. Members that were proposed by then are in force.
+    /// Everything up to `upto` is committed. Members that were proposed by then are active.
     pub(crate) fn commit_members(&mut self, upto: Zxid) {
         let kept_log = self.keeps_log();
         if self.members.membership.as_mut().is_some_and(|membership| membership.commit(upto)) {
@@ -122,7 +122,7 @@ impl Core {
         }
     }
 
-    /// Other servers say that these members are in force. Returns true if this server did not know (election.md 6).
+    /// Other servers say that these members are active. Returns true if this server did not know (election.md 6).
     pub(crate) fn adopt_members(&mut self, now: Now, members: Ensemble) -> bool {
         let kept_log = self.keeps_log();
         let is_news =
@@ -178,7 +178,7 @@ impl Core {
         }
     }
 
-    /// Puts the members in force into `/zookeeper/config`, where clients find them. A reconfiguration in the log does that
+    /// Puts the active members into `/zookeeper/config`, where clients find them. A reconfiguration in the log does that
     /// itself. But the first configuration of an ensemble, and members that other servers have told, are in no log.
     pub(crate) fn publish_members(&mut self, now: Now) {
         let Some(membership) = &self.members.membership else { return };
@@ -190,7 +190,7 @@ impl Core {
         }
     }
 
-    /// Whether `leader` may lead on when the members `next` are in force: it has to be a voter, and to keep its addresses
+    /// Whether `leader` may lead on when the members `next` are active: it has to be a voter, and to keep its addresses
     /// (zab.md 11).
     pub(crate) fn stays_leader(&self, leader: Sid, next: &Ensemble) -> bool {
         let place = |server: &ServerSpec| {
@@ -235,7 +235,7 @@ impl Core {
         self.members_changed();
     }
 
-    /// Ends the server: the other servers count other quorums than this one, and only the operator can correct that.
+    /// Ends the server: the other servers use different quorums from this one, and only the operator can correct that.
     pub(crate) fn refuse_members(&mut self) -> Leave {
         let reason = "the ensemble's members differ from those in this server's configuration; correct the server.N entries, \
                       or set reconfigEnabled=true as on the other servers";

@@ -1,4 +1,4 @@
-//! What a server keeps in every role. Each subject has a file here, with its state and the methods that change it.
+//! The state that a server keeps across roles. Each subject has a file here, with its state and the methods that change it.
 
 mod clients;
 mod divergence;
@@ -90,7 +90,7 @@ impl Core {
         self.config.sid
     }
 
-    /// The settings of the ensemble. A standalone server must not ask.
+    /// The settings of the ensemble. Must not be called on a standalone server.
     pub(super) fn ensemble(&self) -> &EnsembleConfig {
         match &self.config.ensemble {
             Some(ensemble) => ensemble,

@@ -6,7 +6,7 @@ use crate::replication::peer::leave::Leave;
 use crate::wire::ids::{LinkId, Now, Sid};
 
 /// How many times this server tries the leader, or all observer masters, before it looks for a leader again. The leader may
-/// notice its election a moment later than this server.
+/// notice its election slightly later than this server.
 const ROUNDS_MAX: u32 = 12;
 /// A running machine refuses a connection at once. If an attempt has failed after more than this time, ms, no machine has
 /// answered.
@@ -25,7 +25,7 @@ pub(super) struct Dialling {
     redial_at_ms: Option<u64>,
     /// Until when the leader may still be waiting for a better vote.
     undecided_until_ms: u64,
-    /// When this server gives up.
+    /// When this server stops trying to connect.
     until_ms: u64,
 }
 
@@ -69,7 +69,7 @@ impl Dialling {
         self.dial(core, now)
     }
 
-    /// The last attempt has failed. Tries the next server, if there is one. If the leader's machine does not answer at all, it
+    /// The last attempt has failed. Tries the next server, if there is one. If the leader's machine does not respond at all, it
     /// will not for some time, so an election has to find out whether another server can lead.
     pub(super) fn failed(&mut self, core: &mut Core, now: Now) -> Result<Option<LinkId>, Leave> {
         if self.port == LearnerPort::Quorum && !self.is_recent(now) {
@@ -98,7 +98,7 @@ impl Dialling {
         Ok(None)
     }
 
-    /// Whether the last attempt began only a moment ago.
+    /// Whether the last attempt began very recently.
     pub(super) const fn is_recent(&self, now: Now) -> bool {
         now.steady_ms.saturating_sub(self.dialled_ms) <= REFUSAL_MS
     }
@@ -125,7 +125,7 @@ impl Dialling {
     }
 }
 
-/// When this server gives up (`connectToLearnerMasterLimit`).
+/// When this server stops trying to connect (`connectToLearnerMasterLimit`).
 fn until_ms(core: &Core, now: Now) -> u64 {
     let config = core.ensemble();
     let limit = if config.connect_limit > 0 { config.connect_limit } else { config.init_limit };

@@ -1,7 +1,7 @@
 //! An observer master: a follower from which observers learn in place of the leader (zab.md 13).
 //!
 //! It passes on what the leader has committed, and decides nothing. Requests of the observers' clients go to the leader, and
-//! the answers come back in their place among the commits.
+//! the responses come back in order with the commits.
 
 use std::collections::BTreeMap;
 
@@ -28,9 +28,9 @@ pub(super) struct Observers {
     ping_at_ms: u64,
     /// The sessions of which observers have heard since the last PING to the leader, with their timeouts, ms.
     heard: BTreeMap<SessionId, i32>,
-    /// At which observer the client of each session is, from the moment on at which it asked there; `None`: at this server.
+    /// The observer to which each session's client last connected; `None` means this server.
     ///
-    /// The leader takes all these sessions for this server's own. So only this server can notice that a session has moved from
+    /// The leader attributes all these sessions to this server. So only this server can notice that a session has moved from
     /// one observer to another (CL-58).
     locations: BTreeMap<SessionId, Option<LinkId>>,
 }
@@ -199,7 +199,7 @@ impl Observers {
         self.reject(core, rejected);
     }
 
-    /// The tree is not walked any more, for whatever snapshot that was.
+    /// A tree walk has ended, whichever snapshot it was for.
     pub(super) fn walk_ended(&mut self, core: &mut Core, whom: WalkFor, whole: bool) {
         if let (WalkFor::Learner(link), false) = (whom, whole) {
             self.close(core, link, "the snapshot could not be sent");
@@ -207,7 +207,7 @@ impl Observers {
         self.synchronise(core);
     }
 
-    /// What an observer asks for its clients.
+    /// Requests that an observer sends on behalf of its clients.
     fn request(&mut self, core: &mut Core, link: LinkId, packet: Packet) {
         match packet {
             Packet::Request(_) if core.stopping => {}

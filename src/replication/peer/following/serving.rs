@@ -21,8 +21,8 @@ use crate::wire::ids::{Epoch, Now, SessionId, Zxid};
 
 /// How many sessions a leader reads in one packet: each takes 12 bytes, and a packet at most two mebibytes.
 const PONG_SESSIONS_MAX: usize = 100_000;
-/// How often a leader hears of a follower at least, ms: also while the follower's disk is behind, and it reads no pings. A
-/// leader that hears no quorum gives up its role.
+/// The longest interval between a follower's packets to its leader, ms, even while its disk is behind and it reads no pings. A
+/// leader that does not hear from a quorum steps down.
 const SPEAK_EVERY_MS: u64 = 500;
 /// Received txns are copied into buffers of this size, one after the other.
 const ARENA_BYTES: usize = 64 * 1024;
@@ -125,7 +125,7 @@ impl Serving {
         Ok(())
     }
 
-    /// Applies what is committed, and answers clients.
+    /// Applies what is committed, and sends the responses to clients.
     pub(super) fn apply(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
         self.pass_on(core, None);
         let latencies = [AdvancedSummary::propagation_latency, AdvancedSummary::commit_propagation_latency];
@@ -155,7 +155,7 @@ impl Serving {
         core.outbox.send_to_leader(&Packet::Pong { zxid, sessions });
     }
 
-    /// The leader has answered the oldest SYNC.
+    /// The leader has responded to the oldest SYNC.
     fn synced(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
         let synced = core.clients.forwarded.synced(&core.database.read(), now, wake);
         match synced {

@@ -1,7 +1,8 @@
 //! How a learner gets its leader's history (zab.md 4, 5): from DIFF, TRUNC or SNAP to UPTODATE.
 //!
-//! NEWLEADER ends the history with which the epoch begins. Then this order keeps committed txns over any crash (ZOOKEEPER-4643,
-//! -4646, -3911): first that history is on this server's disk, then the epoch, and only then is NEWLEADER acknowledged.
+//! NEWLEADER ends the history with which the epoch begins. From there, this order preserves committed txns across any crash
+//! (ZOOKEEPER-4643, -4646, -3911): first that history is on this server's disk, then the epoch, and only then is NEWLEADER
+//! acknowledged.
 
 use std::collections::VecDeque;
 use std::task::Waker;
@@ -149,7 +150,7 @@ impl Synchronisation {
 
     /// NEWLEADER brings the leader's newest configuration, with which this epoch begins. What this server knew of other members
     /// is void, like every part of its history that the leader does not have. A configuration that comes as a txn later is
-    /// taken over then. Without `reconfigEnabled` this server only has to remember which members the leader counts.
+    /// taken over then. Without `reconfigEnabled` this server only has to remember which configuration the leader uses.
     fn take_members(&mut self, core: &mut Core, config: Option<&[u8]>) -> Outcome {
         let Some(config) = config.filter(|config| !config.is_empty()) else { return Ok(()) };
         match Ensemble::parse(&String::from_utf8_lossy(config)) {
@@ -331,7 +332,7 @@ impl Learner {
         let mut serving = Serving::begin(core, now, epoch.number, !self.is_observer);
         for (zxid, txn) in received {
             serving.log(core, zxid, txn);
-            // Members are in force before the next ones are proposed.
+            // Members are active before the next ones are proposed.
             core.commit(zxid.min(committed));
         }
         core.commit(committed);
@@ -370,7 +371,7 @@ impl Learner {
 }
 
 /// A txn that does not decode must not get into the log (zab.md 12.2). Nor must a reconfiguration whose quorums this server
-/// could not count.
+/// could not evaluate.
 pub(super) fn check_txn(core: &mut Core, txn: &[u8], zxid: Zxid) -> Outcome {
     match crate::wire::txn::LogEntry::decode(txn) {
         Ok(entry) if entry.header.zxid == zxid => {}

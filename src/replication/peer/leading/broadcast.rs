@@ -38,11 +38,11 @@ pub(super) struct Broadcast {
     silence: Silence,
     /// Set once the learners know that this server stops, and which server leads then.
     has_handed_over: bool,
-    /// Set once a reconfiguration gives the lead to another server. From then on this leader commits nothing.
+    /// Set once a reconfiguration transfers leadership to another server. From then on this leader commits nothing.
     replaced: Option<Replaced>,
 }
 
-/// A reconfiguration gives the lead to another server.
+/// A reconfiguration transfers leadership to another server.
 #[derive(Clone, Copy, Debug)]
 struct Replaced {
     /// The next leader, if this one could choose it.
@@ -81,7 +81,7 @@ impl Broadcast {
         })
     }
 
-    /// Whether a reconfiguration gives the lead to another server.
+    /// Whether a reconfiguration transfers leadership to another server.
     pub(super) const fn is_replaced(&self) -> bool {
         self.replaced.is_some()
     }
@@ -195,7 +195,7 @@ impl Leader {
     }
 
     /// Commits a reconfiguration, and tells everybody who leads from now on. If that is another server, the followers leave
-    /// this leader, and then it gives up its role. The next leader commits the txns after the reconfiguration.
+    /// this leader, and then it steps down. The next leader commits the txns after the reconfiguration.
     fn commit_reconfig(&mut self, core: &mut Core, now: Now, reconfig: Zxid) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
         let (Some(next), me) = (core.membership().proposed(), core.me()) else { return };
@@ -265,7 +265,7 @@ impl Leader {
         }
     }
 
-    /// Applies what is committed, and answers clients.
+    /// Applies what is committed, and sends the responses to clients.
     pub(in crate::replication::peer) fn apply(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
         let last = broadcast.coordinator.apply(core, now, LATENCIES, wake);
@@ -275,8 +275,8 @@ impl Leader {
         }
     }
 
-    /// Hands the lead over, because this server stops. Once nothing is in flight, the zkds among the learners are told whom to
-    /// follow now. Apache servers find out by an election.
+    /// Transfers leadership because this server is shutting down. Once nothing is in flight, the learners that run zkd are told
+    /// whom to follow now. Apache servers find out by an election.
     pub(in crate::replication::peer) fn hand_over(&mut self, core: &mut Core) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
         if broadcast.has_handed_over || broadcast.is_replaced() || !core.log.in_flight.is_empty() {
@@ -314,14 +314,14 @@ impl Leader {
     }
 
     /// Ends the role if a quorum is connected and none is heard. Such a leader can send and not receive; its followers would
-    /// keep it, and could commit nothing. Apache servers speak only when they are pinged, and may collect garbage for seconds:
-    /// they have `syncLimit`. If the oracle allows it, the leader goes on without the silent follower instead.
+    /// keep it, and could commit nothing. Apache servers send packets only when they are pinged, and may collect garbage for
+    /// seconds: they have `syncLimit`. If the oracle allows it, the leader goes on without the silent follower instead.
     pub(super) fn check_silence(&mut self, core: &mut Core, now: Now) -> Outcome {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return Ok(()) };
         if broadcast.is_replaced() {
             return Ok(());
         }
-        // A zkd of the first release speaks only when it is pinged, every half tick.
+        // A server that runs the first release of zkd sends packets only when it is pinged, every half tick.
         let unasked_ms = (core.config.tick_ms / 2).saturating_sub(1000);
         let (me, learners) = (core.me(), &self.learners);
         let has_quorum = |is_heard: &dyn Fn(&LearnerHandler) -> bool| {

@@ -1,10 +1,10 @@
-//! A learner says that it is a server that is connected already. Either it is that server, whose old connection nobody has
-//! ended; or it is another one with the same `myid`, as after copying a data directory. If the later connection replaced the
-//! earlier one at once, two such servers would disconnect each other hundreds of times a second.
+//! Detects duplicate `myid`s. If a learner connects with the id of a connected server, either it is that server and its old
+//! connection is stale, or it is another server with the same `myid`, for example after copying a data directory. If the later
+//! connection replaced the earlier one at once, two such servers would disconnect each other hundreds of times a second.
 //!
 //! So the later connection waits. If the earlier one ends, or falls silent, the later one is admitted. If the earlier one keeps
-//! sending, there are two servers. Then the later one is told so, if it is a zkd, and takes no part for a while: two votes
-//! with one `myid` could make two quorums.
+//! sending, there are two servers. Then the later one is told so, if it runs zkd, and stays out of the ensemble for a while: two
+//! votes with one `myid` could make two quorums.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ use crate::replication::peer::leave::Outcome;
 use crate::replication::zab::{LearnerInfo, Packet};
 use crate::wire::ids::{LinkId, Now};
 
-/// How long the earlier connection may be silent before it is closed, ms. If a tick is longer, it counts instead: Apache
-/// servers speak only when they are pinged.
+/// How long the earlier connection may be silent before it is closed, ms. If a tick is longer, the tick applies instead: Apache
+/// servers send packets only when they are pinged.
 const SILENCE_MAX_MS: u64 = 1000;
 /// How many times the earlier connection must have sent something new before there are two servers. Once is not enough: packets
 /// may arrive long after the learner has given up the connection, and the end of the connection right after them.
@@ -43,7 +43,7 @@ impl Leader {
         earlier_connection(&self.learners, link, sid_of(info))
     }
 
-    /// Whether a learner waits that does not have to wait any more.
+    /// Whether a waiting learner can be admitted now.
     pub(super) fn can_admit_duplicate(&self) -> bool {
         self.duplicates.iter().any(|(link, later)| self.earlier(*link, later.info).is_none())
     }

@@ -14,11 +14,11 @@ use crate::replication::zab::{
 };
 use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
 
-/// Until a quorum has told which epochs it has accepted.
+/// Until a quorum has reported its accepted epochs.
 #[derive(Debug)]
 pub(super) struct Discovery {
     agreement: EpochAgreement,
-    /// When this leader gives up.
+    /// When this leader times out and steps down.
     pub(super) until_ms: u64,
 }
 
@@ -49,7 +49,7 @@ pub(super) struct Establishment {
     pub(super) epoch: NewEpoch,
     /// This leader's own history, with which those of its followers are compared.
     own: StateSummary,
-    /// When this leader gives up.
+    /// When this leader times out and steps down.
     pub(super) until_ms: u64,
     step: EstablishmentStep,
 }
@@ -119,7 +119,7 @@ impl Leader {
         Ok(())
     }
 
-    /// Begins the new epoch's establishment once a quorum has told its accepted epochs.
+    /// Begins the new epoch's establishment once a quorum has reported its accepted epochs.
     pub(super) fn try_agree(&mut self, core: &mut Core) {
         let LeaderPhase::Discovery(discovery) = &mut self.phase else { return };
         let Some(number) = discovery.agreement.agree(core.quorums()) else { return };
@@ -192,7 +192,7 @@ impl Leader {
         self.try_join(core);
     }
 
-    /// Whether a learner cannot be part of the quorum that this leader waits for, although it has answered.
+    /// Whether a learner cannot be part of the quorum that this leader waits for, although it has responded.
     pub(super) fn is_left_out(&self, learner: &LearnerHandler) -> bool {
         let LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Comparing { compared }, .. }) =
             &self.phase
@@ -247,7 +247,7 @@ impl Leader {
     }
 }
 
-/// The new epoch has to be above this one: the newest that was promised, and the epoch of the members in force. The next
+/// The new epoch has to be above this one: the newest that was promised, and the epoch of the active members. The next
 /// members have the zxid of a txn as their version, which has to be newer.
 fn least_epoch(core: &Core) -> Epoch {
     core.epochs.accepted.max(core.promised).max(core.membership().newest().zxid().epoch())

@@ -1,5 +1,5 @@
-//! Detects a leader that hears no quorum any more. If a leader can send and not receive, its followers stay with it, and
-//! nothing is committed. Without this check, that would last for `syncLimit`.
+//! Detects a leader that no longer hears from a quorum (an asymmetric partition). If a leader can send but not receive, its
+//! followers stay with it, and nothing is committed. Without this check, that would last for `syncLimit`.
 
 use crate::wire::ids::Now;
 

@@ -1,4 +1,4 @@
-//! When a leader gives up without waiting for a timeout: its quorum cannot come any more, or it gives way to a member whose
+//! When a leader steps down without waiting for a timeout: it can no longer reach a quorum, or it yields to a member whose
 //! data it lacks (rules E7 and D4 of docs/replication.md).
 
 use super::{Leader, LeaderPhase};
@@ -9,10 +9,10 @@ use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::zab::{Election, HistoryState, Packet};
 use crate::wire::ids::{LinkId, Now, Sid, Zxid};
 
-/// How long a leader that gives way waits for its learners to leave, ms. Those of earlier releases do not.
+/// How long a yielding leader waits for its learners to leave, ms. Learners that run earlier releases do not leave by themselves.
 const GIVING_WAY_MS: u64 = 500;
 
-/// A leader whose database no client has written to gives way to a member with data.
+/// A leader whose database no client has written to yields to a member with data.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GivingWay {
     member: Sid,

@@ -41,7 +41,7 @@ impl Decision {
     }
 
     /// Notes a notification. Returns whether it has to be answered.
-    pub(super) fn receive(&mut self, now: Now, from: Sid, heard: &Notification, rules: ElectionConfig) -> bool {
+    pub(super) fn receive(&mut self, now: Now, from: Sid, heard: &Notification, config: ElectionConfig) -> bool {
         if self.vote.is_supported_by(heard.state, heard.vote) {
             self.supporters.insert(from);
         } else {
@@ -52,7 +52,7 @@ impl Decision {
         }
         // An Apache server answers every message of a server that is not one of its voters. That echo is not answered again.
         let is_echo =
-            |(vote, at_ms): &(Vote, u64)| *vote == heard.vote && now.steady_ms < at_ms + rules.resend_min_ms / 2;
+            |(vote, at_ms): &(Vote, u64)| *vote == heard.vote && now.steady_ms < at_ms + config.resend_min_ms / 2;
         if self.answered.get(&from).is_some_and(is_echo) {
             return false;
         }

@@ -12,7 +12,7 @@ use crate::replication::zab::{
 };
 use crate::wire::ids::{Now, Sid};
 
-/// So many elections in a row may end without the wait for a better vote. Servers that decide and give up at once could
+/// This many consecutive elections may end without waiting for a better vote. Servers that decide and give up at once could
 /// otherwise keep ending each other's attempts.
 const QUICK_ATTEMPTS: u32 = 2;
 
@@ -76,16 +76,16 @@ struct Candidacy {
 }
 
 impl LeaderSearch {
-    pub(super) fn new(now: Now, own: OwnHistory, rules: ElectionConfig) -> Self {
+    pub(super) fn new(now: Now, own: OwnHistory, config: ElectionConfig) -> Self {
         Self {
             own,
             heard: BTreeMap::new(),
             choice: None,
-            candidacy: Candidacy::new(now, BTreeSet::new(), rules),
+            candidacy: Candidacy::new(now, BTreeSet::new(), config),
             sent: None,
             uninformed: BTreeSet::new(),
-            resend_after_ms: rules.resend_min_ms,
-            resend_at_ms: now.steady_ms + rules.resend_min_ms,
+            resend_after_ms: config.resend_min_ms,
+            resend_at_ms: now.steady_ms + config.resend_min_ms,
             final_at_ms: None,
         }
     }
@@ -106,14 +106,14 @@ impl LeaderSearch {
         }
     }
 
-    pub(super) fn receive(&mut self, now: Now, from: Sid, heard: &Notification, rules: ElectionConfig) {
+    pub(super) fn receive(&mut self, now: Now, from: Sid, heard: &Notification, config: ElectionConfig) {
         let Notification { state, vote, .. } = *heard;
         let members = (state == PeerState::Leading).then(|| heard.members()).flatten();
         let before = self.heard.insert(from, Heard { state, vote, members }).map(|old| (old.state, old.vote));
         if before == Some((state, vote)) {
             return;
         }
-        self.note_change(now, rules);
+        self.note_change(now, config);
         // A server drops the votes that reach it before it is in their round.
         if state == PeerState::Looking && before.is_none_or(|(was, old)| was != state || old.round != vote.round) {
             self.uninformed.insert(from);
@@ -121,10 +121,10 @@ impl LeaderSearch {
     }
 
     /// A vote has changed, so there may be a leader soon. An Apache server says that only when it is asked again.
-    fn note_change(&mut self, now: Now, rules: ElectionConfig) {
+    fn note_change(&mut self, now: Now, config: ElectionConfig) {
         self.candidacy.changed_ms = now.steady_ms;
-        self.resend_after_ms = rules.resend_min_ms;
-        self.resend_at_ms = self.resend_at_ms.min(now.steady_ms + rules.resend_min_ms);
+        self.resend_after_ms = config.resend_min_ms;
+        self.resend_at_ms = self.resend_at_ms.min(now.steady_ms + config.resend_min_ms);
     }
 
     /// Everybody who may count this server's vote.
@@ -157,7 +157,7 @@ impl LeaderSearch {
             let is_lower = |sent: Vote| vote.round == sent.round && vote.candidate() < sent.candidate();
             assert!(!self.sent.is_some_and(is_lower), "a vote falls within a round: {:?}, {vote:?}", self.sent);
             self.final_at_ms = None;
-            self.note_change(now, context.rules);
+            self.note_change(now, context.config);
         }
         let elected = self.count_votes(context, now, vote, quorums);
         self.candidacy
@@ -200,7 +200,7 @@ impl LeaderSearch {
     }
 
     /// The other voters that take part in this election. One that has decided for a server which is still voting is among them:
-    /// it has counted the votes by other configurations than that server.
+    /// it has counted the votes under different configurations from that server's.
     fn participants(&self, me: Sid, membership: &Membership) -> BTreeSet<Sid> {
         let is_voting = |sid| sid == me || self.heard.get(&sid).is_some_and(Heard::is_voting);
         let takes_part = |heard: &Heard| match heard.state {
@@ -217,7 +217,7 @@ impl LeaderSearch {
     /// E3: the best candidate that a voter names in the highest round.
     fn vote(&mut self, context: &mut Context, now: Now, membership: &Membership) -> Vote {
         let voting = || self.heard.iter().filter(|(sid, heard)| heard.is_voting() && membership.is_voter(**sid));
-        self.candidacy.update(now, self.participants(context.me, membership), context.rules);
+        self.candidacy.update(now, self.participants(context.me, membership), context.config);
         let own = match self.own {
             OwnHistory::Known(history) if membership.may_lead(context.me) && !self.candidacy.is_withdrawn => self
                 .is_eligible(context, context.me, history, membership)
@@ -275,7 +275,7 @@ impl LeaderSearch {
             };
             agrees(sid) || context.unreachable.contains(&sid) || heard(sid).is_some_and(has_voted)
         };
-        let final_at_ms = *self.final_at_ms.get_or_insert(now.steady_ms + context.rules.finalize_ms);
+        let final_at_ms = *self.final_at_ms.get_or_insert(now.steady_ms + context.config.finalize_ms);
         let is_final = context.attempts < QUICK_ATTEMPTS && quorums.membership().voters().into_iter().all(is_settled);
         (is_final || final_at_ms <= now.steady_ms).then_some(choice.sid)
     }
@@ -284,7 +284,7 @@ impl LeaderSearch {
     fn send(&mut self, context: &mut Context, now: Now, vote: Vote, membership: &Membership) {
         let is_due = self.resend_at_ms <= now.steady_ms;
         if is_due {
-            self.resend_after_ms = (self.resend_after_ms * 2).min(context.rules.resend_max_ms);
+            self.resend_after_ms = (self.resend_after_ms * 2).min(context.config.resend_max_ms);
             self.resend_at_ms = now.steady_ms + self.resend_after_ms;
         }
         let mut to = std::mem::take(&mut self.uninformed);
@@ -296,24 +296,24 @@ impl LeaderSearch {
 }
 
 impl Candidacy {
-    const fn new(now: Now, participants: BTreeSet<Sid>, rules: ElectionConfig) -> Self {
+    const fn new(now: Now, participants: BTreeSet<Sid>, config: ElectionConfig) -> Self {
         Self {
             is_withdrawn: false,
             participants,
             changed_ms: now.steady_ms,
-            timeout_ms: 2 * rules.finalize_ms,
+            timeout_ms: 2 * config.finalize_ms,
             waits_since_ms: None,
         }
     }
 
     /// E5: a candidate that gets no quorum withdraws, so that the next best can try. It stands again at once when the
     /// participants change.
-    fn update(&mut self, now: Now, participants: BTreeSet<Sid>, rules: ElectionConfig) {
+    fn update(&mut self, now: Now, participants: BTreeSet<Sid>, config: ElectionConfig) {
         if participants != self.participants {
-            *self = Self::new(now, participants, rules);
+            *self = Self::new(now, participants, config);
         } else if self.turns_at_ms().is_some_and(|at| at <= now.steady_ms) {
             if self.is_withdrawn {
-                self.timeout_ms = (2 * self.timeout_ms).min(rules.resend_max_ms.max(self.timeout_ms));
+                self.timeout_ms = (2 * self.timeout_ms).min(config.resend_max_ms.max(self.timeout_ms));
             }
             (self.is_withdrawn, self.changed_ms, self.waits_since_ms) = (!self.is_withdrawn, now.steady_ms, None);
         }
@@ -325,8 +325,8 @@ impl Candidacy {
         self.waits_since_ms = waits.then(|| self.waits_since_ms.unwrap_or(now.steady_ms));
     }
 
-    /// When this server withdraws or stands again: once the votes rest, or once every participant has had time for an attempt.
-    /// Candidates that cannot win may keep the votes changing for ever.
+    /// When this server withdraws or stands again: once the votes stop changing, or once every participant has had time for an
+    /// attempt. Candidates that cannot win may keep the votes changing for ever.
     fn turns_at_ms(&self) -> Option<u64> {
         let wait_ms = if self.is_withdrawn { 2 * self.timeout_ms } else { self.timeout_ms };
         let attempts = self.participants.len() as u64 + 1;
