@@ -212,7 +212,7 @@ fn no_file_is_longer_than_700_lines() {
 #[test]
 fn one_type_name_means_one_thing() {
     let mut places: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for source in sources().iter().filter(|source| !source.is_test()) {
+    for source in sources().iter().filter(|source| !source.module.ends_with("tests")) {
         for (_, line) in source.lines().filter(|(_, line)| !line.starts_with(' ')) {
             let mut words = line.split([' ', '<', '(', ';', ':']);
             if words.any(|word| ["struct", "enum", "trait", "type"].contains(&word)) {
