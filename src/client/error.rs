@@ -26,7 +26,7 @@ pub enum ClientError {
     InvalidPath(#[from] InvalidPath),
     /// The server's response is not the record that belongs to the request.
     #[error("cannot decode the server's response: {0}")]
-    MalformedAnswer(JuteError),
+    MalformedResponse(JuteError),
 }
 
 impl ClientError {
@@ -39,7 +39,7 @@ impl ClientError {
 
 impl From<nom::Err<JuteError>> for ClientError {
     fn from(error: nom::Err<JuteError>) -> Self {
-        Self::MalformedAnswer(error.into())
+        Self::MalformedResponse(error.into())
     }
 }
 

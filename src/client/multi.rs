@@ -124,7 +124,7 @@ pub(super) fn decode_results(mut record: &[u8], paths: &[String]) -> Result<(), 
     for path in paths {
         let (rest, header) = MultiHeader::decode(record)?;
         if header.done {
-            return Err(ClientError::MalformedAnswer(JuteError::Short));
+            return Err(ClientError::MalformedResponse(JuteError::Short));
         }
         record = match header.op {
             OpCode::ERROR => {
@@ -139,7 +139,7 @@ pub(super) fn decode_results(mut record: &[u8], paths: &[String]) -> Result<(), 
             OpCode::CREATE2 | OpCode::CREATE_CONTAINER | OpCode::CREATE_TTL => Stat::decode(text(rest)?.0)?.0,
             OpCode::SET_DATA => Stat::decode(rest)?.0,
             OpCode::DELETE | OpCode::CHECK => rest,
-            OpCode(other) => return Err(ClientError::MalformedAnswer(JuteError::Value(other))),
+            OpCode(other) => return Err(ClientError::MalformedResponse(JuteError::Value(other))),
         };
     }
     match failed {

@@ -44,7 +44,7 @@ impl Config {
             let text = format!("{file}: there is no server.{id} entry, so this server has no vote until one is added");
             self.note(NoteLevel::Warning, text);
         }
-        let Some(server) = self.members.servers.get(&Sid(id)).or(self.own_server_line.as_ref()).cloned() else {
+        let Some(server) = self.members.servers.get(&Sid(id)).or(self.own_server_entry.as_ref()).cloned() else {
             return Ok(());
         };
         if let Some(peer_role) = self.quorum.peer_role.filter(|role| *role != server.role) {
@@ -131,12 +131,12 @@ mod tests {
         let mut config = Config::parse("zoo.cfg", static_text, &[]).unwrap();
         config.merge_dynamic("d.1f", "server.1=a:1:2;2181\nserver.2=b:1:2;2181").unwrap();
         assert!(config.is_not_a_member(4) && !config.is_not_a_member(1));
-        config.find_own_server_line("zoo.cfg", "dataDir=/d\nserver.1=a:1:2\nserver.4=d:1:2;2184\n", 4).unwrap();
+        config.find_own_server_entry("zoo.cfg", "dataDir=/d\nserver.1=a:1:2\nserver.4=d:1:2;2184\n", 4).unwrap();
         config.set_my_id("zoo.cfg", Some(4)).unwrap();
-        let own = config.own_server_line.as_ref().map(|line| line.addresses[0].host.as_str());
+        let own = config.own_server_entry.as_ref().map(|line| line.addresses[0].host.as_str());
         assert_eq!((own, config.client_port, config.members.servers.len()), (Some("d"), Some(2184), 2));
-        config.find_own_server_line("zoo.cfg", "server.1=a:1:2", 4).unwrap();
-        assert_eq!(config.own_server_line, None);
+        config.find_own_server_entry("zoo.cfg", "server.1=a:1:2", 4).unwrap();
+        assert_eq!(config.own_server_entry, None);
     }
 
     #[test]

@@ -211,8 +211,8 @@ pub struct Config {
     pub proposed: Option<DynamicConfig>,
     /// The id of this server from the file `myid`; see [`Config::set_my_id`].
     pub my_id: Option<Sid>,
-    /// This server's own `server.N` entry, if it is not in `members`; see [`Config::find_own_server_line`].
-    pub own_server_line: Option<ServerSpec>,
+    /// This server's own `server.N` entry, if it is not in `members`; see [`Config::find_own_server_entry`].
+    pub own_server_entry: Option<ServerSpec>,
     /// The configuration file, if the server may replace its `server.N` entries after a reconfiguration.
     pub file: Option<PathBuf>,
     /// Messages for the log. Parsing happens before logging is set up.
@@ -417,11 +417,11 @@ impl Config {
     ///
     /// # Errors
     /// A syntax error in `text`.
-    pub fn find_own_server_line(&mut self, file: &str, text: &str, id: u8) -> Result<(), ConfigError> {
+    pub fn find_own_server_entry(&mut self, file: &str, text: &str, id: u8) -> Result<(), ConfigError> {
         let key = format!("server.{id}");
         let settings = setting_effects::settings(file, text)?;
         let line = settings.iter().rfind(|setting| setting.name() == key);
-        self.own_server_line = line.and_then(|line| ServerSpec::parse(id, &line.value));
+        self.own_server_entry = line.and_then(|line| ServerSpec::parse(id, &line.value));
         Ok(())
     }
 
@@ -518,7 +518,7 @@ impl Config {
             members: DynamicConfig::default(),
             proposed: None,
             my_id: None,
-            own_server_line: None,
+            own_server_entry: None,
             file: None,
             notes: Vec::new(),
             text: String::new(),

@@ -47,7 +47,7 @@ pub(super) async fn serve_accepted(
     words: WordThread,
     accepted: mpsc::Receiver<IncomingConnection>,
 ) {
-    let group = ConnectionGroup::new(Arc::clone(&context.owner), words);
+    let group = ConnectionGroup::new(Arc::clone(&context.event_loop), words);
     group.run(accepted, |accepted| begin(&context, &group, accepted)).await;
 }
 

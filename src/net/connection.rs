@@ -304,6 +304,6 @@ impl Drop for ConnectionIo {
         disconnect(&self.context.database.read(), &self.connection);
         self.context.connections.remove(&self.connection);
         self.group.flush_writes();
-        self.context.owner.connection_closed(self.connection.id);
+        self.context.event_loop.connection_closed(self.connection.id);
     }
 }

@@ -61,7 +61,7 @@ pub trait PeerInputSink: Send + Sync {
 pub type FlowPermit = Box<dyn Send>;
 
 /// What the first four bytes of a connection are.
-pub enum WordAnswer {
+pub enum WordResponse {
     /// Not a four-letter word, but the length of a frame.
     NotAWord,
     /// A four-letter word whose argument has not arrived yet.
@@ -69,16 +69,16 @@ pub enum WordAnswer {
     /// A four-letter word with its response. Also used for a word that is not allowed.
     Text(String),
     /// A four-letter word whose response takes time: it may wait for locks and for the event loop.
-    Deferred(DeferredAnswer),
+    Deferred(DeferredResponse),
 }
 
 /// Computes the response to a four-letter word. Runs on a thread that may block.
-pub type DeferredAnswer = Box<dyn FnOnce() -> String + Send>;
+pub type DeferredResponse = Box<dyn FnOnce() -> String + Send>;
 
 /// Answers four-letter words (client-protocol.md 8).
 pub trait FourLetterWords: Send + Sync {
     /// The response to `word`, received on `port`. `rest` holds the bytes that arrived after it. Never blocks.
-    fn answer(&self, word: [u8; 4], rest: &[u8], port: ClientPortKind) -> WordAnswer;
+    fn answer(&self, word: [u8; 4], rest: &[u8], port: ClientPortKind) -> WordResponse;
 }
 
 /// The clock.
@@ -92,7 +92,7 @@ pub struct ClientContext {
     /// The database, from which reads are answered.
     pub database: SharedDatabase,
     /// The event loop, which handles session requests and writes.
-    pub owner: Arc<dyn ClientEventSink>,
+    pub event_loop: Arc<dyn ClientEventSink>,
     /// Answers four-letter words.
     pub words: Arc<dyn FourLetterWords>,
     /// The clock.

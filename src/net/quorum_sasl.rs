@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::ensemble_addresses::EnsembleAddresses;
 use crate::config::Credentials;
 use crate::database::auth::sasl::{
-    LoginExchange, LoginMoment, LoginStep, SaslError, SaslLogins, SaslMechanism, SaslService, SaslUser, TicketLogin,
+    LoginContext, LoginExchange, LoginStep, SaslError, SaslLogins, SaslMechanism, SaslService, SaslUser, TicketLogin,
     respond_to_challenge,
 };
 use crate::replication::zab::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
@@ -196,7 +196,7 @@ impl SaslShared {
         let mut token = read_packet(stream, &first).await?.1.ok_or(QuorumLoginError::NoToken)?;
         let (mut exchange, number) = (LoginExchange::default(), self.next_number());
         loop {
-            let moment = LoginMoment { wall_ms: now_ms(), number };
+            let moment = LoginContext { wall_ms: now_ms(), number };
             let step = self.config.accepted.step(&mut exchange, SaslService::SERVERS, &token, moment);
             let result = match step {
                 Ok(LoginStep::Challenge(challenge)) => {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 
-use super::DeferredAnswer;
+use super::DeferredResponse;
 use crate::database::pipeline::ClientConnection;
 
 /// Sends work to that thread, which ends when the last clone of this value is dropped.
 #[derive(Clone, Debug)]
 pub(super) struct WordThread {
-    work: Sender<(Arc<ClientConnection>, DeferredAnswer)>,
+    work: Sender<(Arc<ClientConnection>, DeferredResponse)>,
 }
 
 impl WordThread {
@@ -20,7 +20,7 @@ impl WordThread {
     /// # Errors
     /// When the system refuses to start a thread.
     pub(super) fn start() -> io::Result<Self> {
-        let (work, waiting) = channel::<(Arc<ClientConnection>, DeferredAnswer)>();
+        let (work, waiting) = channel::<(Arc<ClientConnection>, DeferredResponse)>();
         let answer_all =
             move || waiting.iter().for_each(|(connection, compute)| send_and_close(&connection, &compute()));
         thread::Builder::new().name("words".to_owned()).spawn(answer_all)?;
@@ -28,7 +28,7 @@ impl WordThread {
     }
 
     /// Computes a response on the thread, sends it, and closes the connection. The connection takes no more input.
-    pub(super) fn answer(&self, connection: &Arc<ClientConnection>, compute: DeferredAnswer) {
+    pub(super) fn answer(&self, connection: &Arc<ClientConnection>, compute: DeferredResponse) {
         connection.lock().wait_for_word_answer();
         // Cannot fail: the thread lives at least as long as this value.
         let _ended = self.work.send((Arc::clone(connection), compute));

@@ -36,7 +36,7 @@ pub(crate) fn load(file: Option<&Path>, overrides: &[(String, String)]) -> anyho
     if let Some(id) = my_id.filter(|id| config.reconfig && config.dynamic_file.is_some() && config.is_not_a_member(*id))
         && Path::new(&original).is_file()
     {
-        config.find_own_server_line(&name, &read(Path::new(&original))?, id).with_context(|| original.clone())?;
+        config.find_own_server_entry(&name, &read(Path::new(&original))?, id).with_context(|| original.clone())?;
     }
     config.set_my_id(&name, my_id)?;
     if let Some(file) = file {

@@ -171,7 +171,8 @@ mod tests {
             ..Member::default()
         };
         let members = vec![member(1, "zoo1:2181", Some(info)), member(12, "zoo12.example:2181", None)];
-        let verdict = Verdict { level: Level::AtRisk, text: "Writable, but one more failure would lose the quorum.".into() };
+        let verdict =
+            Verdict { level: Level::AtRisk, text: "Writable, but one more failure would lose the quorum.".into() };
         let expected = "\
 SERVER  ADDRESS             ROLE       BEHIND  CLIENTS  LATENCY  DISK FREE  VERSION    UP
 1       zoo1:2181           leader     0       12       0.4 ms   81 GB      zkd 0.1.0  1 d 1 h

@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::values::{path, time, zxid};
-use crate::tools::offline::Moment;
+use crate::tools::offline::PointInTime;
 use crate::wire::ids::Zxid;
 
 /// The point in time that the user requests; by default, the latest.
@@ -26,13 +26,13 @@ pub(super) struct PointInTimeArgs {
 
 impl PointInTimeArgs {
     /// The selected point in time.
-    pub(super) fn point(&self) -> Moment {
+    pub(super) fn point(&self) -> PointInTime {
         match self {
-            Self { time: Some(time_ms), .. } => Moment::Time(*time_ms),
-            Self { zxid: Some(zxid), .. } => Moment::After(*zxid),
-            Self { before: Some(zxid), .. } => Moment::Before(*zxid),
-            Self { before_delete: Some(path), .. } => Moment::BeforeDelete(path.clone()),
-            _ => Moment::Latest,
+            Self { time: Some(time_ms), .. } => PointInTime::Time(*time_ms),
+            Self { zxid: Some(zxid), .. } => PointInTime::After(*zxid),
+            Self { before: Some(zxid), .. } => PointInTime::Before(*zxid),
+            Self { before_delete: Some(path), .. } => PointInTime::BeforeDelete(path.clone()),
+            _ => PointInTime::Latest,
         }
     }
 }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{Args, ValueEnum};
 
 use super::admin_client::{get, http_address};
-use crate::client::overview::{Endpoint, NoAnswer, ask};
+use crate::client::overview::{Endpoint, NoResponse, ask};
 use crate::server::config_files::load;
 use crate::terminal::print_text;
 
@@ -61,7 +61,7 @@ fn ask_client_port(kind: Kind, own: &Endpoint) -> anyhow::Result<ExitCode> {
         (_, Ok(info)) if info.hangs.is_some() => (false, info.hangs.unwrap_or_default()),
         (Kind::Live, Ok(_)) => (true, "ok".to_owned()),
         (Kind::Ready, Ok(info)) => (info.serves && !info.disk_full, info.role),
-        (Kind::Live, Err(why)) => (!matches!(why, NoAnswer::Late(_)), why.to_string()),
+        (Kind::Live, Err(why)) => (!matches!(why, NoResponse::Late(_)), why.to_string()),
         (Kind::Ready, Err(why)) => (false, why.to_string()),
     };
     print_text(&format!("{text}\n"));

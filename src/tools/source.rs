@@ -14,7 +14,7 @@ use crate::database::storage::snapshot_files::SnapshotFile;
 use crate::disk::{ReadOnlyDisk, VERSION_DIR};
 use crate::server::config_files::load;
 use crate::tools::backup::store::{BackupDisk, BackupError, Location, MANIFEST};
-use crate::tools::offline::Moment;
+use crate::tools::offline::PointInTime;
 
 /// What the user names as the source of a database.
 #[derive(Debug, Args)]
@@ -41,7 +41,7 @@ impl SourceArgs {
     ///
     /// # Errors
     /// If there is no database that is old enough.
-    pub(super) fn open_at(&self, point: &Moment) -> anyhow::Result<Box<dyn Disk>> {
+    pub(super) fn open_at(&self, point: &PointInTime) -> anyhow::Result<Box<dyn Disk>> {
         self.open_with(|location| location.disk_for(point))
     }
 

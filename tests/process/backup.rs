@@ -17,7 +17,7 @@ use zkd::database::tree::TreeOptions;
 use zkd::disk::{Directories, ReadOnlyDisk, load_database_until};
 use zkd::replication::peer::DatabaseLoader;
 use zkd::tools::backup::store::Location;
-use zkd::tools::offline::Moment;
+use zkd::tools::offline::PointInTime;
 use zkd::wire::ids::Zxid;
 
 use crate::support::{self, Client, Server, TIMEOUT, eventually};
@@ -69,7 +69,7 @@ fn assert_same(location: &str, server: &Server, zxids: &[Zxid]) {
     let data = ReadOnlyDisk::open(&Directories { data_log_dir: data_dir.clone(), data_dir, autocreate: false });
     let data = data.expect("a data directory");
     for zxid in zxids {
-        let backup = location.disk_for(&Moment::After(*zxid)).expect("a backup");
+        let backup = location.disk_for(&PointInTime::After(*zxid)).expect("a backup");
         assert_eq!(numbers(&backup, Some(*zxid)), numbers(&data, Some(*zxid)), "after {zxid}");
     }
 }

@@ -82,7 +82,7 @@ fn assert_none(broken: &[String]) {
 fn help(command: &str) -> String {
     let output = zkd(&command.split(' ').skip(1).chain(["-h"]).collect::<Vec<_>>());
     // Long descriptions continue on lines of their own.
-    let continuation = regex_lite::Regex::new(r"\n {7,}").expect("a pattern");
+    let continuation = Regex::new(r"\n {7,}").expect("a pattern");
     let text = continuation.replace_all(&String::from_utf8(output.stdout).expect("text"), " ").into_owned();
     // An unknown subcommand may be taken for an argument of its parent.
     if text.contains(&format!("Usage: {command}")) { text } else { String::new() }

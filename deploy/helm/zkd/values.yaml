@@ -8,7 +8,7 @@ replicaCount: 3
 voters: 0
 # The number (myid) of the first server.
 minServerId: 1
-# The server lines, if the servers are not just those of this release; may contain template expressions.
+# The server.N entries, if the servers are not just those of this release; may contain template expressions.
 zooServers: ""
 
 # ---- The image ----
@@ -54,7 +54,7 @@ autopurge:
 settings: {}
 # Settings as options for a JVM: -Dzookeeper.KEY=VALUE. Other options have no effect.
 jvmFlags: ""
-# A whole zoo.cfg instead of all these settings, server lines included; may contain template expressions.
+# A whole zoo.cfg instead of all these settings, server.N entries included; may contain template expressions.
 configuration: ""
 # The name of a ConfigMap with such a zoo.cfg.
 existingConfigmap: ""

@@ -42,7 +42,7 @@ impl From<ClientError> for CommandError {
     fn from(error: ClientError) -> Self {
         match error {
             ClientError::Code { code, path } => Self::Code(code, path),
-            ClientError::InvalidPath(_) | ClientError::MalformedAnswer(_) => Self::Text(error.to_string()),
+            ClientError::InvalidPath(_) | ClientError::MalformedResponse(_) => Self::Text(error.to_string()),
         }
     }
 }

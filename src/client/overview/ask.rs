@@ -16,7 +16,7 @@ const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// Why there is no response.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum NoAnswer {
+pub enum NoResponse {
     /// The request timed out.
     #[error("no answer within {} s", .0.as_secs())]
     Late(Duration),
@@ -32,24 +32,24 @@ pub enum NoAnswer {
 ///
 /// # Errors
 /// Why there is no response.
-pub async fn ask(endpoint: &Endpoint) -> Result<MemberInfo, NoAnswer> {
+pub async fn ask(endpoint: &Endpoint) -> Result<MemberInfo, NoResponse> {
     let answer = match four_letter_word(endpoint, b"info", TIMEOUT).await {
-        Err(NoAnswer::Lost(_)) => String::new(),
+        Err(NoResponse::Lost(_)) => String::new(),
         answer => answer?,
     };
     if answer.starts_with('{') {
         return serde_json::from_str(&answer)
-            .map_err(|error| NoAnswer::Other(format!("its response cannot be parsed: {error}")));
+            .map_err(|error| NoResponse::Other(format!("its response cannot be parsed: {error}")));
     }
     let info = parse_srvr(&four_letter_word(endpoint, b"srvr", TIMEOUT).await?);
-    info.ok_or_else(|| NoAnswer::Other("the response is not from a ZooKeeper server".to_owned()))
+    info.ok_or_else(|| NoResponse::Other("the response is not from a ZooKeeper server".to_owned()))
 }
 
 /// Sends a four-letter word and returns the response. The whole exchange may take as long as `time_limit`.
 ///
 /// # Errors
 /// Why there is no response.
-pub async fn four_letter_word(endpoint: &Endpoint, word: &[u8; 4], time_limit: Duration) -> Result<String, NoAnswer> {
+pub async fn four_letter_word(endpoint: &Endpoint, word: &[u8; 4], time_limit: Duration) -> Result<String, NoResponse> {
     let exchange = async {
         let socket = TcpStream::connect((&*endpoint.host, endpoint.port)).await.map_err(other)?;
         let mut stream = match &endpoint.tls {
@@ -70,15 +70,15 @@ pub async fn four_letter_word(endpoint: &Endpoint, word: &[u8; 4], time_limit: D
         }
         Ok(String::from_utf8_lossy(&answer).into_owned())
     };
-    timeout(time_limit, exchange).await.unwrap_or(Err(NoAnswer::Late(time_limit)))
+    timeout(time_limit, exchange).await.unwrap_or(Err(NoResponse::Late(time_limit)))
 }
 
-fn other(error: std::io::Error) -> NoAnswer {
-    NoAnswer::Other(reason(&error))
+fn other(error: std::io::Error) -> NoResponse {
+    NoResponse::Other(reason(&error))
 }
 
-fn lost(error: std::io::Error) -> NoAnswer {
-    NoAnswer::Lost(reason(&error))
+fn lost(error: std::io::Error) -> NoResponse {
+    NoResponse::Lost(reason(&error))
 }
 
 /// The operating system's message without the error number.

@@ -8,7 +8,7 @@ mod verdict;
 
 use serde::{Deserialize, Serialize};
 
-pub use ask::{NoAnswer, ask, four_letter_word};
+pub use ask::{NoResponse, ask, four_letter_word};
 pub use collect::{Configured, collect};
 pub use endpoint::Endpoint;
 pub use verdict::{Level, Verdict};

@@ -13,7 +13,7 @@ pub use acl_fix_up::redact;
 pub use ensemble::{EnsembleNames, IntendedEnsemble};
 pub use identity::{Identities, Identity, java_address};
 
-use self::sasl::{ClientLoginConfig, LoginExchange, LoginMoment, SaslError};
+use self::sasl::{ClientLoginConfig, LoginContext, LoginExchange, SaslError};
 use crate::config::DigestAlgorithm;
 use crate::database::tree::Tree;
 use crate::wire::proto::{Auth, ErrorCode};
@@ -149,9 +149,9 @@ impl AuthConfig {
 
     /// Answers a SASL token of a client (CL-17).
     #[must_use]
-    pub fn answer_sasl(&self, exchange: &mut LoginExchange, token: &[u8], moment: LoginMoment) -> SaslAnswer {
+    pub fn answer_sasl(&self, exchange: &mut LoginExchange, token: &[u8], moment: LoginContext) -> SaslResponse {
         match self.sasl.answer(exchange, token, moment) {
-            Ok((token, identities)) => SaslAnswer { token, identities, error: ErrorCode::OK, failure: None },
+            Ok((token, identities)) => SaslResponse { token, identities, error: ErrorCode::OK, failure: None },
             Err(failure) => {
                 let error = if self.enforced_schemes.iter().any(|scheme| &**scheme == SASL) {
                     ErrorCode::SESSION_CLOSED_REQUIRE_AUTH
@@ -160,7 +160,7 @@ impl AuthConfig {
                 } else {
                     ErrorCode::AUTH_FAILED
                 };
-                SaslAnswer { token: None, identities: Vec::new(), error, failure: Some(failure) }
+                SaslResponse { token: None, identities: Vec::new(), error, failure: Some(failure) }
             }
         }
     }
@@ -175,7 +175,7 @@ impl AuthConfig {
 
 /// The response to a SASL token.
 #[derive(Debug)]
-pub struct SaslAnswer {
+pub struct SaslResponse {
     /// The server's next token; `None` is sent as null.
     pub token: Option<Vec<u8>>,
     /// The identities that the client has proven with this token.

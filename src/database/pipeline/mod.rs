@@ -50,4 +50,4 @@ pub use prepare::{
 };
 pub use session_request::{SessionRequest, receive_connect_request};
 pub use statistics::{ConnectionStatistics, Latency, ServerStatistics};
-pub use unread_answers::{UNREAD_COUNTED_BYTES_MIN, UnreadAnswers};
+pub use unread_answers::{UNREAD_COUNTED_BYTES_MIN, UnreadResponses};

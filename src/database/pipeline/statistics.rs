@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 use super::activity::Activity;
-use super::unread_answers::UnreadAnswers;
+use super::unread_answers::UnreadResponses;
 use crate::database::auth::IntendedEnsemble;
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter, Metrics};
 use crate::wire::proto::{EventType, OpCode};
@@ -38,7 +38,7 @@ pub struct ServerStatistics {
     /// Flushes of the log that took longer than `fsync.warningthresholdms`.
     pub slow_flushes: AtomicU64,
     /// The bytes that clients leave unread.
-    pub unread: UnreadAnswers,
+    pub unread: UnreadResponses,
     /// What clients ask for most.
     pub activity: Activity,
 }
@@ -80,7 +80,7 @@ impl ServerStatistics {
             large_requests_rejected: AtomicU64::new(0),
             throttled_ops: AtomicU64::new(0),
             slow_flushes: AtomicU64::new(0),
-            unread: UnreadAnswers::default(),
+            unread: UnreadResponses::default(),
             activity: Activity::default(),
         }
     }

@@ -17,7 +17,7 @@ use crate::wire::ids::ConnectionId;
 pub const UNREAD_COUNTED_BYTES_MIN: usize = 16 << 10;
 
 /// Counts the unread bytes of the connections that have many of them.
-pub struct UnreadAnswers {
+pub struct UnreadResponses {
     /// `unreadAnswersMaxBytes`.
     max: AtomicUsize,
     total: AtomicUsize,
@@ -30,19 +30,19 @@ struct Holder {
 }
 
 /// Omits the connections, whose own `Debug` output contains this value.
-impl fmt::Debug for UnreadAnswers {
+impl fmt::Debug for UnreadResponses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("UnreadAnswers").field("max", &self.max).field("total", &self.total).finish_non_exhaustive()
+        f.debug_struct("UnreadResponses").field("max", &self.max).field("total", &self.total).finish_non_exhaustive()
     }
 }
 
-impl Default for UnreadAnswers {
+impl Default for UnreadResponses {
     fn default() -> Self {
         Self { max: AtomicUsize::new(usize::MAX), total: AtomicUsize::new(0), holders: Mutex::default() }
     }
 }
 
-impl UnreadAnswers {
+impl UnreadResponses {
     /// Sets the limit.
     pub fn limit(&self, bytes: usize) {
         self.max.store(bytes, Relaxed);
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn connections_with_the_most_unread_bytes_are_closed_above_the_limit() {
-        let (unread, connections, mut wake) = (UnreadAnswers::default(), [1, 2, 3, 4].map(connection), Vec::new());
+        let (unread, connections, mut wake) = (UnreadResponses::default(), [1, 2, 3, 4].map(connection), Vec::new());
         unread.limit(100 * UNREAD_COUNTED_BYTES_MIN);
         let closed = || connections.each_ref().map(|connection| connection.lock().phase() == ConnectionPhase::Closing);
         for (connection, share) in connections.iter().zip([20, 40, 30, 10]) {

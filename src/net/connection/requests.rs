@@ -9,7 +9,7 @@ use crate::database::pipeline::{
     receive_connect_request,
 };
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
-use crate::net::WordAnswer;
+use crate::net::WordResponse;
 use crate::net::connections::{UNSENT_BYTES_MAX, WAITING_MAX};
 use crate::net::throttle::Stall;
 use crate::net::word_thread::send_and_close;
@@ -165,7 +165,7 @@ impl ConnectionIo {
         {
             // The client may ask for a session whose last writes are still queued on this thread: they go first.
             self.group.flush_writes();
-            self.context.owner.connect(Arc::clone(&self.connection), request);
+            self.context.event_loop.connect(Arc::clone(&self.connection), request);
         }
     }
 
@@ -173,16 +173,16 @@ impl ConnectionIo {
     fn four_letter_word(&mut self, input: &[u8]) -> Option<usize> {
         let Some((word, rest)) = input.split_first_chunk::<4>() else { return Some(0) };
         match self.context.words.answer(*word, rest, self.connection.port_kind) {
-            WordAnswer::NotAWord => {
+            WordResponse::NotAWord => {
                 self.is_protocol_client = true;
                 None
             }
-            WordAnswer::Incomplete => Some(0),
-            WordAnswer::Text(text) => {
+            WordResponse::Incomplete => Some(0),
+            WordResponse::Text(text) => {
                 send_and_close(&self.connection, &text);
                 Some(input.len())
             }
-            WordAnswer::Deferred(compute) => {
+            WordResponse::Deferred(compute) => {
                 self.group.words().answer(&self.connection, compute);
                 Some(input.len())
             }

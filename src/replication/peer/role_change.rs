@@ -21,9 +21,10 @@ impl QuorumPeer {
     /// Ends the role.
     pub(super) fn wind_up(&mut self, now: Now, leave: Leave, wake: &mut Vec<Waker>) {
         let Leave { reason, next } = leave;
-        match self.election {
-            Some(_) => tracing::warn!(reason, "this server steps down or leaves its leader"),
-            None => tracing::warn!(reason, "clients are not served"),
+        match (&self.election, &self.role) {
+            (Some(_), Role::Leading(_)) => tracing::warn!(reason, "this server steps down as leader"),
+            (Some(_), _) => tracing::warn!(reason, "this server stops following its leader"),
+            (None, _) => tracing::warn!(reason, "clients are not served"),
         }
         let (mut not_before_ms, mut hand_over) = (now.steady_ms, None);
         if let Some(election) = &mut self.election {

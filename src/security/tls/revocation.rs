@@ -20,7 +20,7 @@ use x509_parser::extensions::{DistributionPointName, GeneralName, ParsedExtensio
 use x509_parser::oid_registry::OID_PKIX_ACCESS_DESCRIPTOR_OCSP;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use self::answer_cache::AnswerCache;
+use self::answer_cache::ResponseCache;
 use self::http_fetch::{FetchRequest, FetchResponse, fetch};
 use self::list::RevocationList;
 use self::ocsp::{CertificateStatus, StatusQuestion};
@@ -74,8 +74,8 @@ impl RevocationConfig {
 pub(super) struct RevocationChecks {
     config: RevocationConfig,
     algorithms: WebPkiSupportedAlgorithms,
-    lists: AnswerCache<RevocationList>,
-    statuses: AnswerCache<CertificateStatus>,
+    lists: ResponseCache<RevocationList>,
+    statuses: ResponseCache<CertificateStatus>,
 }
 
 impl fmt::Debug for RevocationChecks {
@@ -89,7 +89,7 @@ type RevocationStatus = Option<(i64, String)>;
 
 impl RevocationChecks {
     pub(super) fn new(config: RevocationConfig, algorithms: WebPkiSupportedAlgorithms) -> Self {
-        let (lists, statuses) = (AnswerCache::new(LISTS_MAX, ASK_AGAIN), AnswerCache::new(STATUSES_MAX, ASK_AGAIN));
+        let (lists, statuses) = (ResponseCache::new(LISTS_MAX, ASK_AGAIN), ResponseCache::new(STATUSES_MAX, ASK_AGAIN));
         Self { config, algorithms, lists, statuses }
     }
 

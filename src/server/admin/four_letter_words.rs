@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::view::ServerView;
 use super::{connections, environment, member_info, monitor, sessions, status, watches};
 use crate::database::pipeline::ClientPortKind;
-use crate::net::{FourLetterWords, WordAnswer};
+use crate::net::{FourLetterWords, WordResponse};
 use crate::replication::peer::Mode;
 
 type WordHandler = fn(&ServerView, ClientPortKind) -> String;
@@ -77,34 +77,34 @@ impl FourLetterCommands {
 }
 
 impl FourLetterWords for FourLetterCommands {
-    fn answer(&self, word: [u8; 4], rest: &[u8], port: ClientPortKind) -> WordAnswer {
+    fn answer(&self, word: [u8; 4], rest: &[u8], port: ClientPortKind) -> WordResponse {
         if word == TELNET_CLOSE {
-            return WordAnswer::Text(String::new());
+            return WordResponse::Text(String::new());
         }
         let known = WORDS.iter().find(|(name, _)| **name == word);
         if known.is_none() && &word != b"stmk" {
-            return WordAnswer::NotAWord;
+            return WordResponse::NotAWord;
         }
         let name = String::from_utf8_lossy(&word);
         if !self.is_allowed(&name) {
             let refusal = format!("{name} is not executed because it is not in the whitelist.\n");
-            return WordAnswer::Text(refusal);
+            return WordResponse::Text(refusal);
         }
         if known.is_some() && !ALWAYS.contains(&&word) && self.view.mode() == Mode::Looking {
             let end = if &word == b"hash" { "" } else { "\n" };
-            return WordAnswer::Text(format!("{NOT_SERVING}{end}"));
+            return WordResponse::Text(format!("{NOT_SERVING}{end}"));
         }
         match (known, rest.first_chunk::<8>()) {
             (Some(&(_, answer)), _) => {
                 let view = Arc::clone(&self.view);
-                WordAnswer::Deferred(Box::new(move || printable(answer(&view, port))))
+                WordResponse::Deferred(Box::new(move || printable(answer(&view, port))))
             }
             (None, Some(mask)) => {
                 let mask = i64::from_be_bytes(*mask);
                 self.view.trace_mask.store(mask, Relaxed);
-                WordAnswer::Text(mask.to_string())
+                WordResponse::Text(mask.to_string())
             }
-            (None, None) => WordAnswer::Incomplete,
+            (None, None) => WordResponse::Incomplete,
         }
     }
 }

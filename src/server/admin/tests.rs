@@ -9,7 +9,7 @@ use crate::database::auth::AuthConfig;
 use crate::database::pipeline::{ClientConnection, ClientPortKind, Database, ServerStatistics};
 use crate::database::tree::{Tree, TreeOptions};
 use crate::metrics::{AdvancedSummary, Metrics};
-use crate::net::{Clock, Connections, FourLetterWords, Throttles, WordAnswer};
+use crate::net::{Clock, Connections, FourLetterWords, Throttles, WordResponse};
 use crate::replication::peer::{ExpirySets, Mode, PeerCounters, RoleStatus};
 use crate::replication::zab::{Ensemble, Membership};
 use crate::wire::ids::{ConnectionId, Now, SessionId, Sid, Zxid};
@@ -125,9 +125,9 @@ pub(super) fn view_of(
 fn ask(words: &FourLetterCommands, word: &str) -> String {
     let word = *word.as_bytes().first_chunk().unwrap();
     match words.answer(word, b"", ClientPortKind::Plain) {
-        WordAnswer::Text(text) => text,
-        WordAnswer::Deferred(work) => work(),
-        WordAnswer::NotAWord | WordAnswer::Incomplete => panic!("no answer"),
+        WordResponse::Text(text) => text,
+        WordResponse::Deferred(work) => work(),
+        WordResponse::NotAWord | WordResponse::Incomplete => panic!("no answer"),
     }
 }
 
@@ -288,15 +288,15 @@ fn words_that_are_not_in_the_whitelist_are_refused() {
     assert_eq!(ask(&words, "ruok"), "imok");
     assert_eq!(ask(&words, "stat"), "stat is not executed because it is not in the whitelist.\n");
     assert!(ask(&words, "srvr").starts_with("Zookeeper version: 3.9.3-"));
-    assert!(matches!(words.answer(*b"\0\0\0\x2d", b"", ClientPortKind::Plain), WordAnswer::NotAWord));
+    assert!(matches!(words.answer(*b"\0\0\0\x2d", b"", ClientPortKind::Plain), WordResponse::NotAWord));
 }
 
 #[test]
 fn stmk_needs_a_mask() {
     let words = words("*");
-    assert!(matches!(words.answer(*b"stmk", b"\0\0", ClientPortKind::Plain), WordAnswer::Incomplete));
+    assert!(matches!(words.answer(*b"stmk", b"\0\0", ClientPortKind::Plain), WordResponse::Incomplete));
     let masked = words.answer(*b"stmk", &420i64.to_be_bytes(), ClientPortKind::Plain);
-    assert!(matches!(masked, WordAnswer::Text(mask) if mask == "420"));
+    assert!(matches!(masked, WordResponse::Text(mask) if mask == "420"));
 }
 
 #[test]

@@ -42,9 +42,9 @@ impl EnsemblePorts {
     ) -> Result<Option<Self>, ServerError> {
         let quorum_tls = tls_keys.quorum_tls(&settings.tls);
         let Some(settings) = &settings.ensemble else { return Ok(None) };
-        let membership = settings.rules.membership.clone();
+        let membership = settings.config.membership.clone();
         let addresses = EnsembleAddresses::new(settings.me, settings.listen_on_all, settings.master_port, membership);
-        let addresses = Arc::new(addresses.with_own_server(settings.own_server_line.clone()));
+        let addresses = Arc::new(addresses.with_own_server(settings.own_server_entry.clone()));
         let inputs: Arc<dyn PeerInputSink> = Arc::new(event_loop.clone());
         let config = ElectionPortConfig { quorum_tls: quorum_tls.clone(), ..settings.election.clone() };
         let open = ElectionPort::open(config, Arc::clone(&addresses), Arc::clone(&inputs));
@@ -69,10 +69,10 @@ impl EnsemblePorts {
         number: &Arc<AtomicI32>,
     ) -> EnsembleOutputs {
         let Self { election, quorum, settings: ensemble } = self;
-        let EnsembleSettings { me, rules, member_file, has_static_members, .. } = ensemble;
+        let EnsembleSettings { me, config, member_file, has_static_members, .. } = ensemble;
         let address = settings.client_listen_address();
         let client_port = OwnClientPort { port: port.clone(), number: Arc::clone(number), address };
-        let files = member_file.map(|file| MemberFiles::new(file, me, rules.membership, has_static_members));
+        let files = member_file.map(|file| MemberFiles::new(file, me, config.membership, has_static_members));
         EnsembleOutputs { me, election, quorum, client_port, files }
     }
 }

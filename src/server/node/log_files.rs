@@ -30,7 +30,7 @@ use crate::wire::ids::{LinkId, Zxid};
 const SLOW_FLUSH: Duration = Duration::from_millis(100);
 /// If about this many bytes of txns wait for the disk, the server stops reading the packets of other servers. This bounds its
 /// memory. A follower with a slow disk then falls behind, until its leader closes the connection. A leader with a slow disk
-/// receives no more acknowledgements: its clients wait, and it gives up its role when its followers seem silent for too long.
+/// receives no more acknowledgements: its clients wait, and it steps down when its followers seem silent for too long.
 const BEHIND_BYTES: usize = 128 << 20;
 /// A learner can get at least this many bytes of txns from the log, even if the newest snapshot is small: reading them costs
 /// less than writing a snapshot.

@@ -37,6 +37,6 @@ pub(super) fn peer_config(
         snapshots: settings.snapshots,
         reaper: settings.reaper,
         seed,
-        ensemble: settings.ensemble.as_ref().map(|ensemble| ensemble.rules.clone()),
+        ensemble: settings.ensemble.as_ref().map(|ensemble| ensemble.config.clone()),
     }
 }

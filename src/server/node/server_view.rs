@@ -66,7 +66,7 @@ pub(super) fn client_context(
 ) -> Arc<ClientContext> {
     Arc::new(ClientContext {
         database: Arc::clone(&view.database),
-        owner: Arc::new(event_loop.clone()),
+        event_loop: Arc::new(event_loop.clone()),
         words: Arc::new(FourLetterCommands::new(view.clone())),
         clock: Arc::clone(&view.clock),
         connections: Arc::clone(&view.connections),
@@ -80,7 +80,7 @@ pub(super) fn client_context(
 /// The role until the peer reports one. A standalone server serves clients from the start.
 fn first_role_status(settings: &ServerSettings) -> SharedRoleStatus {
     let mode = if settings.ensemble.is_some() { Mode::Looking } else { Mode::Standalone };
-    let membership = settings.ensemble.as_ref().map(|ensemble| ensemble.rules.membership.clone());
+    let membership = settings.ensemble.as_ref().map(|ensemble| ensemble.config.membership.clone());
     let first = RoleStatus { mode, serves: mode == Mode::Standalone, membership, ..RoleStatus::default() };
     Arc::new(RwLock::new(Arc::new(first)))
 }
@@ -103,9 +103,9 @@ fn server_info(settings: &ServerSettings, started_ms: u64) -> ServerInfo {
         properties: settings.properties.clone(),
         ensemble: settings.ensemble.as_ref().map(|ensemble| EnsembleInfo {
             me: ensemble.me,
-            init_limit: ensemble.rules.init_limit,
-            sync_limit: ensemble.rules.sync_limit,
-            observer_masters: ensemble.rules.observer_masters,
+            init_limit: ensemble.config.init_limit,
+            sync_limit: ensemble.config.sync_limit,
+            observer_masters: ensemble.config.observer_masters,
         }),
     }
 }

@@ -122,11 +122,11 @@ pub struct EnsembleSettings {
     /// `myid`.
     pub me: Sid,
     /// The peer's configuration.
-    pub rules: EnsembleConfig,
+    pub config: EnsembleConfig,
     /// `snapshotSizeFactor`; 0 if learners get no txns from the log.
     pub log_sync_factor: f64,
     /// This server's `server.N` entry, if the configuration has one that is not among the members.
-    pub own_server_line: Option<ServerSpec>,
+    pub own_server_entry: Option<ServerSpec>,
     /// `quorumListenOnAllIPs`.
     pub listen_on_all: bool,
     /// `observerMasterPort`.
@@ -271,7 +271,7 @@ impl ServerSettings {
 
     /// How many txns the server keeps in memory for learners.
     pub(super) fn history_txns(&self) -> usize {
-        self.ensemble.as_ref().map_or(0, |ensemble| ensemble.rules.history_txns)
+        self.ensemble.as_ref().map_or(0, |ensemble| ensemble.config.history_txns)
     }
 }
 
@@ -319,7 +319,7 @@ fn ensemble(config: &Config, kerberos: &mut KerberosKeys) -> Result<EnsembleSett
     let (quorum, ticks_ms) = (&config.quorum, |ticks: u32| config.tick_ms.saturating_mul(ticks.into()));
     let me = config.my_id.ok_or(SettingsError::NoMyId)?;
     let ensemble = Ensemble::from_config(config)?;
-    if ensemble.server(me).is_none() && config.own_server_line.is_none() {
+    if ensemble.server(me).is_none() && config.own_server_entry.is_none() {
         return Err(SettingsError::NotAMember(me.0));
     }
     let proposed = config.proposed.clone().map(Ensemble::from_members).transpose()?;
@@ -328,7 +328,7 @@ fn ensemble(config: &Config, kerberos: &mut KerberosKeys) -> Result<EnsembleSett
     let sasl = quorum_sasl(config, kerberos)?;
     Ok(EnsembleSettings {
         me,
-        own_server_line: config.own_server_line.clone(),
+        own_server_entry: config.own_server_entry.clone(),
         log_sync_factor: quorum.log_sync_factor.unwrap_or(0.0),
         listen_on_all: quorum.listen_on_all,
         master_port: quorum.observer_master_port,
@@ -351,7 +351,7 @@ fn ensemble(config: &Config, kerberos: &mut KerberosKeys) -> Result<EnsembleSett
             sasl,
         },
         oracle: quorum.oracle.clone(),
-        rules: EnsembleConfig {
+        config: EnsembleConfig {
             membership: Membership::with_proposed(ensemble, proposed.filter(|_| config.reconfig)),
             standalone_enabled: config.standalone,
             several_addresses: config.quorum.multi_address,

@@ -15,7 +15,7 @@ pub const PAUSE_MAX_MS: i64 = 10_000;
 
 /// A point in time in the history of a database.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Moment {
+pub enum PointInTime {
     /// After the last txn.
     Latest,
     /// Right after this txn.
@@ -35,14 +35,14 @@ pub struct LogPosition {
     pub until: Option<Zxid>,
     /// The first txn that is excluded, if the log was searched for it.
     pub next: Option<TxnHeader>,
-    /// How many znodes the deletion has removed, for [`Moment::BeforeDelete`].
+    /// How many znodes the deletion has removed, for [`PointInTime::BeforeDelete`].
     pub deleted: u64,
     /// The time of the last txn, in ms since the Unix epoch, if the log ends before the time that was asked for.
     pub end_ms: Option<i64>,
 }
 
 impl LogPosition {
-    /// [`Moment::Latest`].
+    /// [`PointInTime::Latest`].
     pub const LATEST: Self = Self::after(None);
 
     const fn after(until: Option<Zxid>) -> Self {
@@ -68,17 +68,17 @@ pub enum PointInTimeError {
 ///
 /// # Errors
 /// See [`PointInTimeError`].
-pub fn find_position(disk: &dyn Disk, point: &Moment) -> Result<LogPosition, PointInTimeError> {
+pub fn find_position(disk: &dyn Disk, point: &PointInTime) -> Result<LogPosition, PointInTimeError> {
     let before = |next: TxnHeader, deleted| LogPosition {
         next: Some(next),
         deleted,
         ..LogPosition::after(Some(just_before(next.zxid)))
     };
     match point {
-        Moment::Latest => Ok(LogPosition::LATEST),
-        Moment::After(zxid) => Ok(LogPosition::after(Some(*zxid))),
-        Moment::Before(zxid) => Ok(LogPosition::after(Some(just_before(*zxid)))),
-        Moment::Time(time_ms) => {
+        PointInTime::Latest => Ok(LogPosition::LATEST),
+        PointInTime::After(zxid) => Ok(LogPosition::after(Some(*zxid))),
+        PointInTime::Before(zxid) => Ok(LogPosition::after(Some(just_before(*zxid)))),
+        PointInTime::Time(time_ms) => {
             let (mut later, mut end_ms) = (None, None);
             each_txn(disk, Zxid::ZERO, |entry| {
                 if entry.header.time_ms <= *time_ms {
@@ -90,7 +90,7 @@ pub fn find_position(disk: &dyn Disk, point: &Moment) -> Result<LogPosition, Poi
             })?;
             Ok(later.map_or(LogPosition { end_ms, ..LogPosition::LATEST }, |next| before(next, 0)))
         }
-        Moment::BeforeDelete(path) => {
+        PointInTime::BeforeDelete(path) => {
             let mut search = DeletionSearch::new(path);
             each_txn(disk, Zxid::ZERO, |entry| {
                 search.next(entry);
@@ -197,7 +197,7 @@ mod tests {
         disk.put(Dir::Logs, &format!("log.{:x}", txns[0].0), log);
     }
 
-    fn find(disk: &MemoryDisk, point: Moment) -> Option<(Option<i64>, u64)> {
+    fn find(disk: &MemoryDisk, point: PointInTime) -> Option<(Option<i64>, u64)> {
         let found = find_position(disk, &point).ok()?;
         Some((found.until.map(|zxid| zxid.0), found.deleted))
     }
@@ -208,10 +208,10 @@ mod tests {
         write(&disk, &[(1, 1000, 7, create("/a")), (2, 2000, 7, create("/b"))]);
         // A leader's snapshot has replaced the txns 3 to 8.
         write(&disk, &[(9, 3000, 7, create("/c")), (10, 4000, 7, create("/d"))]);
-        let at = |time| find(&disk, Moment::Time(time)).expect("found").0;
+        let at = |time| find(&disk, PointInTime::Time(time)).expect("found").0;
         assert_eq!([999, 1000, 2999, 3000, 4000].map(at), [Some(0), Some(1), Some(8), Some(9), None]);
-        assert_eq!(find(&disk, Moment::Before(Zxid(9))), Some((Some(8), 0)));
-        assert_eq!(find(&disk, Moment::After(Zxid(9))), Some((Some(9), 0)));
+        assert_eq!(find(&disk, PointInTime::Before(Zxid(9))), Some((Some(8), 0)));
+        assert_eq!(find(&disk, PointInTime::After(Zxid(9))), Some((Some(9), 0)));
     }
 
     #[test]
@@ -233,8 +233,8 @@ mod tests {
             (10, 13_000, 8, create("/x")),
         ];
         write(&disk, &txns);
-        assert_eq!(find(&disk, Moment::BeforeDelete("/x".to_owned())), Some((Some(3), 4)));
-        assert_eq!(find(&disk, Moment::BeforeDelete("/x/b".to_owned())), Some((Some(7), 1)));
-        assert_eq!(find(&disk, Moment::BeforeDelete("/y".to_owned())), None);
+        assert_eq!(find(&disk, PointInTime::BeforeDelete("/x".to_owned())), Some((Some(3), 4)));
+        assert_eq!(find(&disk, PointInTime::BeforeDelete("/x/b".to_owned())), Some((Some(7), 1)));
+        assert_eq!(find(&disk, PointInTime::BeforeDelete("/y".to_owned())), None);
     }
 }

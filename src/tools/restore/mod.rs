@@ -21,7 +21,7 @@ use crate::replication::zab::EnsembleRecord;
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::print_text;
-use crate::tools::offline::{LogPosition, Moment, find_position, zxid_after_restore};
+use crate::tools::offline::{LogPosition, PointInTime, find_position, zxid_after_restore};
 use crate::wire::ids::Zxid;
 
 /// Arguments of `zkd restore`.
@@ -84,10 +84,10 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn describe(point: &Moment, found: &LogPosition, database: &Database, read: &ReadDatabase) -> String {
+fn describe(point: &PointInTime, found: &LogPosition, database: &Database, read: &ReadDatabase) -> String {
     let last = read.last_zxid;
     let before = match (point, &found.next) {
-        (Moment::BeforeDelete(path), Some(next)) => format!(
+        (PointInTime::BeforeDelete(path), Some(next)) => format!(
             ", before session {:#x} began at {} to delete {path} and what was below it ({} znodes)",
             next.session.0,
             show_time(next.time_ms),

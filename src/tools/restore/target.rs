@@ -54,7 +54,7 @@ impl TargetArgs {
             let settings = ServerSettings::from_config(&config)?;
             let directories =
                 Directories { data_dir: settings.data_dir, data_log_dir: settings.data_log_dir, autocreate: true };
-            let members = settings.ensemble.map(|ensemble| ensemble.rules.membership.committed().clone());
+            let members = settings.ensemble.map(|ensemble| ensemble.config.membership.committed().clone());
             Ok(RestoreTarget { directories, members })
         });
         let named = self.data_dir.iter().map(|dir| {

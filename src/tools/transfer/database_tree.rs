@@ -6,7 +6,7 @@ use crate::database::storage::Disk;
 use crate::database::tree::{Tree, TtlEncoding, ZnodeOwner, ZnodeRef};
 use crate::terminal::interrupt::Interrupt;
 use crate::tools::load::load_database;
-use crate::tools::offline::{Moment, find_position};
+use crate::tools::offline::{PointInTime, find_position};
 use crate::tools::watched_disk::watch_disk;
 use crate::wire::ids::Zxid;
 
@@ -14,7 +14,7 @@ use crate::wire::ids::Zxid;
 ///
 /// # Errors
 /// If the files are damaged or have no such point in time.
-pub(super) fn load(disk: &dyn Disk, point: &Moment, interrupt: &Interrupt) -> anyhow::Result<(Database, Zxid)> {
+pub(super) fn load(disk: &dyn Disk, point: &PointInTime, interrupt: &Interrupt) -> anyhow::Result<(Database, Zxid)> {
     let disk = watch_disk(disk, "reading", interrupt);
     let (database, read) = load_database(&disk, &find_position(&disk, point)?)?;
     Ok((database, read.last_zxid))

@@ -22,7 +22,7 @@ use crate::terminal::interrupt::{Interrupt, is_interrupted};
 use crate::terminal::print_error_line;
 use crate::terminal::progress::{Progress, Unit};
 use crate::tools::client_args::ClientArgs;
-use crate::tools::offline::Moment;
+use crate::tools::offline::PointInTime;
 use crate::tools::point_in_time_args::PointInTimeArgs;
 use crate::tools::source::SourceArgs;
 use crate::wire::proto::{Acl, ErrorCode, OPEN_ACL, Perms};
@@ -91,7 +91,7 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
     let Ok(servers) = args.source.parse::<ConnectString>() else {
         bail!("{} does not exist, and is not a connection string (HOST:PORT[,...][/CHROOT])", args.source);
     };
-    if args.point.point() != Moment::Latest {
+    if args.point.point() != PointInTime::Latest {
         bail!("a running server has only its latest state; an earlier one needs a data directory or a backup");
     }
     let client = connect(&servers, &args.client, &args.auth.identities()?, &interrupt)?;

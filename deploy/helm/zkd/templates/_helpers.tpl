@@ -76,7 +76,7 @@ annotations:
 {{- min (int (default .Values.replicaCount .Values.voters)) (int .Values.replicaCount) -}}
 {{- end -}}
 
-{{/* The server lines. Servers find their own number by their host name, which is the name of the pod. */}}
+{{/* The server.N entries. Servers find their own number by their host name, which is the name of the pod. */}}
 {{- define "zkd.servers" -}}
 {{- if .Values.zooServers -}}
 {{- tpl .Values.zooServers . -}}

@@ -27,7 +27,7 @@ pub enum SaslMechanism {
 
 /// The time of a token's arrival, and the login that it belongs to.
 #[derive(Clone, Copy, Debug)]
-pub struct LoginMoment {
+pub struct LoginContext {
     /// Milliseconds since the Unix epoch.
     pub wall_ms: i64,
     /// The number of the login. No other login with the same [`SaslLogins`] has it.
@@ -76,7 +76,7 @@ impl SaslLogins {
         exchange: &mut LoginExchange,
         service: SaslService,
         token: &[u8],
-        LoginMoment { wall_ms, number }: LoginMoment,
+        LoginContext { wall_ms, number }: LoginContext,
     ) -> Result<LoginStep, SaslError> {
         let nonces = &self.nonces;
         Ok(match &self.mechanism {

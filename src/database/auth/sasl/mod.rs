@@ -12,7 +12,7 @@ pub use digest_md5::{
     DigestExchange, ExpectedProof, Nonce, NonceGenerator, SaslService, SaslStep, respond_to_challenge,
 };
 pub use gssapi::{TicketAcceptor, TicketLogin};
-pub use login::{LoginExchange, LoginMoment, LoginStep, SaslLogins, SaslMechanism, SaslUser};
+pub use login::{LoginContext, LoginExchange, LoginStep, SaslLogins, SaslMechanism, SaslUser};
 pub use principal_names::PrincipalNames;
 
 use super::Identity;
@@ -83,7 +83,7 @@ impl ClientLoginConfig {
         &self,
         exchange: &mut LoginExchange,
         token: &[u8],
-        moment: LoginMoment,
+        moment: LoginContext,
     ) -> Result<(Option<Vec<u8>>, Vec<Identity>), SaslError> {
         let Some(logins) = &self.logins else { return Ok((None, Vec::new())) };
         match logins.step(exchange, SaslService::CLIENTS, token, moment)? {
@@ -147,7 +147,7 @@ mod tests {
     /// Logs in with this password. Returns the error, the identities, and whether the client accepts the server's last token.
     fn login(config: &AuthConfig, user: &str, password: &str) -> (ErrorCode, Vec<Identity>, bool) {
         let credentials = Credentials { user: user.to_owned(), password: Secret(password.to_owned()) };
-        let (mut exchange, moment) = (LoginExchange::default(), LoginMoment { wall_ms: 0, number: 7 });
+        let (mut exchange, moment) = (LoginExchange::default(), LoginContext { wall_ms: 0, number: 7 });
         let first = config.answer_sasl(&mut exchange, b"", moment);
         assert_eq!((first.error, first.identities), (ErrorCode::OK, Vec::new()));
         let cnonce = NonceGenerator::new([6; 32]).nonce(1);
@@ -183,7 +183,7 @@ mod tests {
         assert_eq!(login(&open, "bob", "secret2"), nobody(ErrorCode::OK));
         let required = AuthConfig { enforced_schemes: vec!["digest".into(), "sasl".into()], ..open };
         assert_eq!(login(&required, "bob", "secret2"), nobody(ErrorCode::SESSION_CLOSED_REQUIRE_AUTH));
-        let (mut exchange, moment) = (LoginExchange::default(), LoginMoment { wall_ms: 0, number: 1 });
+        let (mut exchange, moment) = (LoginExchange::default(), LoginContext { wall_ms: 0, number: 1 });
         for token in [&b""[..], b"abc", b""] {
             let answer = AuthConfig::default().answer_sasl(&mut exchange, token, moment);
             assert_eq!((answer.token, answer.error), (None, ErrorCode::OK), "without users every token gets an answer");

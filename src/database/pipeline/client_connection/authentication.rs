@@ -2,7 +2,7 @@
 //! requests (client-protocol.md 9.1).
 
 use super::{ClientConnection, ConnectionState};
-use crate::database::auth::sasl::LoginMoment;
+use crate::database::auth::sasl::LoginContext;
 use crate::database::auth::{Identities, Identity, IntendedEnsemble, KEY};
 use crate::database::pipeline::{Database, login_failed};
 use crate::wire::ids::Zxid;
@@ -84,7 +84,7 @@ fn answer_sasl(
     wall_ms: i64,
 ) {
     // A connection has one login, so its number serves as the number of the login.
-    let moment = LoginMoment { wall_ms, number: connection.id.0 };
+    let moment = LoginContext { wall_ms, number: connection.id.0 };
     let answer = database.auth().answer_sasl(state.sasl.get_or_insert_default(), token, moment);
     if let Some(reason) = answer.failure {
         login_failed(connection.address(), "sasl", &reason.with_advice());

@@ -22,7 +22,7 @@ pub(super) trait Expires: Send + Sync + 'static {
 }
 
 /// Cached responses, keyed by URL and request.
-pub(super) struct AnswerCache<T> {
+pub(super) struct ResponseCache<T> {
     slots: Mutex<HashMap<Vec<u8>, Arc<Slot<T>>>>,
     /// At this size, all entries that no handshake is waiting for are evicted.
     answers_max: usize,
@@ -38,7 +38,7 @@ struct LastAnswer<T> {
     asked: Option<Instant>,
 }
 
-impl<T: Expires> AnswerCache<T> {
+impl<T: Expires> ResponseCache<T> {
     pub(super) fn new(answers_max: usize, ask_again: Duration) -> Self {
         Self { slots: Mutex::default(), answers_max, ask_again }
     }

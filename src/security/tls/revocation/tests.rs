@@ -136,7 +136,7 @@ impl Expires for Valid {
 
 #[tokio::test]
 async fn an_address_is_asked_once_for_all_who_wait() {
-    let cache = AnswerCache::new(10, Duration::MAX);
+    let cache = ResponseCache::new(10, Duration::MAX);
     let count = Arc::new(AtomicUsize::new(0));
     let get = || {
         let count = Arc::clone(&count);
@@ -153,7 +153,7 @@ async fn an_address_is_asked_once_for_all_who_wait() {
 
 #[tokio::test]
 async fn an_old_answer_counts_until_it_expires_if_the_address_fails() {
-    let cache = AnswerCache::new(10, Duration::ZERO);
+    let cache = ResponseCache::new(10, Duration::ZERO);
     for (question, valid) in [(b"1", true), (b"2", false)] {
         let _first = cache.get("a", question, move |_| async move { Ok(Arc::new(Valid(valid))) }).await;
         let second = cache.get("a", question, |_| async { Err("unreachable".to_owned()) }).await;

@@ -5,14 +5,14 @@ use jiff::Timestamp;
 use super::backup::Backup;
 use super::backup_disk::BackupDisk;
 use super::location::{BackupError, Location};
-use crate::tools::offline::{LogPosition, Moment, PAUSE_MAX_MS, PointInTimeError, find_position};
+use crate::tools::offline::{LogPosition, PAUSE_MAX_MS, PointInTime, PointInTimeError, find_position};
 
 impl Location {
     /// The backup from which to restore the database at a point in time.
     ///
     /// # Errors
     /// If no backup is old enough, or a file that must be searched is damaged.
-    pub fn backup_for(&self, point: &Moment) -> Result<Backup, BackupError> {
+    pub fn backup_for(&self, point: &PointInTime) -> Result<Backup, BackupError> {
         let mut backups = self.backups_for(point)?;
         backups.pop().ok_or_else(|| BackupError::Empty(self.address().to_owned()))
     }
@@ -22,7 +22,7 @@ impl Location {
     ///
     /// # Errors
     /// As [`backup_for`](Self::backup_for).
-    pub fn disk_for(&self, point: &Moment) -> Result<BackupDisk, BackupError> {
+    pub fn disk_for(&self, point: &PointInTime) -> Result<BackupDisk, BackupError> {
         Ok(BackupDisk::new(&self.objects, &self.backups_for(point)?))
     }
 
@@ -39,7 +39,7 @@ impl Location {
     }
 
     /// The backups whose txns are needed, the newest first. The last one has the snapshot.
-    fn backups_for(&self, point: &Moment) -> Result<Vec<Backup>, BackupError> {
+    fn backups_for(&self, point: &PointInTime) -> Result<Vec<Backup>, BackupError> {
         let backups = self.backups()?;
         let Some(oldest) = backups.last() else { return Err(BackupError::Empty(self.address().to_owned())) };
         let too_early = || BackupError::TooEarly { first_zxid: oldest.first_zxid(), time: oldest.first_time() };
@@ -51,19 +51,19 @@ impl Location {
                 .ok_or_else(too_early)
         };
         match point {
-            Moment::Latest => newest(&|_| true),
-            Moment::After(zxid) => newest(&|backup| backup.first_zxid() <= *zxid),
-            Moment::Before(zxid) => newest(&|backup| backup.first_zxid() < *zxid),
-            Moment::Time(time_ms) => {
+            PointInTime::Latest => newest(&|_| true),
+            PointInTime::After(zxid) => newest(&|backup| backup.first_zxid() <= *zxid),
+            PointInTime::Before(zxid) => newest(&|backup| backup.first_zxid() < *zxid),
+            PointInTime::Time(time_ms) => {
                 newest(&|backup| Timestamp::from_millisecond(*time_ms).is_ok_and(|time| backup.first_time() <= time))
             }
-            Moment::BeforeDelete(_) => self.backups_with_deletion(&backups, point),
+            PointInTime::BeforeDelete(_) => self.backups_with_deletion(&backups, point),
         }
     }
 
     /// Searches the newest backup first. If the deletion may have begun before its snapshot, the log of the one before is searched
     /// together with it.
-    fn backups_with_deletion(&self, backups: &[Backup], point: &Moment) -> Result<Vec<Backup>, BackupError> {
+    fn backups_with_deletion(&self, backups: &[Backup], point: &PointInTime) -> Result<Vec<Backup>, BackupError> {
         let mut not_found = None;
         for newest in 0..backups.len() {
             let mut found = match self.find(&backups[newest..=newest], point) {
@@ -89,7 +89,7 @@ impl Location {
         Err(not_found.map_or_else(|| BackupError::Empty(self.address().to_owned()), BackupError::from))
     }
 
-    fn find(&self, backups: &[Backup], point: &Moment) -> Result<LogPosition, PointInTimeError> {
+    fn find(&self, backups: &[Backup], point: &PointInTime) -> Result<LogPosition, PointInTimeError> {
         find_position(&BackupDisk::new(&self.objects, backups), point)
     }
 }

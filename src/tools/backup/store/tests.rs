@@ -17,7 +17,7 @@ use crate::database::storage::snapshot_body::{put_count, put_terminator, put_zno
 use crate::database::storage::txn_log::{put_header, put_record};
 use crate::database::storage::{Dir, Disk};
 use crate::database::tree::StoredStat;
-use crate::tools::offline::{Moment, find_position};
+use crate::tools::offline::{PointInTime, find_position};
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::{AclBytes, OPEN_ACL, OpCode};
 use crate::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnHeader};
@@ -159,7 +159,7 @@ fn a_missing_shortened_or_changed_part_is_refused_with_its_name() {
         for name in ["snapshot.a.gz", "log.b.gz", "log.d.gz"] {
             let (directory, location) = two_backups();
             harm(&directory.path().join("000000000000000a").join(name));
-            let backup = location.backup_for(&Moment::Latest).expect("the manifest is sound");
+            let backup = location.backup_for(&PointInTime::Latest).expect("the manifest is sound");
             let says = |error: String| {
                 let expected = format!("000000000000000a/{name} is damaged: ");
                 assert!(error.contains(&expected) && error.contains(why), "{error}");
@@ -217,7 +217,7 @@ fn a_writer_continues_where_another_one_has_ended() {
     writer.add_log(&log(10, &five)[..], Some(Zxid(12))).expect("stored").expect("txns");
     let location = Location::open(address).expect("there");
     assert_eq!(files(&location), ["snapshot.5.gz", "log.6.gz", "log.a.gz"]);
-    assert_eq!(zxids(&location.disk_for(&Moment::Latest).expect("a backup")), Ok((6..=12).collect()));
+    assert_eq!(zxids(&location.disk_for(&PointInTime::Latest).expect("a backup")), Ok((6..=12).collect()));
 }
 
 #[test]
@@ -262,7 +262,7 @@ fn small_parts_become_larger_ones() {
     let names = files(writer.location());
     assert_eq!(names[..4], ["snapshot.5.gz", "log.06.gz", "log.026.gz", "log.46.gz"]);
     assert_eq!(names.len(), 3 + 70 % 32);
-    let disk = writer.location().disk_for(&Moment::Latest).expect("a backup");
+    let disk = writer.location().disk_for(&PointInTime::Latest).expect("a backup");
     assert_eq!(zxids(&disk), Ok((6..76).collect()));
 }
 
@@ -276,15 +276,15 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 fn the_newest_backup_before_a_moment_is_chosen() {
     let (_directory, location) = two_backups();
     let chosen = |point| location.backup_for(&point).ok().map(|backup| backup.first_zxid().0);
-    assert_eq!(chosen(Moment::Latest), Some(10));
+    assert_eq!(chosen(PointInTime::Latest), Some(10));
     assert_eq!(
-        [4, 5, 9, 10, 99].map(|zxid| chosen(Moment::After(Zxid(zxid)))),
+        [4, 5, 9, 10, 99].map(|zxid| chosen(PointInTime::After(Zxid(zxid)))),
         [None, Some(5), Some(5), Some(10), Some(10)]
     );
-    assert_eq!([5, 6, 10, 11].map(|zxid| chosen(Moment::Before(Zxid(zxid)))), [None, Some(5), Some(5), Some(10)]);
-    let at = |ms| chosen(Moment::Time(ms));
+    assert_eq!([5, 6, 10, 11].map(|zxid| chosen(PointInTime::Before(Zxid(zxid)))), [None, Some(5), Some(5), Some(10)]);
+    let at = |ms| chosen(PointInTime::Time(ms));
     assert_eq!([4999, 5000, 9999, 10_000].map(at), [None, Some(5), Some(5), Some(10)]);
-    let error = location.backup_for(&Moment::Time(0)).expect_err("too early").to_string();
+    let error = location.backup_for(&PointInTime::Time(0)).expect_err("too early").to_string();
     assert!(error.contains("the oldest backup begins with transaction 0x5 at 1970-01-01T00:00:05Z"), "{error}");
 }
 
@@ -292,7 +292,7 @@ fn the_newest_backup_before_a_moment_is_chosen() {
 fn a_deletion_is_found_in_older_backups_and_across_two() {
     let (_directory, location) = two_backups();
     let find = |path: &str| {
-        let point = Moment::BeforeDelete(path.to_owned());
+        let point = PointInTime::BeforeDelete(path.to_owned());
         let disk = location.disk_for(&point).map_err(|error| error.to_string())?;
         let found = find_position(&disk, &point).map_err(|error| error.to_string())?;
         let snapshot = location.backup_for(&point).expect("found before").first_zxid().0;
@@ -320,7 +320,7 @@ fn a_location_without_backups_or_with_a_damaged_manifest_is_refused() {
     let empty = tempfile::tempdir().expect("a directory");
     let address = empty.path().to_str().expect("text");
     let location = Location::open(address).expect("a directory");
-    assert!(matches!(location.backup_for(&Moment::Latest), Err(BackupError::Empty(_))));
+    assert!(matches!(location.backup_for(&PointInTime::Latest), Err(BackupError::Empty(_))));
     for address in [&format!("{address}/missing"), "s3:///prefix", "gs://bucket/prefix"] {
         assert!(Location::open(address).is_err(), "{address}");
     }
