@@ -33,7 +33,7 @@ def below_apache():
 
 
 def rate(apache, floor=None):
-    """At least so many times Apache's throughput. If the disk is the limit, this share of the floor's throughput is enough."""
+    """At least `apache` times Apache's throughput. If the disk is the limit, `floor` times the floor's is enough."""
     def met(found, key):
         zkd = of(found, "zkd", key)
         of_floor = at_most(of(found, "floor", key), 1 / floor, zkd) if floor else None
@@ -51,13 +51,13 @@ def floor_plus(us):
 
 
 def flush_plus(us):
-    """At most the time of one flush of this disk, which is in the row's reports, and so many microseconds."""
+    """At most the time of one flush of this disk, which is in the row's reports, plus `us` microseconds."""
     return Aim(f"≤ one flush + {us} µs",
                lambda found, key: at_most(of(found, "zkd", key), 1, plus(of(found, "zkd", "flush_us"), us)))
 
 
 def tail(times):
-    """For a high percentile: below so many times the median, and below Apache's."""
+    """For a high percentile: below `times` times the median, and below Apache's."""
     def met(found, key):
         zkd = of(found, "zkd", key)
         return all_of(at_most(zkd, times, of(found, "zkd", "p50_us")), at_most(zkd, 1, least_apache(found, key)))

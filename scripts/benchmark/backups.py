@@ -1,4 +1,4 @@
-"""Rows about `zkd backup`: what clients notice of it, and how long it and the other tools take beside `cp`.
+"""Rows about `zkd backup`: what clients notice of it, and how long it and the other tools take compared with `cp`.
 
 Log, snapshots and backups are on the same disk. The server writes no snapshots of its own, so that the load without a backup is
 as calm as it can be.
@@ -95,7 +95,7 @@ def tools(bench: Bench, server: servers.Zkd, backup: list[str | Path], backups: 
 
 
 def in_turns(server: servers.Zkd, other: servers.Zkd, row: Row, backup: list[str | Path], turns: int) -> Report:
-    """Loads both servers until the backup of the first one has ended, or for so many turns."""
+    """Loads both servers until the backup of the first one has ended, or for at most `turns` turns."""
     during: list[Report] = []
     without: list[Report] = []
     for each in (server, other):

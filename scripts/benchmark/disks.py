@@ -21,7 +21,7 @@ STUCK_SECONDS, STUCK_SECONDS_QUICK = 10, 3
 # cost the gets little, and the same amount with a slow disk: a connection's next write comes after two flushes at the earliest.
 # While the disk hangs, each of 400 connections soon has a write that waits, or 8,000 get one after the other.
 WRITERS = {"disk-slow": (8, 20), "disk-stuck": (400, 400), "disk-stuck-many": (8000, 800)}
-# The writers run so much longer than the gets, because they start before them and end after them.
+# The writers run this much longer than the gets, because they start before them and end after them.
 SPARE_SECONDS = 4
 WAIT_SECONDS_MAX = 200
 

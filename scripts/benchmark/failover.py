@@ -1,5 +1,4 @@
-"""Rows about the time without an acknowledged write when the leader dies, measured by
-tests/compat/faults/failover_time.py."""
+"""Rows about the pause in writes during a failover, measured by tests/compat/faults/failover_time.py."""
 
 import contextlib
 import signal

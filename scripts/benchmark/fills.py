@@ -13,7 +13,7 @@ WRITES_PER_LOOK = 20_000
 LOOKS_MAX = 50
 # How long the server may take for the snapshot after these writes.
 SNAPSHOT_SECONDS_MAX = 300
-# If a snapshot's file has not changed for so long, it is complete.
+# If a snapshot's file has not changed for this long, it is complete.
 UNCHANGED_SECONDS = 2
 
 
@@ -51,7 +51,7 @@ def alone(bench, kind, rows, shape, args):
         keep(bench, rows, "memory", kind, report, fill)
         keep(bench, rows, "start", kind, started, fill)
     else:
-        # On average, the last component of a path has 24 bytes and the data 47; see src/cli/bench/shape.rs and its test.
+        # On average, the last component of a path has 24 bytes and the data 47; see src/tools/bench/shape.rs and its test.
         report["over_bytes_per_znode"] = report["server_bytes_per_znode"] - 24 - 47
         report["again_over_bytes_per_znode"] = report["again_bytes_per_znode"] - 24 - 47
         keep(bench, rows, "tree", kind, report | started, fill)

@@ -1,7 +1,7 @@
 """The row about idle sessions, which only ping: memory and CPU time of each, and how fast they are opened.
 
-Several load generators hold the sessions. If one server may not have so many open files, the sessions are
-distributed to several servers that run by themselves at the same time.
+Several load generators hold the sessions. If they exceed one server's open file limit, they are spread over
+several standalone servers that run at the same time.
 """
 
 import time
@@ -14,7 +14,7 @@ from .loads import CONNECTIONS_PER_SOURCE, shares
 # seconds.
 OPENING = 32
 PINGS_PER_TIMEOUT = 3
-# The generators hold their sessions so much longer than the measurement takes, because they are not ready at the same moment.
+# The generators hold their sessions this much longer than the measurement takes, because they are not ready at the same moment.
 SPARE_SECONDS = 20
 # How long the server's CPU time without sessions is measured.
 BASE_SECONDS = 3
@@ -70,7 +70,7 @@ def hold(options, server, share):
 
 
 def start_all(server, sessions, quiet, timeout_ms, first):
-    """Starts generators for so many sessions of one server. Other generators use the `first` first source addresses."""
+    """Starts generators that open `sessions` sessions on one server. Skips `first` source addresses, which are in use."""
     share = shares(sessions, CONNECTIONS_PER_SOURCE)
     opening = max(1, OPENING // len(share))
     return [server.start_bench([

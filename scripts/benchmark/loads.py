@@ -4,7 +4,7 @@ import os
 import statistics
 import time
 
-# From one source address, a machine has ports for about so many connections to one server.
+# The approximate number of connections to one server for which one source address has ephemeral ports.
 CONNECTIONS_PER_SOURCE = 12_000
 SESSION_MS = 600_000
 FLUSHES = 300
@@ -49,7 +49,7 @@ def value_of(args, name):
 
 
 def sources(connections, first=0):
-    """Enough source addresses for so many connections. Other generators use the `first` first ones."""
+    """Enough source addresses for `connections` connections. Skips `first` addresses, which are in use."""
     return ",".join(f"127.0.0.{2 + first + i}" for i in range(-(-connections // CONNECTIONS_PER_SOURCE)))
 
 

@@ -20,7 +20,7 @@ from .record import Record, progress
 ROOT = Path(__file__).resolve().parents[2]
 # Open files that a process may need: one for each of 100,000 watchers, and some more.
 DESCRIPTORS = 110_000
-# Open files of a server or generator that are no connections.
+# Open files of a server or generator other than connections.
 DESCRIPTORS_SPARE = 500
 
 MEASURES = {
@@ -56,7 +56,7 @@ def main(doc):
 
 
 def measure_all(options, record):
-    """Measures the chosen rows. If a group fails, it goes on with the next one; returns whether one has failed."""
+    """Measures the chosen rows. If a group fails, continues with the next; returns whether any failed."""
     options.descriptors = raise_descriptors(DESCRIPTORS)
     allowed = options.descriptors - DESCRIPTORS_SPARE
     options.per_process = min(options.per_process or allowed, allowed)
@@ -84,31 +84,31 @@ def parse_options(doc):
     parser.add_argument("--zkd", default=str(default), metavar="PATH", help="a release build of zkd (default %(default)s)")
     parser.add_argument("--bench", metavar="COMMAND", help="the load generator (default: `bench` of that build)")
     parser.add_argument("--apache", default="3.8.6", metavar="VERSIONS",
-                        help=f"{', '.join(servers.APACHE)}, or both with a comma between, or none (default %(default)s)")
-    parser.add_argument("--java-options", default="-Xmx1000m", help="default %(default)s, as in Apache's own start script")
+                        help=f"comma-separated Apache versions ({', '.join(servers.APACHE)}), or none (default %(default)s)")
+    parser.add_argument("--java-options", default="-Xmx1000m", help="JVM options for Apache (default %(default)s, as in zkServer.sh)")
     parser.add_argument("--floor", action="store_true",
-                        help="also measure a server that answers everything at once from one thread: none can be faster")
-    parser.add_argument("--only", metavar="NAMES", help="rows or groups, with commas between; the groups are "
+                        help="also measure the baseline: a single-threaded stub server that returns canned responses")
+    parser.add_argument("--only", metavar="NAMES", help="comma-separated rows or groups; the groups are "
                         + ", ".join(rows.GROUPS))
-    parser.add_argument("--rounds", type=int, help="how often each server has its turn (default 3, quick 1)")
-    parser.add_argument("--seconds", type=float, help="measured seconds of each run (default 8, quick 1)")
-    parser.add_argument("--warmup", type=float, help="seconds of load before a server's first row (default 8, quick 1)")
-    parser.add_argument("--znodes", type=int, help="znodes of large trees (default 1000000, quick 50000)")
-    parser.add_argument("--sessions", type=positive, help="idle sessions (default 50000, quick 2000)")
-    parser.add_argument("--watchers", type=positive, help="the most watchers of one znode (default 100000, quick 2000)")
+    parser.add_argument("--rounds", type=int, help="number of runs per server (default 3, quick 1)")
+    parser.add_argument("--seconds", type=float, help="duration of each measurement, in seconds (default 8, quick 1)")
+    parser.add_argument("--warmup", type=float, help="warm-up before a server's first row, in seconds (default 8, quick 1)")
+    parser.add_argument("--znodes", type=int, help="number of znodes in large trees (default 1000000, quick 50000)")
+    parser.add_argument("--sessions", type=positive, help="number of idle sessions (default 50000, quick 2000)")
+    parser.add_argument("--watchers", type=positive, help="maximum watchers on one znode (default 100000, quick 2000)")
     parser.add_argument("--per-process", type=positive,
-                        help="the most connections of one process (default: as many as the limit of open files allows)")
+                        help="maximum connections per process (default: as many as the open file limit allows)")
     parser.add_argument("--failovers", type=int,
-                        help="how many leaders to kill, and to stop, of each kind of server (default 20, quick 2)")
+                        help="number of leader kills and of shutdowns per kind of server (default 20, quick 2)")
     parser.add_argument("--share", type=float, default=0.7,
-                        help="latency rows: the rate as a share of the highest throughput (default %(default)s)")
-    parser.add_argument("--quick", action="store_true", help="only check that each row works; the values mean little")
+                        help="latency rows: the rate as a fraction of the maximum throughput (default %(default)s)")
+    parser.add_argument("--quick", action="store_true", help="only check that each row works; the figures mean little")
     parser.add_argument("--ports", type=ports, default="15000-31999", help="ports for servers (default %(default)s)")
-    parser.add_argument("--dir", help="where the servers' data are kept while they run (default: the temporary directory)")
+    parser.add_argument("--dir", help="directory for the servers' data (default: the temporary directory)")
     parser.add_argument("--raw", metavar="FILE", help="write every report to this file, as JSON lines")
     parser.add_argument("--table", nargs="+", metavar="FILE", help="measure nothing; print the table of these --raw files")
-    parser.add_argument("--out", metavar="FILE", help="write the table to this file, too")
-    parser.add_argument("--short", metavar="FILE", help="put the new values into the short tables of this Markdown file")
+    parser.add_argument("--out", metavar="FILE", help="also write the table to this file")
+    parser.add_argument("--short", metavar="FILE", help="update the matching rows of the tables in this Markdown file")
     parser.add_argument("--list", action="store_true", help="measure nothing; show the rows of each group")
     options = parser.parse_args()
     if options.list:
@@ -121,13 +121,13 @@ def parse_options(doc):
     options.apache = [] if options.apache == "none" else options.apache.split(",")
     unknown = set(options.apache) - set(servers.APACHE)
     if unknown:
-        parser.error(f"expected versions of {', '.join(servers.APACHE)}, or none; got {', '.join(unknown)}")
+        parser.error(f"expected {', '.join(servers.APACHE)} or none; got {', '.join(unknown)}")
     unknown = set(options.only.split(",") if options.only else ()) - set(rows.GROUPS) - set(rows.BY_NAME)
     if unknown:
-        parser.error(f"there are no rows or groups {', '.join(unknown)}; --list shows all")
+        parser.error(f"unknown rows or groups: {', '.join(unknown)}; --list shows the names")
     options.zkd = str(Path(options.zkd).resolve())
     if not options.table and not Path(options.zkd).exists():
-        parser.error(f"there is no {options.zkd}; build it by `cargo build --release`, or name another one by --zkd")
+        parser.error(f"{options.zkd} does not exist; run `cargo build --release`, or pass another binary with --zkd")
     options.java_options = shlex.split(options.java_options)
     options.bench = shlex.split(options.bench) if options.bench else [options.zkd, "bench"]
     return options
@@ -136,7 +136,7 @@ def parse_options(doc):
 def positive(text):
     value = int(text)
     if value < 1:
-        raise argparse.ArgumentTypeError(f"{value} is not above 0")
+        raise argparse.ArgumentTypeError(f"{value} is not a positive number")
     return value
 
 

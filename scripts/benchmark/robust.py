@@ -1,5 +1,4 @@
-"""Rows about trouble: what clients notice of another client that does not read, and of a follower that stands
-still.
+"""Rows about faults: how clients are affected by another client that does not read, and by a paused follower.
 
 The rows about slow disks are in disks.py.
 """
@@ -8,7 +7,7 @@ import signal
 
 from . import disks, servers
 
-# The slow client runs so much longer than the load beside it, because it starts before the load and ends after it.
+# The slow client runs this much longer than the measured load, because it starts before the load and ends after it.
 SPARE_SECONDS = 4
 
 

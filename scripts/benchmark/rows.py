@@ -37,9 +37,9 @@ class Row:
     aims: dict = field(default_factory=dict)
     servers: int = 1
     floor: bool = True
-    # If each operation leaves something on the server, the load does so many of them instead of running for a time.
+    # If each operation leaves something on the server, the load runs this number of operations instead of for a fixed time.
     count: int | None = None
-    # Whether the load runs for --seconds. Some modes of the load generator end by themselves.
+    # Whether the load runs for --seconds. Some modes of the load generator exit on their own.
     timed: bool = True
     # For tables about scaling: what grows, and its value in this row.
     axis: str = ""
@@ -74,15 +74,15 @@ OPERATIONS = [
     Row("create", "operations", "create 1 KiB, 64 × 1", ALL, load("create"), QUARTER, count=192_000),
     Row("delete", "operations", "delete 1 KiB, 64 × 1", ALL, load("delete"), QUARTER, count=192_000),
     Row("exists", "operations", "exists, 64 × 1", ALL, load("exists"), QUARTER),
-    Row("children", "operations", "getChildren of 10, 64 × 1", ALL, load("children"), QUARTER),
-    Row("multi10", "operations", "multi of 10 set 1 KiB, 64 × 1", ALL, load("multi10"), cpu_and_rate(aims.of_apache(8))),
-    Row("multi100", "operations", "multi of 100 set 1 KiB, 64 × 1", ALL, load("multi100"), QUARTER),
-    Row("connect", "operations", "connect, create an ephemeral, close; 16 clients", ALL, load("ephemeral", 16),
-        cpu_and_rate(aims.of_apache(3))),
+    Row("children", "operations", "getChildren with 10 children, 64 × 1", ALL, load("children"), QUARTER),
+    Row("multi10", "operations", "multi of 10 sets of 1 KiB, 64 × 1", ALL, load("multi10"), cpu_and_rate(aims.of_apache(8))),
+    Row("multi100", "operations", "multi of 100 sets of 1 KiB, 64 × 1", ALL, load("multi100"), QUARTER),
+    Row("connect", "operations", "connect, create an ephemeral znode and close, 16 clients", ALL,
+        load("ephemeral", 16), cpu_and_rate(aims.of_apache(3))),
     Row("create-deep", "operations", "create 1 KiB, 16 × 32", ALL, load("create", 16, 32), QUARTER, count=384_000),
     Row("exists-deep", "operations", "exists, 16 × 32", ALL, load("exists", 16, 32), QUARTER),
-    Row("children-deep", "operations", "getChildren of 10, 16 × 32", ALL, load("children", 16, 32), QUARTER),
-    Row("multi10-deep", "operations", "multi of 10 set 1 KiB, 16 × 32", ALL, load("multi10", 16, 32),
+    Row("children-deep", "operations", "getChildren with 10 children, 16 × 32", ALL, load("children", 16, 32), QUARTER),
+    Row("multi10-deep", "operations", "multi of 10 sets of 1 KiB, 16 × 32", ALL, load("multi10", 16, 32),
         cpu_and_rate(aims.of_apache(8))),
 ]
 
@@ -92,12 +92,12 @@ THREE = [
         cpu_and_rate(aims.times_floor(2)), 3),
     Row("three-set", "three", "three servers: set 1 KiB, 96 × 8", ALL, load("set", 96, 8),
         cpu_and_rate(aims.of_apache(5)), 3),
-    Row("three-mix", "three", "three servers: 70 get : 30 set 1 KiB, 48 × 4", ALL, load("get=70,set=30", 48, 4), TWELFTH, 3),
-    Row("three-mix-90", "three", "three servers: 90 get : 10 set 1 KiB, 48 × 4", ALL, load("get=90,set=10", 48, 4), TWELFTH, 3),
-    Row("three-mix-50", "three", "three servers: 50 get : 50 set 1 KiB, 48 × 4", ALL, load("get=50,set=50", 48, 4), TWELFTH, 3),
+    Row("three-mix", "three", "three servers: 70% get / 30% set, 1 KiB, 48 × 4", ALL, load("get=70,set=30", 48, 4), TWELFTH, 3),
+    Row("three-mix-90", "three", "three servers: 90% get / 10% set, 1 KiB, 48 × 4", ALL, load("get=90,set=10", 48, 4), TWELFTH, 3),
+    Row("three-mix-50", "three", "three servers: 50% get / 50% set, 1 KiB, 48 × 4", ALL, load("get=50,set=50", 48, 4), TWELFTH, 3),
 ]
 
-ONE_FIGURES = (P50, P99, CPU, Figure("one flush of the disk", "flush_us", "µs"))
+ONE_FIGURES = (P50, P99, CPU, Figure("disk flush time", "flush_us", "µs"))
 ONE = [
     Row("one-create", "one", "create 1 KiB, one at a time", ONE_FIGURES, load("create", 1),
         {P50.key: aims.floor_plus(50), P99.key: aims.below_apache()}, count=4000),
@@ -108,7 +108,7 @@ ONE = [
 SIXTH = cpu_and_rate(aims.of_apache(6))
 AHEAD = cpu_and_rate(aims.below_apache(), aims.rate(1))
 BIG = [
-    Row("list", "big", "getChildren of 100,000, 16 × 1", ALL, load("children", 16, 1, "--children", "100000"), SIXTH),
+    Row("list", "big", "getChildren with 100,000 children, 16 × 1", ALL, load("children", 16, 1, "--children", "100000"), SIXTH),
     Row("get-64k", "big", "get 64 KiB, 16 × 1", ALL, load("get", 16, 1, "--size", "65536"), AHEAD),
     Row("set-64k", "big", "set 64 KiB, 16 × 1", ALL, load("set", 16, 1, "--size", "65536"), AHEAD, count=10_000),
     Row("get-1m", "big", "get 1,000,000 bytes, 16 × 1", ALL,
@@ -119,44 +119,44 @@ BIG = [
 
 WATCH_FIGURES = (
     Figure("CPU per event", "server_cpu_us_per_op", "µs"),
-    Figure("last event behind the write", "last_event_ms", "ms"),
-    Figure("events", "ops_per_second", "/s", True),
-    Figure("CPU per registration (a get 1 KiB)", "server_cpu_us_per_registration", "µs"),
+    Figure("time from the write to the last event", "last_event_ms", "ms"),
+    Figure("event rate", "ops_per_second", "/s", True),
+    Figure("CPU per watch registration (a get of 1 KiB)", "server_cpu_us_per_registration", "µs"),
 )
 FEW, MANY = {CPU.key: aims.of_apache(4)}, {CPU.key: aims.of_apache(12)}
 WATCH = [
     Row("watch-1x1000", "watch", "one znode with {watchers:,} watchers", WATCH_FIGURES, watch(1000, 1, 20), FEW, timed=False),
-    Row("watch-1000x1", "watch", "1,000 znodes with one watcher", WATCH_FIGURES, watch(1, 1000, 20), FEW, timed=False),
-    Row("watch-1000x100", "watch", "1,000 znodes with 100 watchers", WATCH_FIGURES, watch(100, 1000, 3), MANY, timed=False),
-    Row("watch-1x100000", "watch", "one znode with {watchers:,} watchers, servers: {processes}", WATCH_FIGURES,
+    Row("watch-1000x1", "watch", "1,000 znodes with one watcher each", WATCH_FIGURES, watch(1, 1000, 20), FEW, timed=False),
+    Row("watch-1000x100", "watch", "1,000 znodes with 100 watchers each", WATCH_FIGURES, watch(100, 1000, 3), MANY, timed=False),
+    Row("watch-1x100000", "watch", "one znode with {watchers:,} watchers on {processes} server(s)", WATCH_FIGURES,
         watch(100_000, 1, 3), MANY | {"last_event_ms": aims.most(1000, "ms")}, timed=False),
 ]
 
-START = Figure("start from a snapshot until the last znode is read", "start_seconds", "s")
-WRITE_SNAPSHOT = Figure("write a snapshot, under writes", "snapshot_seconds", "s")
+START = Figure("startup time from a snapshot", "start_seconds", "s")
+WRITE_SNAPSHOT = Figure("time to write a snapshot under write load", "snapshot_seconds", "s")
 CPU_PER_CREATE = Figure("CPU per create, 8 connections × 64", "server_cpu_us_per_op", "µs")
 MEMORY = [
     Row("memory", "memory", "{znodes:,} znodes of 100 bytes", (
-        Figure("resident memory each", "server_bytes_per_znode", "bytes"),
-        Figure("live memory each (Apache: heap after a full collection)", "live_bytes_per_znode", "bytes"),
-        Figure("resident memory each after a restart", "again_bytes_per_znode", "bytes"),
+        Figure("resident memory per znode", "server_bytes_per_znode", "bytes"),
+        Figure("live memory per znode (Apache: heap after a full GC)", "live_bytes_per_znode", "bytes"),
+        Figure("resident memory per znode after a restart", "again_bytes_per_znode", "bytes"),
         CPU_PER_CREATE,
         RATE,
     ), aims={"server_bytes_per_znode": aims.most(260, "bytes"), "again_bytes_per_znode": aims.most(260, "bytes")}, floor=False),
     Row("start", "memory", "{znodes:,} znodes of 100 bytes", (
         START,
         WRITE_SNAPSHOT,
-        Figure("snapshot's length", "snapshot_bytes", "MB", scale=1e6),
+        Figure("snapshot size", "snapshot_bytes", "MB", scale=1e6),
     ), aims={"start_seconds": aims.both(aims.most(2, "s"), aims.of_apache(8))}, floor=False),
     Row("learner", "memory", "{znodes:,} znodes of 100 bytes, three servers", (
-        Figure("a follower without data until it reads the last znode (SNAP)", "learner_seconds", "s"),
+        Figure("time to sync an empty follower (SNAP)", "learner_seconds", "s"),
     ), floor=False),
 ]
 
 TREE = [
-    Row("tree", "tree", "{znodes:,} znodes like those of a large installation", (
-        Figure("resident memory over last component and data", "over_bytes_per_znode", "bytes"),
-        Figure("the same after a restart", "again_over_bytes_per_znode", "bytes"),
+    Row("tree", "tree", "{znodes:,} znodes modeled on a large installation", (
+        Figure("memory overhead per znode (excluding name and data)", "over_bytes_per_znode", "bytes"),
+        Figure("memory overhead per znode after a restart", "again_over_bytes_per_znode", "bytes"),
         START,
         WRITE_SNAPSHOT,
         CPU_PER_CREATE,
@@ -165,96 +165,97 @@ TREE = [
 ]
 
 IDLE = [
-    Row("idle", "idle", "{sessions:,} idle sessions, servers: {processes}", (
-        Figure("resident memory each", "resident_bytes_per_session", "bytes"),
-        Figure("live memory each (Apache: heap after a full collection)", "live_bytes_per_session", "bytes"),
+    Row("idle", "idle", "{sessions:,} idle sessions on {processes} server(s)", (
+        Figure("resident memory per session", "resident_bytes_per_session", "bytes"),
+        Figure("live memory per session (Apache: heap after a full GC)", "live_bytes_per_session", "bytes"),
         Figure("CPU per ping", "server_cpu_us_per_ping", "µs"),
-        Figure("sessions opened", "opened_per_second", "/s", True),
+        Figure("session creation rate", "opened_per_second", "/s", True),
     ), aims={"resident_bytes_per_session": aims.most(1024, "bytes"), "server_cpu_us_per_ping": aims.of_apache(8),
              "opened_per_second": aims.rate(3)}, floor=False),
 ]
 
 LATENCY_FIGURES = (
-    Figure("rate that was reached", "ops_per_second", "/s", True),
+    Figure("achieved rate", "ops_per_second", "/s", True),
     P50, P99, P999,
-    Figure("p99 of a quiet second, median", "quiet_second_p99_us", "µs"),
-    Figure("p99 of a second with a snapshot, median", "snapshot_second_p99_us", "µs"),
-    Figure("longest of all", "max_us", "µs"),
+    Figure("median p99 of seconds without a snapshot", "quiet_second_p99_us", "µs"),
+    Figure("median p99 of seconds with a snapshot", "snapshot_second_p99_us", "µs"),
+    Figure("maximum latency", "max_us", "µs"),
 )
 TAIL = {P99.key: aims.below_apache(), P999.key: aims.tail(10)}
-# Even the row about gets has some sets, because servers write no snapshots without writes.
+# Even the read workload has some sets, because only writes trigger a snapshot.
 LATENCY = [
     Row(f"{group}-{word}", group, f"{title} 1 KiB at {{rate:,.0f}}/s, {{znodes:,}} znodes, {{snapshots}} snapshots",
         LATENCY_FIGURES, load(ops), TAIL)
     for group in ["latency", "latency-low"]
-    for word, title, ops in [("get", "get (0.5% set)", "get=199,set=1"), ("set", "set", "set"),
-                             ("mix", "70 get : 30 set", "get=70,set=30")]
+    for word, title, ops in [("get", "99.5% get / 0.5% set,", "get=199,set=1"), ("set", "set", "set"),
+                             ("mix", "70% get / 30% set,", "get=70,set=30")]
 ]
 SET_SHARE = {"get": 0.005, "set": 1, "mix": 0.3}
 
-LEADER_FIGURES = (Figure("no acknowledged write", "gap_ms", "ms"),)
+LEADER_FIGURES = (Figure("pause in writes", "gap_ms", "ms"),)
 FAILOVER = [
     Row("leader-killed", "failover", "leader killed under load", LEADER_FIGURES, floor=False,
         aims={"gap_ms": aims.most(300, "ms")}),
-    Row("leader-stopped", "failover", "leader stopped under load", LEADER_FIGURES, floor=False,
+    Row("leader-stopped", "failover", "leader shut down under load", LEADER_FIGURES, floor=False,
         aims={"gap_ms": aims.most(50, "ms")}),
 ]
 
 SLOW_FIGURES = (
-    Figure("p99 of others without it", "p99_without_us", "µs"),
-    Figure("p99 of others with it", "p99_us", "µs"),
-    Figure("throughput of others without it", "rate_without", "/s", True),
-    Figure("throughput of others with it", "ops_per_second", "/s", True),
-    Figure("server's memory grows by", "grown_bytes", "MB", scale=1e6),
+    Figure("p99 of other clients, baseline", "p99_without_us", "µs"),
+    Figure("p99 of other clients, with the slow client", "p99_us", "µs"),
+    Figure("throughput of other clients, baseline", "rate_without", "/s", True),
+    Figure("throughput of other clients, with the slow client", "ops_per_second", "/s", True),
+    Figure("server memory growth", "grown_bytes", "MB", scale=1e6),
 )
 DISK_FIGURES = (
-    Figure("p99 of gets without it", "p99_us_before", "µs"),
-    Figure("p99 of gets with it", "p99_us_during", "µs"),
-    Figure("throughput of gets without it", "rate_before", "/s", True),
-    Figure("throughput of gets with it", "rate_during", "/s", True),
-    Figure("the least in any second of it", "least_rate_during", "/s", True),
-    Figure("longest get", "get_max_ms", "ms"),
-    Figure("longest write", "write_max_ms", "ms"),
-    Figure("server's memory grows by", "grown_bytes_during", "MB", scale=1e6),
+    Figure("p99 of reads, baseline", "p99_us_before", "µs"),
+    Figure("p99 of reads, during the fault", "p99_us_during", "µs"),
+    Figure("throughput of reads, baseline", "rate_before", "/s", True),
+    Figure("throughput of reads, during the fault", "rate_during", "/s", True),
+    Figure("lowest read throughput in any second of the fault", "least_rate_during", "/s", True),
+    Figure("slowest read", "get_max_ms", "ms"),
+    Figure("slowest write", "write_max_ms", "ms"),
+    Figure("server memory growth", "grown_bytes_during", "MB", scale=1e6),
 )
-STUCK = "the disk hangs for {trouble_seconds:g} s, beside get 64 × 1 and {writes_per_second} writes/s of {writers:,} clients"
-PHASES = [("before", "all three run"), ("during", "one stopped"), ("after", "it goes on")]
+STUCK = "the disk hangs for {trouble_seconds:g} s, under get 64 × 1 and {writes_per_second} writes/s from {writers:,} clients"
+PHASES = [("before", "baseline"), ("during", "while paused"), ("after", "after it resumes")]
 ROBUST = [
-    Row("never-reads", "robust", "a client that never reads, beside get 64 × 1", SLOW_FIGURES, ("slow",), floor=False),
-    Row("reads-slowly", "robust", "a client that reads 10 KiB/s, beside get 64 × 1", SLOW_FIGURES,
+    Row("never-reads", "robust", "one client never reads its responses, under get 64 × 1", SLOW_FIGURES, ("slow",), floor=False),
+    Row("reads-slowly", "robust", "one client reads only 10 KiB/s, under get 64 × 1", SLOW_FIGURES,
         ("slow", "--read-rate", "10240"), floor=False),
-    Row("follower-stopped", "robust", "a follower stopped (SIGSTOP) under set 1 KiB, 64 × 1 to the other two", tuple(
+    Row("follower-stopped", "robust", "one follower is paused (SIGSTOP), under set 1 KiB, 64 × 1 on the other two servers", tuple(
         Figure(f"{title}, {what}", f"{key}_{phase}", unit, key == "rate", scale)
-        for key, title, unit, scale in [("rate", "throughput", "/s", 1), ("leader_bytes", "leader's memory", "MB", 1e6)]
+        for key, title, unit, scale in [("rate", "throughput", "/s", 1), ("leader_bytes", "leader memory", "MB", 1e6)]
         for phase, what in PHASES), floor=False),
-    Row("disk-slow", "robust", "each flush of the log takes 100 ms longer, beside get 64 × 1 and {writes_per_second} writes/s",
+    Row("disk-slow", "robust", "every log flush takes 100 ms longer, under get 64 × 1 and {writes_per_second} writes/s",
         DISK_FIGURES, floor=False),
     Row("disk-stuck", "robust", STUCK, DISK_FIGURES, floor=False),
     Row("disk-stuck-many", "robust", STUCK, DISK_FIGURES, floor=False),
-    Row("follower-disk-slow", "robust", "each flush of one follower takes 100 ms longer, under set 1 KiB, 64 × 1 to the other two",
-        tuple(
+    Row("follower-disk-slow", "robust",
+        "every log flush on one follower takes 100 ms longer, under set 1 KiB, 64 × 1 on the other two servers", tuple(
             Figure(f"{title}, {what}", f"{key}_{phase}", unit, key == "rate", scale)
             for key, title, unit, scale in [("rate", "throughput", "/s", 1), ("p99_us", "p99", "µs", 1),
-                                            ("peak_bytes", "leader's memory at most", "MB", 1e6),
-                                            ("follower_bytes", "that follower's memory in the end", "MB", 1e6)]
-            for phase, what in [("before", "before"), ("during", "meanwhile"), ("after", "after it")]), floor=False),
+                                            ("peak_bytes", "peak leader memory", "MB", 1e6),
+                                            ("follower_bytes", "final memory of the slow follower", "MB", 1e6)]
+            for phase, what in [("before", "baseline"), ("during", "during the fault"), ("after", "after the fault")]),
+        floor=False),
 ]
 
 BACKUP_FIGURES = (
-    Figure("p99 without it", "p99_without_us", "µs"),
-    Figure("p99 with it", "p99_us", "µs"),
-    Figure("p99 with it, of that without", "p99_percent", "%"),
-    Figure("the same for each pair of turns, median", "turn_percent", "%"),
+    Figure("p99 without a backup", "p99_without_us", "µs"),
+    Figure("p99 during the backup", "p99_us", "µs"),
+    Figure("p99 relative to no backup", "p99_percent", "%"),
+    Figure("p99 relative to no backup, median over the intervals", "turn_percent", "%"),
 )
 BACKUP_LOAD = load("get=70,set=30", 48, 1, "--rate", "4000", "--filled")
 BACKUP = [
-    Row("backup-snapshot", "backup", "a backup of {znodes:,} znodes, beside 70 get : 30 set at 4,000/s", BACKUP_FIGURES, BACKUP_LOAD,
-        floor=False),
-    Row("backup-log", "backup", "a continuous backup of the log, beside 70 get : 30 set at 4,000/s", BACKUP_FIGURES, BACKUP_LOAD,
-        floor=False),
-    Row("backup-none", "backup", "no backup: how much two equal servers differ", BACKUP_FIGURES, BACKUP_LOAD, floor=False),
+    Row("backup-snapshot", "backup", "a backup of {znodes:,} znodes, under 70% get / 30% set at 4,000/s",
+        BACKUP_FIGURES, BACKUP_LOAD, floor=False),
+    Row("backup-log", "backup", "a continuous backup of the log, under 70% get / 30% set at 4,000/s",
+        BACKUP_FIGURES, BACKUP_LOAD, floor=False),
+    Row("backup-none", "backup", "no backup (noise between two identical servers)", BACKUP_FIGURES, BACKUP_LOAD, floor=False),
     Row("backup-tools", "backup", "{znodes:,} znodes of 100 bytes", tuple(Figure(title, f"{key}_seconds", "s") for key, title in [
-        ("cp", "cp of the snapshot, and sync"), ("backup", "zkd backup"), ("restore", "zkd restore"), ("export", "zkd export"),
+        ("cp", "cp of the snapshot, then sync"), ("backup", "zkd backup"), ("restore", "zkd restore"), ("export", "zkd export"),
         ("export_files", "zkd export from the data directory"), ("import", "zkd import")]), floor=False),
 ]
 
@@ -275,21 +276,21 @@ SCALING = [
     *points("requests in flight on each of 16 connections", "depth", [1, 2, 4, 8, 16, 32, 64, 128, 256], (GET_CPU, SET_CPU)),
     *points("znodes of 100 bytes", "tree", [1000, 10_000, 100_000, 1_000_000, 10_000_000],
             (GET_CPU, SET_CPU, CREATE_CPU, PER_ZNODE), large=[10_000_000]),
-    *points("children of each znode, in a tree of --znodes with 100 bytes", "siblings", [10, 100, 1000, 10_000, 100_000, 1_000_000],
+    *points("children per parent, in a tree of --znodes znodes of 100 bytes", "siblings", [10, 100, 1000, 10_000, 100_000, 1_000_000],
             (GET_CPU, SET_CPU, CREATE_CPU, PER_ZNODE)),
-    *points("watches, of 100 connections", "watches", [0, 1000, 10_000, 100_000, 1_000_000, 10_000_000],
-            (Figure("CPU per set elsewhere", "set_cpu_us", "µs"),
+    *points("watches, across 100 connections", "watches", [0, 1000, 10_000, 100_000, 1_000_000, 10_000_000],
+            (Figure("CPU per set of an unwatched znode", "set_cpu_us", "µs"),
              Figure("CPU per registration", "server_cpu_us_per_registration", "µs"),
              Figure("CPU per event", "server_cpu_us_per_op", "µs"),
              Figure("memory per watch", "server_bytes_per_watch", "bytes")), large=[10_000_000]),
-    *points("sessions whose clients are away", "sessions", [10_000, 100_000],
+    *points("sessions without a connection", "sessions", [10_000, 100_000],
             (GET_CPU, SET_CPU, Figure("CPU per new session", "session_cpu_us", "µs"),
              Figure("memory per session", "bytes_per_item", "bytes"))),
-    *points("entries in the ACL, of which the last one matches", "acl", [1, 10, 100, 1000], (GET_CPU, SET_CPU)),
+    *points("ACL entries (only the last one matches)", "acl", [1, 10, 100, 1000], (GET_CPU, SET_CPU)),
     *points("bytes of data", "size", [0, 100, 1024, 10_240, 102_400, 1_000_000],
             (GET_CPU, SET_CPU, CREATE_CPU, PER_ZNODE)),
     *points("servers", "servers", [1, 3, 5, 7],
-            (GET_CPU, SET_CPU, Figure("CPU per 70 get : 30 set", "mix_cpu_us", "µs"),
+            (GET_CPU, SET_CPU, Figure("CPU per operation at 70% get / 30% set", "mix_cpu_us", "µs"),
              Figure("memory per znode, all servers", "server_bytes_per_znode", "bytes"))),
 ]
 
@@ -297,4 +298,4 @@ ROWS = [*STANDALONE, *OPERATIONS, *THREE, *ONE, *BIG, *WATCH, *MEMORY, *TREE, *I
         *SCALING]
 BY_NAME = {row.name: row for row in ROWS}
 GROUPS = list(dict.fromkeys(row.group for row in ROWS))
-assert len(BY_NAME) == len(ROWS), "two rows of one name"
+assert len(BY_NAME) == len(ROWS), "row names must be unique"

@@ -17,7 +17,7 @@ from .loads import CONNECTIONS_PER_SOURCE, SESSION_MS, sources
 from .servers import Client
 
 SECONDS_MAX = 4
-# A tree of large znodes has at most so many bytes of data.
+# The limit on the total data in a tree of large znodes, in bytes.
 DATA_BYTES_MAX = 200_000_000
 SIZED_ZNODES_MAX = 100_000
 ENSEMBLE_ZNODES = 100_000
@@ -101,7 +101,7 @@ def siblings(point, server, count):
 
 
 def watches(point, server, count):
-    """Sets znodes elsewhere while so many watches are registered. Then all watches fire."""
+    """Sets unwatched znodes while `count` watches are registered. Then all watches fire."""
     sets = ["--root", "/elsewhere"]
     if count == 0:
         point.bench.warm(server)

@@ -7,12 +7,12 @@ from . import rows
 from .bench import OTHERS_PERCENT_MAX
 
 TITLES = {
-    "standalone": "One server: get and set", "operations": "One server: other operations", "three": "Three servers",
+    "standalone": "Standalone server: get and set", "operations": "Standalone server: other operations", "three": "Three servers",
     "one": "One client, one request at a time", "big": "Long lists and large values", "watch": "Watches",
-    "memory": "Memory, start, snapshots", "tree": "The tree of a large installation", "idle": "Idle sessions",
-    "latency": "Latency at fixed times, with snapshots",
-    "latency-low": "Latency at a rate that all can do, with snapshots", "failover": "The leader goes",
-    "robust": "Clients and servers that do not behave", "backup": "Backups", "scaling": "How costs grow",
+    "memory": "Memory, startup and snapshots", "tree": "The tree of a large installation", "idle": "Idle sessions",
+    "latency": "Tail latency during snapshots, near zkd's maximum rate",
+    "latency-low": "Tail latency during snapshots, at a rate that every server sustains", "failover": "Failover time",
+    "robust": "Slow clients, disks and followers", "backup": "Backups", "scaling": "Scaling",
 }
 
 # The columns of short tables, before the ratios.
@@ -33,7 +33,7 @@ def plain(record, found):
     """A table with a line for each figure of each row."""
     kinds = kinds_of(record, found)
     apaches = [kind for kind in kinds if kind.startswith("Apache")]
-    lines = head(["", *kinds, *(f"ahead of {kind}" for kind in apaches), "generator", "aim", "met"])
+    lines = head(["", *kinds, *(f"advantage over {kind}" for kind in apaches), "generator", "aim", "met"])
     for title, row, figure, medians in figures_of(record, found):
         aim = row.aims.get(figure.key)
         lines.append(line([
@@ -155,10 +155,10 @@ def conditions(record):
     for run in record.runs:
         # With several machines, each run names its own.
         machine = f", on {run['machine'].split(',')[0]}" if len({run["machine"] for run in record.runs}) > 1 else ""
-        lines.append(f"Made by `{run['command']}` on {run['day']}{machine}: {run['rounds']} rounds in turn, "
-                     f"{run['seconds']:g} s each; median (least–most).")
+        lines.append(f"Measured with `{run['command']}` on {run['day']}{machine}: {run['rounds']} alternating rounds, "
+                     f"{run['seconds']:g} s each; median (min–max).")
     lines.extend(machines)
-    lines.append("CPU is user and system time of all server processes for each operation; generator and servers share the machine.")
+    lines.append("CPU is user and system time of all server processes per operation; the load generator runs on the same machine.")
     others = [report["others_percent"] for some in record.rows.values() for reports in some.values()
               for report in reports if "others_percent" in report]
     if others:

@@ -1,5 +1,4 @@
-"""Rows about watches. If one server may not have so many connections, the watchers are distributed to an
-ensemble.
+"""Rows about watches. If the watchers exceed one server's connection limit, they are spread over an ensemble.
 
 Then each server has its share of the watchers, which one load generator holds, and one more generator writes.
 The times of the write and of the last event come from the same clock. CPU time is measured from the write to
@@ -33,7 +32,7 @@ def watchers_of(row):
 
 
 def limited(row, watchers):
-    """The same row with at most so many watchers."""
+    """The same row, with its number of watchers capped."""
     args = list(row.args)
     args[args.index("--connections") + 1] = str(min(watchers_of(row), watchers))
     return dataclasses.replace(row, args=tuple(args))
