@@ -136,15 +136,15 @@ impl Core {
             }
     }
 
-    /// D3: whether a DIFF could continue this server's log with the txns of another history. If only one of the two servers has
-    /// a mark for the epoch of this server's last txn, that epoch may have had two leaders. So may any epoch of a database to which
-    /// no client has written: it drops its marks when it yields to another history. Members that are restored to different points
-    /// in time get the same zxid.
+    /// D3: whether a DIFF could continue this server's log with the txns of another history, because the epoch of its last txn may
+    /// have had two writers. Every standalone server writes in epoch 0, and a database to which no client has written drops its
+    /// marks when it yields to another history. Any other epoch is in doubt if only one of the two servers has a mark for it.
+    /// Members that are restored to different points in time get the same zxid.
     pub(crate) fn doubts_last_txn(&self, epochs: Option<&EpochHistory>) -> bool {
         let (last, own) = (self.last_zxid(), &self.provenance.record.epochs);
         let is_marked = epochs.is_some_and(|leader| leader.is_marked(last.epoch()));
-        let may_have_begun_empty = || epochs.is_some() && self.is_untouched();
-        self.doubts_origin(epochs) && (is_marked != own.is_marked(last.epoch()) || may_have_begun_empty())
+        let has_no_single_writer = || epochs.is_some() && (last.epoch() == 0 || self.is_untouched());
+        self.doubts_origin(epochs) && (is_marked != own.is_marked(last.epoch()) || has_no_single_writer())
             || last.counter() == 0 && epochs.is_some_and(|leader| leader.begins_elsewhere(last.epoch(), own))
     }
 
