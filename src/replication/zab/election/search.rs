@@ -15,6 +15,9 @@ use crate::wire::ids::{Now, Sid};
 /// This many consecutive elections may end without waiting for a better vote. Servers that decide and give up at once could
 /// otherwise keep ending each other's attempts.
 const QUICK_ATTEMPTS: u32 = 2;
+/// The limit for a candidate's timeout, which has to be able to outgrow the round trip of any network. Otherwise each candidate
+/// would withdraw before its votes arrive.
+const CANDIDACY_TIMEOUT_MAX_MS: u64 = 60_000;
 
 /// The last notification of another server.
 #[derive(Debug)]
@@ -313,7 +316,7 @@ impl Candidacy {
             *self = Self::new(now, participants, config);
         } else if self.turns_at_ms().is_some_and(|at| at <= now.steady_ms) {
             if self.is_withdrawn {
-                self.timeout_ms = (2 * self.timeout_ms).min(config.resend_max_ms.max(self.timeout_ms));
+                self.timeout_ms = (2 * self.timeout_ms).min(CANDIDACY_TIMEOUT_MAX_MS);
             }
             (self.is_withdrawn, self.changed_ms, self.waits_since_ms) = (!self.is_withdrawn, now.steady_ms, None);
         }
