@@ -1,12 +1,13 @@
 """Systems that are built on ZooKeeper, run on zkd and on Apache ZooKeeper: the parts of scripts/test-applications.
 
-    main          the command line, and the table at the end
-    single_run    one system on one kind of servers, in a process of its own
-    run           what happens in a run: leaders die and members restart while the system works; what a system gets for it
-    servers       an ensemble of three zkd or three Apache servers
-    work          counts what the system gets done, and knows the longest pause
-    maven         finds the jars of a system and runs Java
-    kafka, ...    one system each
+    main            the command line, and the table at the end
+    single_run      one system on one kind of servers, in a process of its own
+    run             what happens in a run: leaders die and members restart while the system works; what a system gets for it
+    servers         an ensemble of three zkd or three Apache servers
+    work            counts what the system gets done, and knows the longest pause
+    disconnections  counts the client connections that the system loses
+    maven           finds the jars of a system and runs Java
+    kafka, ...      one system each
 
 To add a system, write a module with a subclass of `run.Application` and name the class in `main.APPLICATIONS`:
 

@@ -19,7 +19,7 @@ from applications.helix import Helix
 from applications.kafka import Kafka, KafkaWithManyPartitions
 from applications.patroni import Patroni
 from applications.prometheus import Prometheus
-from applications.run import Application
+from applications.run import Application, format_figure
 from applications.solr import Solr
 from applications.spark import Spark
 from applications.spring import Spring
@@ -109,6 +109,6 @@ def table(name: str, measured: dict[str, dict[str, float]]) -> str:
     rows = dict.fromkeys(what for values in measured.values() for what in values)
     lines = [f"\n| {name} | " + " | ".join(KINDS[kind] for kind in measured) + " |", "| --- |" + " ---: |" * len(measured)]
     for what in rows:
-        values = (f"{values[what]:.1f}" if what in values else "" for values in measured.values())
+        values = (format_figure(values[what], 1) if what in values else "" for values in measured.values())
         lines.append(f"| {what} | " + " | ".join(values) + " |")
     return "\n".join(lines)

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from applications.disconnections import Disconnections
 from applications.servers import Servers
 from applications.work import Work
 from support.ports import reserve_port
@@ -131,9 +132,9 @@ class Run:
         print(f"    {time.strftime('%H:%M:%S')}  {text}", flush=True)
 
     def measure(self, what: str, value: float) -> None:
-        """Keeps a figure for the table. `what` ends with the unit: "time to start (s)"."""
+        """Keeps a figure for the table. `what` ends with the unit: "time to start (s)". A count is an int and has no unit."""
         self.measured[what] = value
-        self.step(f"{what}: {value:.2f}")
+        self.step(f"{what}: {format_figure(value, 2)}")
 
     def port(self) -> int:
         """A free port that nobody else gets."""
@@ -247,23 +248,42 @@ class Run:
     def kill_leaders(self) -> None:
         elections: list[float] = []
         pauses: dict[str, list[float]] = {kind: [] for kind in self.work.kinds()}
+        disconnections = Disconnections(self.servers)
         for _ in range(KILLS):
+            leader = self.servers.leader_port()
+            disconnections.before_fault(leader)
             since = time.monotonic()
-            elections.append(self.servers.kill_leader())
+            elections.append(self.servers.kill(leader))
+            disconnections.count(leader)
             self.wait_for_work()
             for kind, longest in pauses.items():
                 longest.append(self.work.longest_pause(kind, since))
+            disconnections.count()
             self.servers.start_killed()
             self.wait_for_work()
+            disconnections.count()
         self.measure("the leader is killed: time until another leads (s)", median(elections))
         for kind, longest in pauses.items():
             self.measure(f"the leader is killed: longest time without a {kind} (s)", median(longest))
+        self.measure_disconnections(f"the leader is killed {KILLS} times", disconnections)
 
     def restart_members(self) -> None:
         since = time.monotonic()
-        self.servers.restart_each(self.wait_for_work)
+        disconnections = Disconnections(self.servers)
+        for port in self.servers.ports:
+            disconnections.before_fault(port)
+            self.servers.restart(port)
+            disconnections.count(port)
+            self.wait_for_work()
+            disconnections.count()
         for kind in self.work.kinds():
             self.measure(f"each member restarts: longest time without a {kind} (s)", self.work.longest_pause(kind, since))
+        self.measure_disconnections("each member restarts", disconnections)
+
+    def measure_disconnections(self, event: str, counted: Disconnections) -> None:
+        for where, tally in (("the stopped server", counted.at_stopped_server), ("the other servers", counted.at_other_servers)):
+            self.measure(f"{event}: connections to {where}", tally.open_before)
+            self.measure(f"{event}: disconnections from {where}", tally.lost)
 
     def finish_work(self) -> None:
         """Stops all work. Drivers check what they have done before they end."""
@@ -287,6 +307,10 @@ class Run:
         self._is_over.set()
         for process in [*self._drivers, *self._processes]:
             process.kill()
+
+
+def format_figure(value: float, decimals: int) -> str:
+    return str(value) if isinstance(value, int) else f"{value:.{decimals}f}"
 
 
 def median(values: list[float]) -> float:

@@ -1,17 +1,26 @@
 """Three ZooKeeper servers, zkd or Apache, with the same interface."""
 
+import re
 import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "compat"))
-from support.ensemble import Ensemble, apache39, zkd  # noqa: E402
+from support.ensemble import Ensemble, apache39, wait_until, zkd  # noqa: E402
 
 SIZE = 3
 # As in the configuration that Apache ships.
 SETTINGS = {"tickTime": "2000", "initLimit": "10", "syncLimit": "5", "maxSessionTimeout": "40000"}
+# A line of `cons` that has a session, with the client's port and the session id.
+CONNECTION = re.compile(r":(\d+)\[\d+\]\(.*\bsid=0x(\w+)")
+
+
+class Connection(NamedTuple):
+    server_port: int
+    client_port: int
+    session: int
 
 
 class Servers:
@@ -54,12 +63,19 @@ class Servers:
         self.ensemble.wait_for_roles()
         return time.monotonic() - began
 
-    def kill_leader(self) -> float:
-        """Kills the leader with SIGKILL; returns how long it took until another one led."""
+    def leader_port(self) -> int:
+        """Waits until one server leads and the others follow; returns the leader's client port."""
+        return int(self.ensemble.wait_for_roles().port)
+
+    def wait_for_leader(self) -> None:
+        """Does not wait for a server that is still starting."""
+        wait_until(self.ensemble.leader, "no server leads")
+
+    def kill(self, port: int) -> float:
+        """Kills the server with this client port by SIGKILL; returns how long it took until one of the others led."""
         self.measure_memory()
-        leader = self.ensemble.wait_for_roles()
         began = time.monotonic()
-        leader.kill()
+        self._member(port).kill()
         self.ensemble.wait_for_roles()
         return time.monotonic() - began
 
@@ -69,14 +85,38 @@ class Servers:
                 member.launch()
         self.ensemble.wait_for_roles()
 
-    def restart_each(self, between: Callable[[], None]) -> None:
-        """Stops and starts each member, one after the other, and calls `between` after each."""
+    def restart(self, port: int) -> None:
+        """Stops the server with this client port by SIGTERM and starts it again. Does not wait until it serves."""
         self.measure_memory()
-        for member in self.ensemble:
-            member.stop()
-            member.launch()
-            self.ensemble.wait_for_roles()
-            between()
+        self._member(port).stop()
+        self._member(port).launch()
+
+    def _member(self, port: int) -> Any:
+        return next(member for member in self.ensemble if member.port == port)
+
+    def connections(self) -> set[Connection]:
+        """The connections that have a session. Waits until every running server serves."""
+        self.ensemble.wait_for_roles()
+        return {Connection(member.port, int(port), int(session, 16))
+                for member in self.ensemble.running() for port, session in CONNECTION.findall(self._cons(member))}
+
+    @staticmethod
+    def _cons(member: Any) -> str:
+        def answer() -> str:
+            text = str(member.four_letter_word("cons"))
+            # A server that serves lists at least the connection that asks.
+            return text if "queued=" in text else ""
+
+        return str(wait_until(answer, f"server {member.number} does not list its connections"))
+
+    def sessions(self) -> set[int]:
+        """The sessions that are neither closed nor expired, according to the leader."""
+        def answer() -> str:
+            leader = self.ensemble.leader()
+            tracked, end, _ = (leader.four_letter_word("dump") if leader else "").partition("ephemeral nodes dump:")
+            return str(tracked) if end else ""
+
+        return {int(session, 16) for session in re.findall(r"\t0x(\w+)", wait_until(answer, "no leader lists its sessions"))}
 
     def measure_memory(self) -> int:
         """The most memory, in bytes, that any member has needed up to now."""
