@@ -274,7 +274,7 @@ def kazoo_reads(port, user, password):
 def java_identities(port, directory, user, password):
     """What whoami of Apache's own shell prints about SASL, or "failed"."""
     file = login_file(directory, section("Client", option("username", user), option("password", password)))
-    command = ["java", "-D%s=%s" % (LOGIN_CONFIG, file), "-Dzookeeper.fips-mode=false",
+    command = ["java", *servers.QUICK_START, "-D%s=%s" % (LOGIN_CONFIG, file), "-Dzookeeper.fips-mode=false",
                "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", servers.Apache39.class_path(),
                "org.apache.zookeeper.ZooKeeperMain", "-server", "127.0.0.1:%d" % port, "whoami"]
     done = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,

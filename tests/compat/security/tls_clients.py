@@ -246,7 +246,7 @@ def check_libraries(binary, files):
         java = {"client.secure": "true", "clientCnxnSocket": "org.apache.zookeeper.ClientCnxnSocketNetty",
                 **store_settings(files.alice_p12, files.trust_jks)}
         for version in ({}, {"ssl.enabledProtocols": "TLSv1.2"}):
-            command = ["java", *("-Dzookeeper.%s=%s" % pair for pair in {**java, **version}.items()),
+            command = ["java", *servers.QUICK_START, *("-Dzookeeper.%s=%s" % pair for pair in {**java, **version}.items()),
                        "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", servers.Apache39.class_path(),
                        "org.apache.zookeeper.ZooKeeperMain", "-server", "127.0.0.1:%d" % secure_port, "whoami"]
             done = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,

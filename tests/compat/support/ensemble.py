@@ -28,6 +28,8 @@ PATIENCE_SECONDS = 180
 # If a server takes longer to answer a four-letter word, it counts as not answering.
 FOUR_LETTER_WORD_SECONDS = 5
 POLL_SECONDS = 0.01
+# A long wait polls less often, so that it does not take the CPU from the servers that it waits for.
+POLL_SECONDS_MAX = 0.1
 # In ticks. With the usual limits and short ticks, a busy machine would cause elections that a test does not expect.
 LIMITS = {"initLimit": "20", "syncLimit": "20"}
 # What Popen.poll() may say of a server that a test has not stopped by itself: running, killed, or stopped. Apache's exit code
@@ -56,14 +58,15 @@ def wait_until(condition, complaint, seconds=PATIENCE_SECONDS):
     If that takes too long, it fails with `complaint`: what was expected, and what is there. This may be a function that returns
     the text. `seconds` is only for tests about time.
     """
-    deadline = time.monotonic() + seconds
+    began = time.monotonic()
     while True:
         found = condition()
         if found:
             return found
-        if time.monotonic() > deadline:
+        waited = time.monotonic() - began
+        if waited > seconds:
             raise AssertionError("after %d s: %s" % (seconds, complaint() if callable(complaint) else complaint))
-        time.sleep(POLL_SECONDS)
+        time.sleep(min(max(POLL_SECONDS, waited / 10), POLL_SECONDS_MAX))
 
 
 def thread_states(pid):
@@ -169,6 +172,11 @@ class Member:
             return "gone"
         found = re.search(r"^Mode: ([\w-]+)$", self.four_letter_word("srvr"), re.M)
         return found[1] if found else "looking"
+
+    def epoch(self):
+        """The epoch of the last leader that this server has synchronised with. Each new leader has a higher one."""
+        with open(os.path.join(self.server.data_dir, "version-2", "currentEpoch")) as f:
+            return int(f.read())
 
     def connect(self, **kwargs):
         return Client(self.port, host=self.host, **kwargs)
@@ -282,7 +290,7 @@ class Ensemble:
     def with_client(self, member, use):
         """Returns use(client) for a new client of this server.
 
-        Does it again if the connection breaks: on a busy machine, a server may lose its leader for a moment, and so its clients.
+        Does it again if the connection breaks: on a busy machine, an Apache server may lose its leader, and so its clients.
         """
         def attempt():
             try:

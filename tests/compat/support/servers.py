@@ -23,6 +23,13 @@ STOP_SECONDS = 60
 POLL_SECONDS = 0.02
 # How much of a server's log is printed when a test fails.
 LOG_TAIL_CHARACTERS = 6000
+NOT_SERVING = b"This ZooKeeper instance is not currently serving requests\n"
+
+# With these options a JVM needs less CPU time to start, and is slower in the long run. So Apache servers get them only if
+# scripts/test-peers sets this variable, and never in a measurement.
+QUICK_START_VARIABLE = "ZKD_TEST_QUICK_JVM"
+QUICK_START = ("-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-XX:+UnlockDiagnosticVMOptions",
+               "-XX:-BytecodeVerificationRemote")
 
 # Apache turns each unknown key of zoo.cfg into the system property zookeeper.<key>. These it reads without that prefix, so
 # they have to be on the command line.
@@ -36,7 +43,11 @@ def four_letter_word(port, word, timeout=30, host="127.0.0.1"):
     """The server's answer to a four-letter word, as text."""
     with socket.create_connection((host, port), timeout) as s:
         s.sendall(word.encode())
-        return b"".join(iter(lambda: s.recv(65536), b"")).decode()
+        answer = bytearray()
+        # While Apache starts, it may send this answer and never close the connection (a NullPointerException in removeCnxn).
+        while answer != NOT_SERVING and (piece := s.recv(65536)):
+            answer += piece
+        return answer.decode()
 
 
 def mntr(port, host="127.0.0.1"):
@@ -192,7 +203,8 @@ class Apache(Server):
     def command(self, config_file):
         properties = ["-D%s=%s" % (key, self.extra[key]) for key in SYSTEM_PROPERTIES if key in self.extra]
         levels = ["-Dorg.slf4j.simpleLogger.log.org.apache.zookeeper.server.quorum.%s=%s" % pair for pair in self.log_levels]
-        return ["java", "-Xmx1g", "-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+        options = QUICK_START if QUICK_START_VARIABLE in os.environ else ()
+        return ["java", "-Xmx1g", "-XX:+UseSerialGC", *options, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
                 "-Dorg.slf4j.simpleLogger.showDateTime=true",
                 "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS", *levels,
                 "-Dzookeeper.admin.enableServer=false", *properties, "-cp", self.class_path(), self.main, config_file]

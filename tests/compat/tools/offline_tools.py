@@ -194,7 +194,7 @@ def first_difference(ours, expected):
 def compare(zkd, directory, zone, tool, arguments, typed):
     """What differs, in words; empty if nothing does."""
     environment = {"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8", "TZ": zone, "HOME": "/nonexistent"}
-    java = ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
+    java = ["java", "-XX:+UseSerialGC", *servers.QUICK_START, "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
             "-cp", servers.Apache39.class_path(), CLASSES[tool]]
     ours = run([tool, *arguments], zkd, directory, environment, typed)
     apaches = run([*java, *arguments], "java", directory, environment, typed)
