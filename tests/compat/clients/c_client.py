@@ -5,21 +5,9 @@
 Compiles c_client/client.c and runs it against a new server of each kind. It must succeed on both and print
 the same. Takes about 20 seconds.
 """
-import os
-import subprocess
 import sys
 
-from support.client_programs import compare_outputs
-
-HERE = os.path.dirname(os.path.abspath(__file__))
-
-
-def compile_client(directory):
-    program = os.path.join(directory, "client")
-    subprocess.run(["gcc", "-std=gnu11", "-O1", "-Wall", "-Wextra", "-DTHREADED", "-o", program,
-                    os.path.join(HERE, "c_client", "client.c"), "-lzookeeper_mt", "-lpthread"], check=True)
-    return [program]
-
+from support.client_programs import compare_outputs, compile_c
 
 if __name__ == "__main__":
-    sys.exit(compare_outputs(compile_client, __doc__))
+    sys.exit(compare_outputs(lambda directory: compile_c(directory, "client"), __doc__))

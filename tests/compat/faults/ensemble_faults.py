@@ -28,8 +28,8 @@ from support.server_faults import kill_all, kill_leader, kill_learner, log_txns_
 WRITERS = 4
 # A silent server is given up after 2.5 s. With less, a busy machine would cause elections that the test does not expect. Leaders
 # keep few txns in memory, so that learners soon need the log or a snapshot.
-SETTINGS = {"tickTime": "500", "initLimit": "15", "syncLimit": "5", "commitLogCount": "100", "snapCount": "400",
-            "preAllocSize": "256"}
+SETTINGS = {"tickTime": "500", "initLimit": "15", "syncLimit": "5", "peerTimeoutMs": "2500", "commitLogCount": "100",
+            "snapCount": "400", "preAllocSize": "256"}
 # Writes of each client that a follower misses: more than the leader has in memory.
 MISSED_ACKS = 200
 # Sets of 100 kB that a follower misses. They are larger than the whole database, so the leader sends that instead.

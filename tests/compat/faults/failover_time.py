@@ -1,13 +1,14 @@
-"""How long does no client get a write acknowledged when the leader dies? Measures zkd beside Apache ZooKeeper
+"""How long does no client get a write acknowledged when the leader dies or freezes? Measures zkd beside Apache ZooKeeper
 3.8.
 
-    tests/compat/run faults/failover_time.py --zkd target/release/zkd [--rounds 20] [--most-ms N]
+    tests/compat/run faults/failover_time.py --zkd target/release/zkd [--rounds 20] [--most-ms N] [--most-frozen-ms N]
 
 In each round the leader of three servers is killed (SIGKILL) while clients write; in a second series it is
-stopped (SIGTERM). The result is the longest time between two acknowledgements of any client, until all
-clients are served again. Clients that lose their server go to another one at once. Both ensembles run all the
-time and take turns, so that they meet the same machine. A round takes about 5 seconds for each ensemble and
-series.
+stopped (SIGTERM), and in a third it is frozen (SIGSTOP), so that none of its sockets closes. The result is the
+longest time between two acknowledgements of any client, until all clients are served again. Clients that lose
+their server go to another one at once. In the third series they use only the followers: otherwise the result
+would be their own timeout. Both ensembles run all the time and take turns, so that they meet the same machine.
+A round takes about 5 seconds for each ensemble and series, and 15 for a frozen Apache leader.
 """
 import collections
 import itertools
@@ -31,6 +32,7 @@ EXIT_SECONDS = 30
 RETRY_SECONDS = 0.002
 ANSWER_SECONDS = 5
 NO_SESSION = (0, NO_PASSWORD)
+SIGNALS = (signal.SIGTERM, signal.SIGSTOP, signal.SIGKILL)
 
 
 class FailoverClient(threading.Thread):
@@ -58,10 +60,11 @@ class FailoverClient(threading.Thread):
 
     def write(self):
         session, password = self.session
-        with self.random.choice(self.members).connect(session=session, password=password, zxid=self.zxid,
-                                                      xid=self.xid, seconds=ANSWER_SECONDS) as client:
+        member = self.random.choice(self.members)
+        with member.connect(session=session, password=password, zxid=self.zxid, xid=self.xid,
+                            seconds=ANSWER_SECONDS) as client:
             self.session = client.session, client.password
-            while self.active.wait() and not self.stopped.is_set():
+            while self.active.wait() and not self.stopped.is_set() and member in self.members:
                 client.set(self.path, b"x" * 100)
                 self.ack_times.append(time.monotonic())
                 self.zxid, self.xid = client.zxid, client.xid
@@ -89,14 +92,19 @@ class MeasuredEnsemble:
                    lambda: "some clients get no writes acknowledged; the modes are %s" % self.ensemble.modes())
 
     def measure(self, signal_number):
-        """Ends the leader by this signal, and starts it again after the measurement."""
+        """Ends or freezes the leader by this signal, and starts it again after the measurement."""
         leader = self.ensemble.wait_for_roles()
+        freezes = signal_number == signal.SIGSTOP
         for client in self.clients:
+            client.members = [member for member in self.ensemble if not (freezes and member is leader)]
             client.active.set()
         self.wait_for_acks()
         moment = time.monotonic()
-        leader.server.signal(signal_number)
-        leader.server.process.wait(EXIT_SECONDS)
+        if freezes:
+            leader.pause()
+        else:
+            leader.server.signal(signal_number)
+            leader.server.process.wait(EXIT_SECONDS)
         self.wait_for_acks()
         for client in self.clients:
             client.active.clear()
@@ -104,6 +112,8 @@ class MeasuredEnsemble:
         ack_times = sorted(at for client in self.clients for at in itertools.takewhile(
             lambda at: at > moment - 0.1, reversed(client.ack_times)))
         self.gaps_ms[signal_number].append(max(after - before for before, after in itertools.pairwise(ack_times)) * 1000)
+        if freezes:
+            leader.kill()
         leader.launch()
 
     def stop(self):
@@ -128,13 +138,14 @@ def main():
     parser = argument_parser(__doc__)
     parser.add_argument("--rounds", type=int, default=20, help="for each signal (default 20)")
     parser.add_argument("--most-ms", type=float, metavar="N", help="fail if zkd's median after SIGKILL is longer than this")
+    parser.add_argument("--most-frozen-ms", type=float, metavar="N", help="the same for SIGSTOP")
     args = parser.parse_args()
     ours, theirs = both = MeasuredEnsemble(zkd(args.zkd)), MeasuredEnsemble(apache38)
     with ours.ensemble, theirs.ensemble:
         try:
             for one in both:
                 one.set_up()
-            for signal_number in (signal.SIGKILL, signal.SIGTERM):
+            for signal_number in SIGNALS:
                 for _ in range(args.rounds):
                     for one in both:
                         one.measure(signal_number)
@@ -142,11 +153,14 @@ def main():
         finally:
             for one in both:
                 one.stop()
-    report("SIGTERM", ours.gaps_ms[signal.SIGTERM], theirs.gaps_ms[signal.SIGTERM])
-    ratio = report("SIGKILL", ours.gaps_ms[signal.SIGKILL], theirs.gaps_ms[signal.SIGKILL])
-    median = statistics.median(ours.gaps_ms[signal.SIGKILL])
-    print("after SIGKILL of the leader zkd acknowledges no write for %.0f ms; Apache takes %.1f times as long" % (median, ratio))
-    return 1 if args.most_ms and median > args.most_ms else 0
+    ratios = {number: report(number.name, ours.gaps_ms[number], theirs.gaps_ms[number]) for number in SIGNALS}
+    is_too_slow = False
+    for number, most_ms in ((signal.SIGSTOP, args.most_frozen_ms), (signal.SIGKILL, args.most_ms)):
+        median = statistics.median(ours.gaps_ms[number])
+        print("after %s of the leader zkd acknowledges no write for %.0f ms; Apache takes %.1f times as long" % (
+            number.name, median, ratios[number]))
+        is_too_slow |= most_ms is not None and median > most_ms
+    return 1 if is_too_slow else 0
 
 
 if __name__ == "__main__":

@@ -41,7 +41,9 @@ def check_clients_of_observer(kind):
 
         leader.kill()
         ensemble.wait_for_roles()
-        client = observer.resume_session(client)
+        # zkd keeps the connection through the election.
+        if observer.server.name != "zkd":
+            client = observer.resume_session(client)
         assert_equal("the ephemeral's owner", client.get("/ephemeral")[1]["ephemeralOwner"], client.session)
         client.set(path, b"3")
         leader.launch()

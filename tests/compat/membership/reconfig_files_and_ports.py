@@ -124,7 +124,8 @@ def check_ports(kind):
         try:
             other.connect().reconfig(joining=leader.server_line())
         except EOFError:
-            pass                # the leader has stepped down before the answer was sent
+            # Apache closes all connections when the leader steps down, which may be before the response is sent.
+            assert other.server.name != "zkd", "a reconfiguration that moves the leader has closed a follower's connection"
         assert ensemble.wait_for_roles() is not leader, "the leader's ports have changed, and it still leads"
 
         # After a restart, all servers find each other at the new ports.

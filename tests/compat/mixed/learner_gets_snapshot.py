@@ -8,16 +8,14 @@ seconds.
 """
 import os
 import shutil
-import socket
 import sys
 import tempfile
-import threading
 import time
 
 from support.client import Client
 from support.ensemble import Ensemble, wait_until
-from support.ports import reserve_port
 from support.program import argument_parser, chosen_kind
+from support.relays import Relay
 from support.servers import Apache38, Apache39
 
 TICK_MS = 500
@@ -30,41 +28,6 @@ SETTINGS = {"tickTime": str(TICK_MS), "initLimit": str(LIMIT_TICKS), "syncLimit"
 VALUE = bytes(250_000)
 VALUES = 144
 BYTES_PER_SECOND = len(VALUE) * VALUES / (3 * LIMIT_SECONDS)
-PIECE_BYTES = 65536
-
-
-class SlowRelay:
-    """Forwards connections to the port `target`, and slows down what comes back from there."""
-
-    def __init__(self, target):
-        self.target = target
-        self.port = reserve_port()
-        self.connections = 0
-        self.listener = socket.create_server(("127.0.0.1", self.port))
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self):
-        while True:
-            client, _ = self.listener.accept()
-            self.connections += 1
-            server = socket.socket()
-            # A small buffer: otherwise the kernel would take much of the database from the leader at once.
-            server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, PIECE_BYTES)
-            server.connect(("127.0.0.1", self.target))
-            threading.Thread(target=self.forward, args=(client, server, False), daemon=True).start()
-            threading.Thread(target=self.forward, args=(server, client, True), daemon=True).start()
-
-    @staticmethod
-    def forward(source, sink, is_slow):
-        try:
-            while piece := source.recv(PIECE_BYTES):
-                sink.sendall(piece)
-                if is_slow:
-                    time.sleep(len(piece) / BYTES_PER_SECOND)
-            sink.shutdown(socket.SHUT_WR)
-        except OSError:
-            source.close()
-            sink.close()
 
 
 def fill(ensemble, member, count, value):
@@ -106,14 +69,15 @@ def check_slow_transfer(kind):
         found = ensemble.wait_for_roles([first, leader])
         assert found is leader, "expected that server 2 leads, server %d does" % found.number
         fill(ensemble, leader, VALUES, VALUE)
-        relay = SlowRelay(leader.ports[0])
+        relay = Relay(leader.ports[0])
+        relay.bytes_per_second = BYTES_PER_SECOND
         learner.server.extra["server.%d" % leader.number] = "%s:%d:%d" % (leader.host, relay.port, leader.ports[1])
         began = time.monotonic()
         learner.launch()
         wait_until(lambda: learner.mode() == "follower",
                    lambda: "expected that server 3 becomes a follower, it is %s" % learner.mode())
         seconds = time.monotonic() - began
-        assert relay.connections == 1, "expected one connection to the leader, the learner has made %d" % relay.connections
+        assert len(relay.accepted) == 1, "expected one connection to the leader, the learner has made %d" % len(relay.accepted)
         assert seconds > 2 * LIMIT_SECONDS, "the test is too fast to show anything: the transfer took %.1f s" % seconds
         tree = ensemble.tree(learner)
         wrong = [number for number in range(VALUES) if tree.get("/value-%d" % number, (None,))[0] != VALUE]

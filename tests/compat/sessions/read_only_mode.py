@@ -4,7 +4,8 @@
 
 Three servers of each kind run with readonlymode.enabled. Two of them are killed and come back, while a
 KazooClient with read_only=True stays, and a client without that tries to connect. Every outcome is compared.
-Takes about 40 seconds.
+On zkd alone, a running client with a global session must go on reading, and keep its session. Takes about 30
+seconds.
 """
 import logging
 import sys
@@ -16,12 +17,13 @@ from kazoo.protocol.states import KeeperState
 
 from support.ensemble import PATIENCE_SECONDS, Ensemble, apache38, wait_until, zkd
 from support.program import argument_parser
-from support.comparisons import count_differences
+from support.comparisons import assert_equal, count_differences
 
 SETTINGS = {"tickTime": "500", "readonlymode.enabled": "true", "localSessionsEnabled": "true",
             "localSessionsUpgradingEnabled": "true"}
 # How long the client that does not accept a read-only server tries.
 CONNECT_SECONDS = 3
+RECONNECT_SECONDS = 30
 
 
 def outcome(action):
@@ -98,10 +100,43 @@ def lose_quorum(ensemble, client, hosts):
     return lines
 
 
+def check_running_client(binary: str) -> None:
+    """The client owns an ephemeral znode, so its session is global, and no leader can confirm it."""
+    with Ensemble(zkd(binary), 3, SETTINGS) as ensemble:
+        survivor = ensemble.wait_for_roles()
+        victims = ensemble.followers()
+        client = KazooClient("127.0.0.1:%d" % survivor.port, timeout=10, read_only=True,
+                             connection_retry={"max_tries": -1, "max_delay": 0.5})
+        client.start(timeout=PATIENCE_SECONDS)
+
+        def expect(state: str) -> None:
+            wait_until(lambda: client.client_state == state, lambda: "expected that the running client becomes %s, it is %s" % (
+                state, client.client_state), RECONNECT_SECONDS)
+            data, stat = client.get("/instance")
+            assert_equal("the ephemeral's data and owner, " + state, (data, stat.ephemeralOwner), (b"up", client.client_id[0]))
+
+        try:
+            client.create("/instance", b"up", ephemeral=True)
+            for victim in victims:
+                victim.kill()
+            expect(KeeperState.CONNECTED_RO)
+            assert_equal("a write without a quorum", outcome(lambda: client.set("/instance", b"")), "NotReadOnlyCallError")
+            for victim in victims:
+                victim.launch()
+            ensemble.wait_for_roles()
+            expect(KeeperState.CONNECTED)
+            client.set("/instance", b"again")
+        finally:
+            client.stop()
+            client.close()
+        ensemble.assert_no_errors()
+
+
 def main():
     args = argument_parser(__doc__, with_verbose=True).parse_args()
     # kazoo logs each lost connection, and this test loses many.
     logging.getLogger("kazoo").setLevel(logging.CRITICAL)
+    check_running_client(args.zkd)
     lines = transcript(zkd(args.zkd))
     differences = count_differences(lines, transcript(apache38), args.verbose)
     print("%d steps of a read-only client, %d end differently than on Apache" % (len(lines), differences))

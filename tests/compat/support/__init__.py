@@ -7,6 +7,8 @@
     client_threads                         clients that write while something happens to their servers
     pipelined_writers, mixed_writers       such clients, each with a model of what the servers must hold
     server_faults, network_namespaces      kill, pause and cut off servers
+    relays, lossy_line                     slow, stalled and lossy links between servers
+    steady_clients                         real clients that report every change of their connection state
     comparisons                            compare results with expected ones, or zkd's with Apache's
     consistency, txn_log                   compare everything that the servers of an ensemble hold
     certificates, digest_md5, audit_lines  what the tests of TLS, SASL and the audit log need

@@ -22,10 +22,18 @@ JARS = ":".join("/usr/share/java/%s.jar" % jar for jar in (
 
 def compile_java(directory, program):
     """Compiles clients/curator/<program>.java into this directory; returns the command that runs it, without arguments."""
-    subprocess.run(["javac", "-Xlint:all,-path,-classfile", "-cp", JARS, "-d", directory,
-                    os.path.join(HERE, "..", "clients", "curator", program + ".java")], check=True)
-    return ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+    subprocess.run(["javac", "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-Xlint:all,-path,-classfile",
+                    "-cp", JARS, "-d", directory, os.path.join(HERE, "..", "clients", "curator", program + ".java")], check=True)
+    return ["java", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
             "-cp", directory + ":" + JARS, program]
+
+
+def compile_c(directory, program):
+    """Compiles clients/c_client/<program>.c into this directory; returns the command that runs it, without arguments."""
+    binary = os.path.join(directory, program)
+    subprocess.run(["gcc", "-std=gnu11", "-O1", "-Wall", "-Wextra", "-DTHREADED", "-o", binary,
+                    os.path.join(HERE, "..", "clients", "c_client", program + ".c"), "-lzookeeper_mt", "-lpthread"], check=True)
+    return [binary]
 
 
 def output_lines(server, command):
