@@ -104,6 +104,10 @@ fn an_ephemeral_is_deleted_when_its_session_expires_not_when_its_connection_clos
     disconnect(&server.database.read(), &client.connection);
     server.give(Input::Disconnected(client.connection.id));
     assert!(server.database.read().tree().find("/e").is_some());
+    while let Some(due_ms) = server.peer.next_deadline().filter(|due_ms| *due_ms < 6000) {
+        server.now.steady_ms = due_ms;
+        server.give(Input::Tick);
+    }
     server.now.steady_ms = 5999;
     server.give(Input::Tick);
     assert!(!server.has_unflushed(), "the deadline is rounded up to the next tick");

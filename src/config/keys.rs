@@ -151,6 +151,8 @@ const KEYS: &[(&str, Apply)] = &[
     ("syncEnabled", |c, v| flag(v).map(|v| c.quorum.observer_writes = v)),
     ("observer.syncEnabled", |c, v| flag(v).map(|v| c.quorum.observer_writes = v)),
     ("observer.reconnectDelayMs", |c, v| number(v, NATURAL).map(|v| c.quorum.observer_reconnect_ms = v)),
+    ("peerTimeoutMs", |c, v| number(v, 50..=I32_MAX).map(|v| c.quorum.peer_timeout_ms = v)),
+    ("keepClientConnections", |c, v| flag(v).map(|v| c.quorum.keeps_connections = v)),
     ("observer.election.DelayMs", |c, v| number(v, NATURAL).map(|v| c.quorum.observer_election_ms = v)),
     ("observerMasterPort", |c, v| port(v).map(|v| c.quorum.observer_master_port = v)),
     ("localSessionsEnabled", |c, v| flag(v).map(|v| c.quorum.local_sessions = v)),

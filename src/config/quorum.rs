@@ -48,6 +48,10 @@ pub struct QuorumConfig {
     pub observer_reconnect_ms: u64,
     /// `observer.election.DelayMs`: the longest time that an observer waits before it looks for a leader.
     pub observer_election_ms: u64,
+    /// `peerTimeoutMs`: how long a zkd leader, or a quorum of zkd followers, may be silent.
+    pub peer_timeout_ms: u64,
+    /// `keepClientConnections`: whether clients stay connected while a leader is elected.
+    pub keeps_connections: bool,
     /// `observerMasterPort`: the port at which followers accept observers.
     pub observer_master_port: Option<u16>,
     /// `tcpKeepAlive`, for connections between servers.
@@ -88,6 +92,8 @@ impl Default for QuorumConfig {
             observer_writes: true,
             observer_reconnect_ms: 0,
             observer_election_ms: 200,
+            peer_timeout_ms: 1500,
+            keeps_connections: true,
             observer_master_port: None,
             keep_alive: false,
             local_sessions: false,

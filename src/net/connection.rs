@@ -181,10 +181,7 @@ impl ConnectionIo {
 
     /// Whether the connection is to be closed and all its output is sent.
     fn is_finished(&self) -> bool {
-        self.output.is_empty() && {
-            let state = self.connection.lock();
-            state.phase() == ConnectionPhase::Closing && !state.has_out()
-        }
+        self.output.is_empty() && self.connection.lock().is_finished()
     }
 
     /// Whether the connection is to be closed once its output is sent. This also registers the waker, so that closing the

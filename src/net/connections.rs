@@ -162,10 +162,12 @@ impl Connections {
         }
     }
 
-    /// Closes all connections: the server stops, or no longer serves clients.
+    /// Closes all connections: the server stops.
     pub fn close_all(&self) {
         for connection in self.all() {
-            let waker = connection.lock().close();
+            let mut state = connection.lock();
+            let waker = if state.is_held() { state.cut() } else { state.close() };
+            drop(state);
             waker.into_iter().for_each(std::task::Waker::wake);
         }
     }

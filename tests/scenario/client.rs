@@ -16,12 +16,14 @@ use super::world::{Event, Node, World};
 
 /// A client of a scenario. Its name is a letter.
 pub(crate) struct Client {
-    server: Node,
+    pub(crate) server: Node,
     connection: u32,
     open: bool,
     pub(crate) session: SessionId,
     timeout_ms: i32,
     silent: bool,
+    /// Whether the next response to a ping is printed.
+    awaits_ping: bool,
     seen: Zxid,
     xid: i32,
     pending: VecDeque<(i32, String)>,
@@ -75,10 +77,23 @@ pub(crate) fn request(words: &[&str]) -> Result<(OpCode, Vec<u8>), String> {
             body.int(-1);
             OpCode::DELETE
         }
-        "get" => {
+        op @ ("get" | "exists" | "children") => {
             body.ustring(path(1)?);
             body.boolean(words.contains(&"watch"));
-            OpCode::GET_DATA
+            match op {
+                "get" => OpCode::GET_DATA,
+                "exists" => OpCode::EXISTS,
+                _ => OpCode::GET_CHILDREN,
+            }
+        }
+        "addWatch" => {
+            body.ustring(path(1)?);
+            body.int(i32::from(words.contains(&"recursive")));
+            OpCode::ADD_WATCH
+        }
+        "malformed" => {
+            body.ustring("/only-a-path");
+            OpCode::CREATE
         }
         "features" => {
             body.ustring(FEATURE_FLAGS_PATH);
@@ -163,6 +178,7 @@ impl World {
             session: SessionId::NONE,
             timeout_ms,
             silent: false,
+            awaits_ping: false,
             seen: Zxid::ZERO,
             xid: 0,
             pending: VecDeque::new(),
@@ -170,6 +186,10 @@ impl World {
         });
         (client.server, client.open, client.silent) = (to, true, false);
         client.connection += 1;
+        client.awaits_ping = false;
+        if words.contains(&"renumbered") {
+            client.xid = 0;
+        }
         client.pending.clear();
         client.input.clear();
         client.pending.push_back((0, "connect".to_owned()));
@@ -213,6 +233,13 @@ impl World {
         });
         let connection = self.clients[&name].connection;
         self.after(1, Event::ClientFrame(name, connection, frame));
+    }
+
+    /// Sends a ping whose response is printed.
+    pub(crate) fn client_pings_once(&mut self, name: char) -> Result<(), String> {
+        self.clients.get_mut(&name).filter(|client| client.open).ok_or("it is not connected")?.awaits_ping = true;
+        self.send_request(name, ReplyHeader::PING_XID, OpCode::PING, &[]);
+        Ok(())
     }
 
     /// The client stops sending anything, as if it had crashed.
@@ -339,6 +366,9 @@ impl World {
         let client = self.clients.get_mut(&name).expect("a client of this scenario");
         client.seen = client.seen.max(header.zxid);
         if header.xid == ReplyHeader::PING_XID {
+            if std::mem::take(&mut client.awaits_ping) {
+                self.print(format!("{name}: ping: done"));
+            }
             return;
         }
         if header.xid == ReplyHeader::NOTIFICATION_XID {

@@ -157,6 +157,12 @@ impl World {
         self.links.iter().rposition(joins)
     }
 
+    /// The learner that a leader knows by this connection number.
+    pub(crate) fn learner_at(&self, leader: Node, number: LinkId) -> Option<Node> {
+        let is_it = |link: &&Link| (link.nodes[LEADER_END], link.numbers[LEADER_END]) == (leader, number);
+        self.links.iter().rfind(is_it).map(|link| link.nodes[LEARNER_END])
+    }
+
     /// A connection breaks: both ends learn of it.
     pub(crate) fn cut(&mut self, id: ConnId) {
         for end in [0, 1] {
@@ -249,7 +255,9 @@ impl World {
         if is_scripted || self.watched.contains(&leader) || self.watched.contains(&learner) {
             packets.iter().for_each(|packet| self.print_packet(learner, leader, packet));
         }
-        if !is_scripted && !packets.is_empty() {
+        if is_scripted {
+            self.scripted_leader_gets(leader, &packets);
+        } else if !packets.is_empty() {
             self.give(leader, Input::FromLearner(number, packets));
         }
     }
@@ -266,7 +274,7 @@ impl World {
     }
 
     fn print_packet(&mut self, from: Node, to: Node, packet: &Packet) {
-        if self.pings || !matches!(packet, Packet::Ping(_) | Packet::Pong { .. }) {
+        if self.pings || !matches!(packet, Packet::Ping(_) | Packet::Pong { .. } | Packet::Heartbeat(_)) {
             self.print(format!("{from} -> {to} {}", packet_text::packet(packet)));
         }
     }

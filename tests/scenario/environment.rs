@@ -33,8 +33,11 @@ impl Environment for World {
     }
 
     fn plan(&mut self, node: Node, work: Work) {
-        if let Work::DatabaseStep(_) = work {
-            self.finish(node, work);
+        if let Work::DatabaseStep(link) = work {
+            match self.learner_at(node, link).and_then(|learner| self.held_transfers.get_mut(&learner)) {
+                Some(waiting) => waiting.push(Event::Work(node, self.servers[&node].boot, work)),
+                None => self.finish(node, work),
+            }
         } else if name_of(&work).is_some_and(|name| self.servers[&node].held.contains(name)) {
             self.process(node).held_work.push(work);
         } else {

@@ -12,7 +12,7 @@ use zkd::database::tree::{TreeOptions, TtlEncoding};
 use zkd::replication::peer::{DatabaseLoader, SnapshotStart};
 use zkd::replication::zab::{EnsembleRecord, EpochStart, LoggedTxn};
 use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::proto::OPEN_ACL;
+use zkd::wire::proto::{OPEN_ACL, OpCode};
 use zkd::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnHeader};
 
 use super::support::disk::SimDisk;
@@ -53,6 +53,14 @@ pub(crate) fn create(zxid: Zxid, path: &str, data: &str) -> LoggedTxn {
     let header = TxnHeader { session: SessionId::NONE, cxid: 0, zxid, time_ms: 0, op: create.op() };
     let mut body = Vec::new();
     LogEntry { header, txn: Txn::Create(create), digest: None }.encode(&mut body);
+    (zxid, body.into())
+}
+
+/// A txn that creates a session with a timeout of 10 s.
+pub(crate) fn create_session(zxid: Zxid, session: SessionId) -> LoggedTxn {
+    let header = TxnHeader { session, cxid: 0, zxid, time_ms: 0, op: OpCode::CREATE_SESSION };
+    let mut body = Vec::new();
+    LogEntry { header, txn: Txn::CreateSession(10_000), digest: None }.encode(&mut body);
     (zxid, body.into())
 }
 

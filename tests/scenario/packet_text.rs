@@ -8,7 +8,7 @@ use zkd::wire::ids::{SessionId, Zxid};
 use zkd::wire::txn::{LogEntry, Txn};
 
 use super::client::request;
-use super::initial_files::{create, database, txn, zxid, zxids};
+use super::initial_files::{create, create_session, database, txn, zxid, zxids};
 use super::support::storage::encode_database;
 use super::world::Node;
 
@@ -35,6 +35,8 @@ pub(crate) fn packet(packet: &Packet) -> String {
         Packet::Sync => "SYNC".to_owned(),
         Packet::HandOver(sid) => format!("HANDOVER to {}", sid.0),
         Packet::Ping(_) => "PING".to_owned(),
+        Packet::Heartbeat(_) => "HEARTBEAT".to_owned(),
+        Packet::LastWrites(sessions) => format!("LASTWRITES of {} sessions", sessions.len()),
         Packet::Pong { sessions, .. } => format!("PING with {} sessions", sessions.len()),
         other => format!("{other:?}"),
     }
@@ -84,8 +86,8 @@ fn number<T: std::str::FromStr>(words: &[&str], key: &str, default: T) -> Result
     value(words, key).map_or(Ok(default), |text| text.parse().map_err(|_| format!("{key}={text}")))
 }
 
-/// Encodes a packet that a scripted peer sends.
-pub(crate) fn packet_bytes(from: Node, words: &[&str]) -> Result<Vec<u8>, String> {
+/// Encodes a packet that a scripted peer sends. `requested` is the session that it was last asked to create.
+pub(crate) fn packet_bytes(from: Node, words: &[&str], requested: Option<SessionId>) -> Result<Vec<u8>, String> {
     let place =
         || words.get(1).map(|text| if *text == "-1" { Zxid(-1) } else { zxid(text) }).ok_or("a zxid is missing");
     let packet = match words[0] {
@@ -103,6 +105,7 @@ pub(crate) fn packet_bytes(from: Node, words: &[&str]) -> Result<Vec<u8>, String
             epochs: None,
             knows_clickhouse: false,
             configurations: Vec::new(),
+            answers_heartbeats: false,
         },
         "ACKEPOCH" => Packet::AckEpoch { zxid: place()?, epoch: number(words, "epoch", -1)? },
         "DIFF" => Packet::Diff(place()?),
@@ -121,6 +124,7 @@ pub(crate) fn packet_bytes(from: Node, words: &[&str]) -> Result<Vec<u8>, String
             let bytes = match words.get(2) {
                 None => txn(zxid).1,
                 Some(&"create") => create(zxid, words[3], words.get(4).copied().unwrap_or_default()).1,
+                Some(&"createSession") => create_session(zxid, requested.ok_or("no session was requested")?).1,
                 Some(&"unknown") => {
                     let mut bytes = txn(zxid).1.to_vec();
                     bytes[31] = 99;

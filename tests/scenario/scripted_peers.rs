@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use zkd::replication::zab::{LeaderMessage, Notification, Packet};
-use zkd::wire::ids::Zxid;
+use zkd::wire::ids::{SessionId, Zxid};
+use zkd::wire::proto::OpCode;
 
 use super::connections::Message;
 use super::packet_text;
@@ -23,6 +24,8 @@ pub(crate) struct ScriptedPeer {
     /// Connections to leaders that have sent UPTODATE.
     served: Vec<ConnId>,
     quiet: bool,
+    /// The last session that a learner has asked it to create.
+    requested_session: Option<SessionId>,
 }
 
 impl World {
@@ -45,7 +48,8 @@ impl World {
             self.post_notification(node, to, bytes);
             return Ok(());
         }
-        let bytes = packet_text::packet_bytes(node, words)?;
+        let session = self.scripted_peers.get(&node).and_then(|peer| peer.requested_session);
+        let bytes = packet_text::packet_bytes(node, words, session)?;
         let begins = matches!(words[0], "FOLLOWERINFO" | "OBSERVERINFO");
         let known = self.link_between(node, to).filter(|_| !begins);
         let id = match known {
@@ -66,6 +70,18 @@ impl World {
         let peer = self.scripted_peers.get_mut(&to).expect("a scripted peer");
         if peer.heard.insert(from, said.clone()).as_ref() != Some(&said) {
             self.print(format!("{from} -> {to} vote {said}"));
+        }
+    }
+
+    /// A scripted leader notes which session it is asked to create.
+    pub(crate) fn scripted_leader_gets(&mut self, node: Node, packets: &[Packet]) {
+        let peer = self.scripted_peers.get_mut(&node).expect("a scripted peer");
+        for packet in packets {
+            if let Packet::Request(request) = packet
+                && request.op == OpCode::CREATE_SESSION
+            {
+                peer.requested_session = Some(request.session);
+            }
         }
     }
 

@@ -36,9 +36,12 @@ pub(crate) struct Settings {
     pub(crate) snapshot_txns: u64,
     /// `leader.maxConcurrentSnapSyncs` and `leader.maxConcurrentDiffSyncs`.
     pub(crate) syncs_max: usize,
+    /// `zookeeper.forceSnapshotSync`.
+    pub(crate) force_snapshot: bool,
     pub(crate) leader_serves: bool,
     pub(crate) local_sessions: bool,
     pub(crate) read_only_mode: bool,
+    pub(crate) keeps_connections: bool,
     /// `observerMasterPort` is set on all servers.
     pub(crate) observer_masters: bool,
     /// `zookeeper.db.autocreate`.
@@ -60,9 +63,11 @@ impl Default for Settings {
             history_txns: 500,
             snapshot_txns: 100_000,
             syncs_max: 10,
+            force_snapshot: false,
             leader_serves: true,
             local_sessions: false,
             read_only_mode: false,
+            keeps_connections: true,
             observer_masters: false,
             autocreate: true,
             standalone: false,
@@ -179,7 +184,7 @@ impl World {
                 election: ElectionConfig { resend_min_ms: 200, resend_max_ms: 2000, finalize_ms: 200 },
                 leader_serves: settings.leader_serves,
                 history_txns: settings.history_txns,
-                force_snapshot: false,
+                force_snapshot: settings.force_snapshot,
                 ack_latency_every: 1000,
                 snap_syncs_max: settings.syncs_max,
                 diff_syncs_max: settings.syncs_max,
@@ -192,6 +197,8 @@ impl World {
                 observer_reconnect_ms: 0,
                 observer_masters: settings.observer_masters,
                 observer_delay_ms: 1,
+                peer_timeout_ms: 1500,
+                keeps_connections: settings.keeps_connections,
             }),
         }
     }

@@ -8,6 +8,7 @@
 //! outside 4 [observer] · lose members of N     a server that is no member yet · N's files with the members are lost
 //! group 1 2 3 · weight 3 0             servers of one group · the weight of a server's vote
 //! set window 3 | snapshots 8 | leaderServes no | localSessions | masters | readonlymode | autocreate no | alone | together | pings | reconfig | standalone no
+//! set keepClientConnections false | forceSnapshotSync | syncs 1
 //! times · watch N                      print the time of each line · print all that N sends, receives and writes
 //! start N.. · stop N · kill N · crash N          SIGTERM · SIGKILL · power cut, which loses unflushed data
 //! crash N before|behind W              a power cut right before or after W: flush, snapshot, acceptedEpoch, currentEpoch, truncate, forget, members
@@ -18,14 +19,19 @@
 //! initialize N                          the operator creates the marker `initialize` in dataDir
 //! oracle of N says yes|no [for 1 s]    the answer for the process that runs; a yes may expire
 //! hold W of N · release W of N         W does not finish until it is released: flush, snapshot
+//! hold transfer to N · release transfer to N     a snapshot that is sent to N stops after its first bytes
+//! pause N · resume N                   the process stands still; afterwards its timer fires before it reads anything
 //! hold N -> M · release N -> M         messages from N to M wait
 //! partition 1 2 | 3 · heal             no message gets from one side to the other
 //! disconnect N M                       their quorum connection breaks
 //! wait 3 s · show N..                  time passes · print the state of servers
-//! A connects to N [3000ms] [read-only] · A leaves · A falls silent
+//! A connects to N [3000ms] [read-only] [unnoticed] [renumbered]      its old server is not told; its xids begin again
+//! A leaves · A falls silent · A ping   only this ping's response is printed, not those of the automatic ones
+//! A exists|children /path [watch] · A addWatch /path [recursive] · A malformed       a create that does not decode
 //! A reconfig +4 +5o +6@ -1 | =1 =2 =3o [version=0x…]      joins, as an observer, at another address, leaves | all members
 //! A create|set|get|delete|check /path [data] [ephemeral] [watch] · A multi create /a , set /b 1 · A sync · A close
 //! N -> M PACKET …                      a scripted peer sends a packet to the quorum port; FOLLOWERINFO connects
+//! N -> M PROPOSAL 0x… createSession    the txn for the session that was last requested from N
 //! N -> M vote LOOKING leader=3 zxid=0x… epoch=1 round=1 [version=] [config=] [bytes=]
 //! N falls quiet                        a scripted peer stops answering pings
 //! ```
@@ -140,6 +146,20 @@ impl World {
                 self.release_disk(node(id)?, work);
                 Ok(())
             }
+            ["hold", "transfer", "to", id] => {
+                self.held_transfers.entry(node(id)?).or_default();
+                Ok(())
+            }
+            ["release", "transfer", "to", id] => {
+                let events = self.held_transfers.remove(&node(id)?).ok_or("it is not held")?;
+                events.into_iter().for_each(|event| self.after(1, event));
+                Ok(())
+            }
+            ["pause", id] => {
+                self.paused.entry(node(id)?).or_default();
+                Ok(())
+            }
+            ["resume", id] => self.resume(node(id)?),
             ["spoil", file, "of", id] => {
                 let dir = if file.starts_with("log") { Dir::Logs } else { Dir::Snapshots };
                 let at = if file == EnsembleRecord::FILE { 0 } else { 100 };
@@ -221,6 +241,7 @@ impl World {
                 self.client_leaves(name);
                 Ok(())
             }
+            ["ping"] => self.client_pings_once(name),
             ["falls", "silent"] => self.client_falls_silent(name),
             _ => self.client_requests(name, words),
         }
@@ -295,6 +316,8 @@ impl World {
             ["leaderServes", "no"] => settings.leader_serves = false,
             ["localSessions"] => settings.local_sessions = true,
             ["masters"] => settings.observer_masters = true,
+            ["keepClientConnections", "false"] => settings.keeps_connections = false,
+            ["forceSnapshotSync"] => settings.force_snapshot = true,
             ["readonlymode"] => settings.read_only_mode = true,
             ["autocreate", "no"] => settings.autocreate = false,
             ["alone"] => settings.standalone = true,

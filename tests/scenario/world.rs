@@ -52,6 +52,10 @@ pub(crate) struct World {
     pub(crate) notified: BTreeMap<(Node, Node), Vec<u8>>,
     /// Directions that are held, with the messages that wait there.
     pub(crate) held: BTreeMap<(Node, Node), Vec<Message>>,
+    /// Learners whose snapshot is held on the network, with the work that would send the rest.
+    pub(crate) held_transfers: BTreeMap<Node, Vec<Event>>,
+    /// Servers whose process stands still, with the events that wait for it.
+    pub(crate) paused: BTreeMap<Node, Vec<Event>>,
     /// Servers whose packets and disk changes are printed.
     pub(crate) watched: BTreeSet<Node>,
     pub(crate) times: bool,
@@ -75,6 +79,8 @@ impl World {
             connected_for_elections: BTreeSet::new(),
             notified: BTreeMap::new(),
             held: BTreeMap::new(),
+            held_transfers: BTreeMap::new(),
+            paused: BTreeMap::new(),
             watched: BTreeSet::new(),
             times: false,
             pings: false,
@@ -124,9 +130,34 @@ impl World {
         while let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= until) {
             let ((at, _), event) = entry.remove_entry();
             self.now_ms = at;
-            self.handle_event(event);
+            match self.receiver_of(&event).and_then(|node| self.paused.get_mut(&node)) {
+                Some(waiting) => waiting.push(event),
+                None => self.handle_event(event),
+            }
         }
         self.now_ms = until;
+    }
+
+    /// The server that has to run for an event to happen.
+    fn receiver_of(&self, event: &Event) -> Option<Node> {
+        match event {
+            Event::Input(node, ..)
+            | Event::Tick(node, _)
+            | Event::Work(node, ..)
+            | Event::Message(_, node, _)
+            | Event::DialElection(node, ..)
+            | Event::DialLeader(node, ..) => Some(*node),
+            Event::ClientFrame(name, ..) => Some(self.clients[name].server),
+            Event::ClientPing(..) | Event::ScriptedPing(_) => None,
+        }
+    }
+
+    /// A paused server runs again. Its timer fires first, which is the worst order for it.
+    pub(crate) fn resume(&mut self, node: Node) -> Result<(), String> {
+        for event in self.paused.remove(&node).ok_or("it is not paused")? {
+            self.after(u64::from(!matches!(event, Event::Tick(..))), event);
+        }
+        Ok(())
     }
 
     fn handle_event(&mut self, event: Event) {

@@ -7,6 +7,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use super::client::Kept;
 use super::search::{Bound, search};
 use super::world::World;
 
@@ -92,6 +93,7 @@ pub(crate) struct Outcome {
     writes: u64,
     reads: u64,
     epochs: i32,
+    kept: Kept,
 }
 
 thread_local! {
@@ -120,6 +122,7 @@ fn run(seed: u64, trace: bool) -> Outcome {
         writes: world.invariants.writes_answered,
         reads: world.invariants.reads_answered,
         epochs: world.invariants.leaders.newest().map_or(0, |(epoch, _)| epoch),
+        kept: world.kept,
     }
 }
 
@@ -166,6 +169,8 @@ pub(crate) struct Campaign {
     writes: AtomicU64,
     reads: AtomicU64,
     epochs: AtomicU64,
+    kept_connections: AtomicU64,
+    kept_writes: AtomicU64,
     failures: Mutex<Vec<u64>>,
     said: Mutex<Instant>,
 }
@@ -182,6 +187,8 @@ impl Campaign {
             writes: AtomicU64::new(0),
             reads: AtomicU64::new(0),
             epochs: AtomicU64::new(0),
+            kept_connections: AtomicU64::new(0),
+            kept_writes: AtomicU64::new(0),
             failures: Mutex::default(),
             said: Mutex::new(Instant::now()),
         }
@@ -239,6 +246,8 @@ impl Campaign {
         self.writes.fetch_add(outcome.writes, Relaxed);
         self.reads.fetch_add(outcome.reads, Relaxed);
         self.epochs.fetch_add(u64::try_from(outcome.epochs).unwrap_or(0), Relaxed);
+        self.kept_connections.fetch_add(outcome.kept.connections, Relaxed);
+        self.kept_writes.fetch_add(outcome.kept.writes, Relaxed);
         if let Some(failure) = outcome.failure {
             println!("seed {seed} FAILED: {failure}\n  scripts/simulate --seed {seed} --trace");
             if let Ok(mut failures) = self.failures.lock() {
@@ -275,13 +284,15 @@ impl Campaign {
         let mean = |sum: &AtomicU64| sum.load(Relaxed) as f64 / done.max(1) as f64;
         println!(
             "{done} seeds in {seconds:.0} s: {:.1} seeds/s, {:.0} simulated seconds per second, per seed {:.0} events, {:.0} \
-             writes, {:.0} reads, {:.1} epochs",
+             writes, {:.0} reads, {:.1} epochs; in all, {} connections and {} writes in flight outlasted an epoch",
             done as f64 / seconds,
             self.simulated_us.load(Relaxed) as f64 / 1e6 / seconds,
             mean(&self.events),
             mean(&self.writes),
             mean(&self.reads),
-            mean(&self.epochs)
+            mean(&self.epochs),
+            self.kept_connections.load(Relaxed),
+            self.kept_writes.load(Relaxed)
         );
     }
 }

@@ -5,12 +5,18 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, BytesMut};
 use zkd::database::session::password;
-use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::proto::{ConnectRequest, ConnectResponse, OpCode, ReplyHeader, RequestHeader};
+use zkd::wire::ids::{Epoch, SessionId, Zxid};
+use zkd::wire::proto::{ConnectRequest, ConnectResponse, OpCode, OpKind, ReplyHeader, RequestHeader};
 
+use super::invariants::barrier::Barrier;
+use super::invariants::persistent_watches::PersistentWatch;
 use super::invariants::reads::Reads;
 use super::invariants::watches::Watches;
-use super::requests::{ANCHOR, Request, draw, draw_reconfig, set_watches};
+use super::model::WatchEvent;
+use super::plan::{ClientPlan, Workload};
+use super::requests::{
+    ANCHOR, Request, draw, draw_add_watch, draw_pipeline, draw_reconfig, draw_synced_read, set_watches,
+};
 use super::schedule::{Event, Purpose, Us, ms};
 use super::support::environment::ConnId;
 use super::world::{Phase, World};
@@ -32,22 +38,38 @@ enum State {
 #[derive(Debug)]
 pub(crate) struct Pending {
     pub(crate) xid: i32,
+    /// Counts the client's requests. Unlike the xid, it never begins again.
+    pub(crate) serial: u32,
     pub(crate) request: Request,
-    /// The highest zxid that any client knew when this request was sent. A write must get a higher one.
+    /// The last txn that any client had seen when this request was sent. A write must get a higher zxid.
     pub(crate) floor: Zxid,
+}
+
+/// What has outlasted a change of epoch at its server.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Kept {
+    pub(crate) connections: u64,
+    /// Writes that were waiting for their responses on these connections.
+    pub(crate) writes: u64,
 }
 
 /// One client.
 pub(crate) struct Client {
     pub(crate) node: usize,
+    plan: ClientPlan,
     state: State,
     session: SessionId,
     timeout: Us,
     input: BytesMut,
     xid: i32,
+    serial: u32,
     pending: VecDeque<Pending>,
     reads: Reads,
     watches: Watches,
+    persistent_watch: Option<PersistentWatch>,
+    barrier: Barrier,
+    /// The epoch in which the server last sent something on this connection.
+    epoch: Option<Epoch>,
     heard_at: Us,
     sent_at: Us,
     server: usize,
@@ -57,23 +79,28 @@ pub(crate) struct Client {
     pub(crate) stopped: bool,
 }
 
-/// The maximum number of unanswered requests.
+/// With this many unanswered requests, a client sends only pings.
 const PENDING_MAX: usize = 4;
 /// The xid of setWatches in Apache's clients.
 const SET_WATCHES_XID: i32 = -8;
 
 impl Client {
-    pub(crate) fn new(node: usize) -> Self {
+    pub(crate) fn new(node: usize, plan: ClientPlan) -> Self {
         Self {
             node,
+            plan,
             state: State::Idle,
             session: SessionId::NONE,
             timeout: 0,
             input: BytesMut::new(),
             xid: 0,
+            serial: 0,
             pending: VecDeque::new(),
             reads: Reads::default(),
             watches: Watches::default(),
+            persistent_watch: None,
+            barrier: Barrier::default(),
+            epoch: None,
             heard_at: 0,
             sent_at: 0,
             server: 0,
@@ -119,7 +146,9 @@ impl World {
             State::Idle => {
                 client.state = State::Dialling;
                 let servers = self.servers.len();
-                let server = self.random.usize(0..servers);
+                let seeks_leader = client.plan.workload == Workload::SyncedReads && self.random.bool();
+                let leader = self.invariants.leaders.newest().filter(|_| seeks_leader);
+                let server = leader.map_or_else(|| self.random.usize(0..servers), |(_, leader)| leader);
                 self.clients[number].server = server;
                 self.connect(node, server, Purpose::Client);
             }
@@ -151,6 +180,17 @@ impl World {
             }
             return;
         }
+        let (workload, serial) = (client.plan.workload, client.serial + 1);
+        if workload == Workload::MostlyIdle && self.phase < Phase::Calm && self.random.u32(0..12) > 0 {
+            if idle {
+                self.send_request(number, conn, Request::Ping);
+            }
+            return;
+        }
+        if workload == Workload::SyncedReads && self.phase < Phase::Calm {
+            let requests = draw_synced_read(&mut self.random);
+            return self.send_requests(number, conn, requests);
+        }
         if self.phase == Phase::Faults && self.random.u32(0..100) == 0 {
             let node = client.node;
             self.leave(node, conn);
@@ -161,8 +201,13 @@ impl World {
             Request::Create { path: ANCHOR.to_owned(), data: String::new(), flags: 0 }
         } else if reconfigures {
             draw_reconfig(&mut self.random, &self.plan, &self.invariants.members.in_force)
+        } else if workload == Workload::Pipelines && self.random.bool() {
+            let requests = draw_pipeline(&mut self.random, number, serial);
+            return self.send_requests(number, conn, requests);
+        } else if workload == Workload::PersistentWatch {
+            draw(&mut self.random, number, serial).without_watch()
         } else {
-            draw(&mut self.random, number, client.xid + 1)
+            draw(&mut self.random, number, serial)
         };
         self.send_request(number, conn, request);
     }
@@ -184,8 +229,14 @@ impl World {
         self.clients[number].forget();
     }
 
+    fn send_requests(&mut self, number: usize, conn: ConnId, requests: Vec<Request>) {
+        for request in requests {
+            self.send_request(number, conn, request);
+        }
+    }
+
     fn send_request(&mut self, number: usize, conn: ConnId, request: Request) {
-        let floor = self.invariants.highest_acknowledged();
+        let floor = self.invariants.highest_seen;
         let now = self.now;
         let client = &mut self.clients[number];
         let xid = match request {
@@ -205,7 +256,10 @@ impl World {
         let length = u32::try_from(frame.len() - 4).expect("a short frame");
         frame[..4].copy_from_slice(&length.to_be_bytes());
         client.sent_at = now;
-        client.pending.push_back(Pending { xid, request, floor });
+        client.serial += 1;
+        let pending = Pending { xid, serial: client.serial, request, floor };
+        self.invariants.requested(client.session, &pending);
+        client.pending.push_back(pending);
         let node = client.node;
         self.trace(|world| {
             let pending = world.clients[number].pending.back();
@@ -218,7 +272,8 @@ impl World {
     pub(crate) fn client_reached(&mut self, conn: ConnId) {
         let node = self.network.conns[conn].ends[0].node;
         let (now, tick_ms) = (self.now, self.plan.tick_ms);
-        let timeout_ms = i32::try_from(tick_ms * self.random.u64(2..12)).expect("a short timeout");
+        let ticks = if self.client(node).plan.workload == Workload::SyncedReads { 20 } else { self.random.u64(2..12) };
+        let timeout_ms = i32::try_from(tick_ms * ticks).expect("a short timeout");
         let client = self.client(node);
         if client.state != State::Dialling || client.stopped && client.session == SessionId::NONE {
             client.state = State::Idle;
@@ -228,6 +283,10 @@ impl World {
         client.state = State::SessionRequest(conn);
         (client.heard_at, client.sent_at) = (now, now);
         client.input.clear();
+        (client.persistent_watch, client.barrier, client.epoch) = (None, Barrier::default(), None);
+        if client.plan.restarts_xids {
+            client.xid = 0;
+        }
         let secret = password(client.session);
         let mut frame = vec![0; 4];
         ConnectRequest {
@@ -311,11 +370,32 @@ impl World {
         client.state = State::Open(conn);
         let again = !client.watches.is_empty();
         self.trace(|world| format!("{} has session {}", world.name(node), response.session));
+        let number = node - self.servers.len();
         if again {
-            let number = node - self.servers.len();
             self.send_request(number, conn, Request::SetWatches);
         } else {
             self.client(node).watches.nothing_to_set();
+        }
+        if self.clients[number].plan.workload == Workload::PersistentWatch {
+            let request = draw_add_watch(&mut self.random);
+            self.send_request(number, conn, request);
+        }
+    }
+
+    /// A server hands frames for a client to the network.
+    pub(crate) fn server_sends(&mut self, conn: ConnId, frames: &[u8]) {
+        let [node, server] = self.network.conns[conn].ends.each_ref().map(|end| end.node);
+        if frames.is_empty() || self.client(node).conn() != Some(conn) {
+            return;
+        }
+        let name = self.name(server);
+        let client = &mut self.clients[node - self.servers.len()];
+        self.invariants.pings.sent(&name, client.session, frames);
+        let role = &self.invariants.role_status[server];
+        if role.serves && client.epoch.replace(role.epoch).is_some_and(|before| before != role.epoch) {
+            let writes = client.pending.iter().filter(|pending| pending.request.op().kind() == OpKind::Write);
+            self.kept.connections += 1;
+            self.kept.writes += writes.count() as u64;
         }
     }
 
@@ -325,7 +405,11 @@ impl World {
         self.trace(|world| format!("{} hears {header:?}, {} bytes", world.name(node), body.len()));
         let client = &mut self.clients[number];
         if header.xid == ReplyHeader::NOTIFICATION_XID {
-            client.watches.fired(header.zxid, body, &self.invariants.model);
+            let event = WatchEvent::decode(header.zxid, body);
+            match &mut client.persistent_watch {
+                Some(watch) => watch.fired(event, &self.invariants.model),
+                None => client.watches.fired(&event, &self.invariants.model),
+            }
             return;
         }
         let pending = client.pending.pop_front().expect("[sessions] an answer to nothing");
@@ -333,10 +417,15 @@ impl World {
         let session = client.session;
         client.reads.answered(session, header.zxid);
         self.invariants.answered(session, &pending, &header, body);
+        client.barrier.answered(session, &pending, &header, &self.invariants.lineage);
         client.watches.answered(&pending, &header, &self.invariants.model);
-        if pending.request.op().kind() == zkd::wire::proto::OpKind::Write
-            && header.error == zkd::wire::proto::ErrorCode::OK
-        {
+        match &mut client.persistent_watch {
+            // A session's watches end before its ephemerals are deleted.
+            Some(_) if pending.request.op() == OpCode::CLOSE_SESSION => {}
+            Some(watch) => watch.has_all_up_to(header.zxid, &self.invariants.model),
+            None => client.persistent_watch = PersistentWatch::added(&pending, &header),
+        }
+        if pending.request.op().kind() == OpKind::Write && header.error == zkd::wire::proto::ErrorCode::OK {
             client.served += 1;
         }
         if pending.request.op() == OpCode::CLOSE_SESSION {

@@ -41,6 +41,7 @@ impl World {
 
     fn write_client(&mut self, node: usize, conn: ConnId) {
         let Some((bytes, closing)) = self.process(node).client_port.write(id_of(conn)) else { return };
+        self.server_sends(conn, &bytes);
         self.send_bytes(conn, SERVER_END, bytes);
         if closing {
             self.close_end(conn, SERVER_END);

@@ -54,8 +54,9 @@ impl Environment for World {
         };
         if self.servers[node].stalled {
             let tick = ms(self.plan.tick_ms);
+            let hangs = self.plan.disk_hangs.min(self.plan.faults_until.saturating_sub(self.now));
             takes += match work {
-                Work::Flush => tick * self.random.u64(1..15),
+                Work::Flush => tick * self.random.u64(1..15) + hangs,
                 Work::SnapshotStep(_) => tick * self.random.u64(1..5),
                 Work::RetryLog | Work::DatabaseStep(_) | Work::ReadLog { .. } => 0,
             };

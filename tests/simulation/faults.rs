@@ -28,6 +28,7 @@ enum Fault {
     Client,
     AllDown,
     Disk,
+    Depose,
 }
 
 impl World {
@@ -47,6 +48,7 @@ impl World {
             Fault::Stop => self.stop(),
             Fault::Pause => self.pause(),
             Fault::Partition => self.partition(),
+            Fault::Depose => self.depose(),
             Fault::Cut => self.break_connection(),
             Fault::Slow => self.slow_down(),
             Fault::Clock => {
@@ -112,6 +114,7 @@ impl World {
             (weights.client, Fault::Client),
             (weights.all_down, Fault::AllDown),
             (weights.disk, Fault::Disk),
+            (weights.depose, Fault::Depose),
         ];
         let total: u32 = table.iter().map(|(weight, _)| weight).sum();
         if total == 0 {
@@ -232,6 +235,20 @@ impl World {
                 let bad: Vec<(usize, usize)> =
                     (0..3).map(|_| (self.random.usize(0..servers), self.random.usize(0..nodes))).collect();
                 self.block(|from, to| bad.contains(&(from, to)));
+            }
+        }
+        self.end_fault_later(FaultEnd::Partition);
+    }
+
+    /// Cuts the leader off from the other servers, but not from its clients. Only the learners' connections are reset, so they can elect
+    /// another leader long before this one notices.
+    fn depose(&mut self) {
+        let Some((_, leader)) = self.invariants.leaders.newest() else { return };
+        let servers = self.servers.len();
+        self.block(|from, to| from < servers && to < servers && (from == leader || to == leader));
+        for (conn, end) in self.network.ends_of(leader, self.boot_of(leader)) {
+            if matches!(self.network.conns[conn].kind, ConnectionKind::Quorum(..)) {
+                self.reset(conn, 1 - end);
             }
         }
         self.end_fault_later(FaultEnd::Partition);

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zkd::wire::ids::{SessionId, Zxid};
+use zkd::wire::jute::{int, ustring};
 use zkd::wire::proto::OpCode;
 use zkd::wire::txn::{CreateKind, LogEntry, Txn};
 
@@ -17,6 +18,28 @@ pub(crate) struct Znode {
     pub(crate) mzxid: Zxid,
 }
 
+pub(crate) const CREATED: i32 = 1;
+pub(crate) const DELETED: i32 = 2;
+pub(crate) const DATA_CHANGED: i32 = 3;
+pub(crate) const CHILDREN_CHANGED: i32 = 4;
+
+/// A change, as a watch reports it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct WatchEvent {
+    pub(crate) zxid: Zxid,
+    pub(crate) kind: i32,
+    pub(crate) path: String,
+}
+
+impl WatchEvent {
+    pub(crate) fn decode(zxid: Zxid, body: &[u8]) -> Self {
+        let (rest, kind) = int(body).expect("an event's type");
+        let (rest, _) = int(rest).expect("a state");
+        let path = ustring(rest).ok().and_then(|(_, path)| path).expect("a path").into_owned();
+        Self { zxid, kind, path }
+    }
+}
+
 /// The state of every path after each committed txn.
 #[derive(Default)]
 pub(crate) struct Model {
@@ -25,9 +48,13 @@ pub(crate) struct Model {
     /// The zxids at which data watches and child watches of a path fire.
     pub(crate) data_events: BTreeMap<String, Vec<Zxid>>,
     pub(crate) child_events: BTreeMap<String, Vec<Zxid>>,
+    /// All changes, oldest first.
+    pub(crate) events: Vec<WatchEvent>,
     pub(crate) sessions: BTreeSet<SessionId>,
-    /// The last executed request of each session.
-    requests: BTreeMap<SessionId, i32>,
+    /// Sessions that a txn has ended.
+    ended: BTreeSet<SessionId>,
+    /// Sessions begin without a txn.
+    has_local_sessions: bool,
     pub(crate) last: Zxid,
 }
 
@@ -51,6 +78,15 @@ fn at<T>(states: &[(Zxid, T)], zxid: Zxid) -> Option<&T> {
 }
 
 impl Model {
+    pub(crate) fn new(has_local_sessions: bool) -> Self {
+        Self { has_local_sessions, ..Self::default() }
+    }
+
+    /// Whether only one server knows this session.
+    pub(crate) fn is_local(&self, session: SessionId) -> bool {
+        self.has_local_sessions && !self.sessions.contains(&session) && !self.ended.contains(&session)
+    }
+
     /// The znode after a txn.
     pub(crate) fn znode(&self, path: &str, zxid: Zxid) -> Option<&Znode> {
         at(self.znodes.get(path)?, zxid)?.as_ref()
@@ -93,6 +129,7 @@ impl Model {
             }
             Txn::CloseSession(paths) => {
                 assert!(self.sessions.remove(&session), "[sessions] {session} ends twice, at {zxid}");
+                self.ended.insert(session);
                 self.close(session, zxid, paths.as_deref());
                 return;
             }
@@ -101,14 +138,8 @@ impl Model {
         }
         if session != SessionId::NONE {
             assert!(
-                self.sessions.contains(&session),
+                self.sessions.contains(&session) || self.is_local(session),
                 "[sessions] {session} writes {zxid} before it begins or after its end"
-            );
-            let before = self.requests.insert(session, header.cxid);
-            assert!(
-                before.is_none_or(|before| before < header.cxid),
-                "[session order] request {} of {session} takes effect at {zxid}, after request {before:?}",
-                header.cxid
             );
         }
         self.last = last;
@@ -182,6 +213,12 @@ impl Model {
         } else {
             states.push((zxid, znode));
         }
+        let kind = match (was, is) {
+            (_, false) => DELETED,
+            (false, true) => CREATED,
+            (true, true) => DATA_CHANGED,
+        };
+        self.events.push(WatchEvent { zxid, kind, path: path.to_owned() });
         note(&mut self.data_events, path, zxid);
         if !is {
             note(&mut self.child_events, path, zxid);
@@ -192,6 +229,7 @@ impl Model {
     }
 
     fn change_children(&mut self, parent: &str, name: &str, is: bool, zxid: Zxid) {
+        self.events.push(WatchEvent { zxid, kind: CHILDREN_CHANGED, path: parent.to_owned() });
         note(&mut self.child_events, parent, zxid);
         let states = self.children.entry(parent.to_owned()).or_default();
         let mut names = states.last().map(|(_, names)| names.clone()).unwrap_or_default();

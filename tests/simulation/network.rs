@@ -241,13 +241,17 @@ impl World {
 
     /// A connection breaks. Bytes on their way are lost, and both ends learn of it.
     pub(crate) fn cut(&mut self, conn: ConnId) {
-        for end in [0, 1] {
-            let at = self.now + self.random.u64(0..ms(20));
-            let stream = &mut self.network.conns[conn].streams[end];
-            stream.held.clear();
-            stream.lost = true;
-            self.schedule.at(at, Event::Broken { conn, end });
-        }
+        self.reset(conn, 0);
+        self.reset(conn, 1);
+    }
+
+    /// One end loses the bytes that it has sent, and learns soon that its connection is broken.
+    pub(crate) fn reset(&mut self, conn: ConnId, end: usize) {
+        let at = self.now + self.random.u64(0..ms(20));
+        let stream = &mut self.network.conns[conn].streams[end];
+        stream.held.clear();
+        stream.lost = true;
+        self.schedule.at(at, Event::Broken { conn, end });
     }
 
     /// Ends all partitions.

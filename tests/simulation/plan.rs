@@ -7,6 +7,8 @@ use zkd::wire::ids::Sid;
 
 use super::schedule::{Us, ms};
 
+const CLIENTS_MAX: usize = 4;
+
 /// How often each kind of fault is chosen, relative to the others.
 #[derive(Clone, Debug)]
 pub(crate) struct FaultWeights {
@@ -26,6 +28,7 @@ pub(crate) struct FaultWeights {
     pub(crate) client: u32,
     pub(crate) all_down: u32,
     pub(crate) disk: u32,
+    pub(crate) depose: u32,
 }
 
 /// All timing settings of the servers.
@@ -67,6 +70,44 @@ fn scaled(random: &mut fastrand::Rng, least: u64, most: u64) -> u64 {
     random.u64((1 << bits).max(least)..=((2 << bits) - 1).min(most))
 }
 
+/// Which requests a client sends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Workload {
+    /// Requests of all kinds, one at a time.
+    Mixed,
+    /// Also several at once, and malformed writes among them.
+    Pipelines,
+    /// Little more than pings, until the faults have ended.
+    MostlyIdle,
+    /// Only `sync` and a read, with a long session timeout and mostly at the leader, until the faults have ended. At a deposed leader
+    /// a write would hold up all later requests.
+    SyncedReads,
+    /// One persistent watch on each connection, and no one-shot watches.
+    PersistentWatch,
+}
+
+/// How a client behaves.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClientPlan {
+    pub(crate) workload: Workload,
+    /// Its xids begin at 1 on each connection, as kazoo's do.
+    pub(crate) restarts_xids: bool,
+}
+
+impl ClientPlan {
+    fn draw(random: &mut fastrand::Rng, number: usize) -> Self {
+        // The first client always writes.
+        let workload = match random.u32(0..if number == 0 { 7 } else { 13 }) {
+            0..3 => Workload::Mixed,
+            3..7 => Workload::Pipelines,
+            7..9 => Workload::MostlyIdle,
+            9..12 => Workload::SyncedReads,
+            _ => Workload::PersistentWatch,
+        };
+        Self { workload, restarts_xids: random.u32(0..3) == 0 }
+    }
+}
+
 /// The plan of one run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
@@ -85,6 +126,15 @@ pub(crate) struct Plan {
     /// A reconfiguration must leave two voters.
     pub(crate) standalone_enabled: bool,
     pub(crate) clients: usize,
+    pub(crate) client_plans: [ClientPlan; CLIENTS_MAX],
+    /// Sessions are local until they create an ephemeral.
+    pub(crate) local_sessions: bool,
+    /// `keepClientConnections`.
+    pub(crate) keeps_connections: bool,
+    /// `peerTimeoutMs`.
+    pub(crate) peer_timeout_ms: u64,
+    /// How much longer than usual a stalled disk hangs in a flush, whatever the tick is.
+    pub(crate) disk_hangs: Us,
     pub(crate) ensemble: Ensemble,
     pub(crate) tick_ms: u64,
     pub(crate) timing: Timing,
@@ -119,8 +169,8 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Draws a plan.
-    pub(crate) fn draw(random: &mut fastrand::Rng) -> Self {
+    /// Draws a plan. New choices come from `extra`, so that the seeds in `regressions.txt` keep the rest of their plans.
+    pub(crate) fn draw(random: &mut fastrand::Rng, extra: &mut fastrand::Rng) -> Self {
         let has_oracle = random.u32(0..12) == 0;
         let reconfigures = random.u32(0..5) < 2;
         let begins_standalone = !has_oracle && !reconfigures && random.u32(0..8) == 0;
@@ -158,6 +208,7 @@ impl Plan {
             client: weight(60, 4),
             all_down: weight(15, 1),
             disk: weight(40, 8),
+            depose: if extra.u32(0..100) < 40 { extra.u32(1..=8) } else { 0 },
         };
         Self {
             voters,
@@ -168,7 +219,12 @@ impl Plan {
             has_oracle,
             reconfigures,
             standalone_enabled: random.bool(),
-            clients: random.usize(2..=4),
+            clients: random.usize(2..=CLIENTS_MAX),
+            client_plans: std::array::from_fn(|number| ClientPlan::draw(extra, number)),
+            local_sessions: extra.u32(0..8) == 0,
+            keeps_connections: extra.u32(0..12) > 0,
+            peer_timeout_ms: if extra.u32(0..3) == 0 { 1500 } else { scaled(extra, tick_ms, tick_ms * 15) },
+            disk_hangs: if extra.u32(0..3) == 0 { ms(extra.u64(4000..30_000)) } else { 0 },
             ensemble: ensemble(voters, observers),
             tick_ms,
             timing: Timing::draw(random),
@@ -220,7 +276,8 @@ impl Plan {
     /// A summary in one line.
     pub(crate) fn line(&self) -> String {
         format!(
-            "{} voters, {} observers{}, {} outside{}, {} clients, tick {} ms, window {} txns, snapshot every {}, network {} us, flush {} us, {:?}{}{}",
+            "{} voters, {} observers{}, {} outside{}, {} clients, tick {} ms, window {} txns, snapshot every {}, network {} us, flush {} us, \
+             {:?}, peer timeout {} ms, {:?}{}{}{}{}",
             self.voters,
             self.observers,
             if self.observer_masters { " with masters" } else { "" },
@@ -233,6 +290,10 @@ impl Plan {
             self.latency,
             self.flush,
             self.timing,
+            self.peer_timeout_ms,
+            &self.client_plans[..self.clients],
+            if self.local_sessions { ", local sessions" } else { "" },
+            if self.keeps_connections { "" } else { ", connections close with the role" },
             if self.has_proxies { ", proxies" } else { "" },
             if self.has_oracle { ", an oracle" } else { "" },
         )

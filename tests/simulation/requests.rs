@@ -43,6 +43,12 @@ pub(crate) enum Request {
         path: String,
         watch: bool,
     },
+    AddWatch {
+        path: String,
+        recursive: bool,
+    },
+    /// A write whose body ends too early. Depending on the op code and the server, it is refused with or without a txn.
+    Malformed(OpCode),
     Sync,
     Ping,
     SetWatches,
@@ -70,12 +76,22 @@ impl Request {
             Self::Get { .. } => OpCode::GET_DATA,
             Self::Exists { .. } => OpCode::EXISTS,
             Self::Children { .. } => OpCode::GET_CHILDREN,
+            Self::AddWatch { .. } => OpCode::ADD_WATCH,
+            Self::Malformed(op) => *op,
             Self::Sync => OpCode::SYNC,
             Self::Ping => OpCode::PING,
             Self::SetWatches => OpCode::SET_WATCHES,
             Self::Close => OpCode::CLOSE_SESSION,
             Self::Reconfig { .. } => OpCode::RECONFIG,
         }
+    }
+
+    /// The same request, but it sets no one-shot watch.
+    pub(crate) fn without_watch(mut self) -> Self {
+        if let Self::Get { watch, .. } | Self::Exists { watch, .. } | Self::Children { watch, .. } = &mut self {
+            *watch = false;
+        }
+        self
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -106,6 +122,11 @@ impl Request {
                 out.ustring(path);
                 out.boolean(*watch);
             }
+            Self::AddWatch { path, recursive } => {
+                out.ustring(path);
+                out.int(i32::from(*recursive));
+            }
+            Self::Malformed(_) => out.ustring("/a"),
             Self::Sync => out.ustring("/"),
             Self::Ping | Self::Close | Self::SetWatches => {}
             Self::Reconfig { joining, leaving, members, version } => {
@@ -136,19 +157,19 @@ fn path(random: &mut fastrand::Rng) -> String {
     (*pick(random, &NAMES)).to_owned()
 }
 
-/// Draws a request. Its data includes `client` and `xid`, so that no two requests write the same.
-pub(crate) fn draw(random: &mut fastrand::Rng, client: usize, xid: i32) -> Request {
+/// Draws a request. Its data includes `client` and `serial`, so that no two requests write the same.
+pub(crate) fn draw(random: &mut fastrand::Rng, client: usize, serial: u32) -> Request {
     let watch = random.bool();
     match random.u32(0..100) {
-        0..30 => change(random, client, xid),
-        30..36 => ephemeral(random, client, xid),
+        0..30 => change(random, client, serial),
+        30..36 => ephemeral(random, client, serial),
         36..42 => {
             let parent = *pick(random, &PARENTS);
             let path = format!("{}/s-", parent.trim_end_matches('/'));
-            Request::Create { path, data: data(client, xid), flags: SEQUENTIAL | random.i32(0..=1) }
+            Request::Create { path, data: data(client, serial), flags: SEQUENTIAL | random.i32(0..=1) }
         }
         42..52 => {
-            let mut parts: Vec<_> = (0..random.usize(1..4)).map(|_| change(random, client, xid)).collect();
+            let mut parts: Vec<_> = (0..random.usize(1..4)).map(|_| change(random, client, serial)).collect();
             if random.bool() {
                 parts.insert(0, Request::Check { path: path(random), version: random.i32(-1..4) });
             }
@@ -163,12 +184,39 @@ pub(crate) fn draw(random: &mut fastrand::Rng, client: usize, xid: i32) -> Reque
     }
 }
 
-fn data(client: usize, xid: i32) -> String {
-    format!("c{client}.{xid}")
+/// Draws requests that a client sends at once. The first one has the number `serial`.
+pub(crate) fn draw_pipeline(random: &mut fastrand::Rng, client: usize, serial: u32) -> Vec<Request> {
+    let read = Request::Get { path: path(random), watch: random.bool() };
+    let malformed = Request::Malformed(*pick(random, &[OpCode::CREATE, OpCode::SET_DATA, OpCode::MULTI]));
+    let [first, second, third] = [0, 1, 2].map(|at| change(random, client, serial + at));
+    match random.u32(0..7) {
+        0 => vec![first, read, third],
+        1 => vec![first, Request::Sync, third],
+        2 => vec![first, second, third],
+        3 => vec![first, malformed, third],
+        4 => vec![malformed, second],
+        // This upgrades a local session between two of its writes.
+        5 => vec![first, ephemeral(random, client, serial + 1), third],
+        _ => draw_synced_read(random),
+    }
 }
 
-fn change(random: &mut fastrand::Rng, client: usize, xid: i32) -> Request {
-    let (path, data) = (path(random), data(client, xid));
+/// Draws a read, with a `sync` before it.
+pub(crate) fn draw_synced_read(random: &mut fastrand::Rng) -> Vec<Request> {
+    vec![Request::Sync, Request::Get { path: path(random), watch: random.bool() }]
+}
+
+/// Draws a persistent watch.
+pub(crate) fn draw_add_watch(random: &mut fastrand::Rng) -> Request {
+    Request::AddWatch { path: (*pick(random, &PARENTS)).to_owned(), recursive: random.bool() }
+}
+
+fn data(client: usize, serial: u32) -> String {
+    format!("c{client}.{serial}")
+}
+
+fn change(random: &mut fastrand::Rng, client: usize, serial: u32) -> Request {
+    let (path, data) = (path(random), data(client, serial));
     let version = if random.u32(0..3) == 0 { random.i32(0..4) } else { -1 };
     match random.u32(0..10) {
         0..4 => Request::Create { path, data, flags: 0 },
@@ -177,9 +225,9 @@ fn change(random: &mut fastrand::Rng, client: usize, xid: i32) -> Request {
     }
 }
 
-fn ephemeral(random: &mut fastrand::Rng, client: usize, xid: i32) -> Request {
+fn ephemeral(random: &mut fastrand::Rng, client: usize, serial: u32) -> Request {
     let path = if random.bool() { format!("/e{client}") } else { path(random) };
-    Request::Create { path, data: data(client, xid), flags: EPHEMERAL }
+    Request::Create { path, data: data(client, serial), flags: EPHEMERAL }
 }
 
 /// Draws a reconfiguration.

@@ -155,9 +155,11 @@ fn rules(plan: &Plan, server: &Server, auth: &Arc<AuthConfig>, seed: u64) -> Pee
             observer_reconnect_ms: timing.observer_reconnect_ms,
             observer_masters: plan.observer_masters,
             observer_delay_ms: timing.observer_delay_ms,
-            local_sessions: false,
-            local_sessions_upgrade: false,
+            local_sessions: plan.local_sessions,
+            local_sessions_upgrade: plan.local_sessions,
             read_only_mode: false,
+            keeps_connections: plan.keeps_connections,
+            peer_timeout_ms: plan.peer_timeout_ms,
         }),
     }
 }

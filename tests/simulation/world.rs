@@ -5,7 +5,7 @@ use std::rc::Rc;
 use zkd::replication::peer::Input;
 use zkd::wire::ids::Now;
 
-use super::client::Client;
+use super::client::{Client, Kept};
 use super::invariants::Invariants;
 use super::network::{ConnectionKind, Network};
 use super::oracle::Oracle;
@@ -43,6 +43,7 @@ pub(crate) struct World {
     pub(crate) servers: Vec<Server>,
     pub(crate) clients: Vec<Client>,
     pub(crate) invariants: Invariants,
+    pub(crate) kept: Kept,
     pub(crate) oracle: Oracle,
     pub(crate) survival: Survival,
     /// The server whose files were lost or replaced last, until it serves again.
@@ -64,9 +65,10 @@ const EVENTS_MAX: u64 = 3_000_000;
 impl World {
     pub(crate) fn new(seed: u64, tracing: bool) -> Self {
         let mut random = fastrand::Rng::with_seed(seed);
-        let plan = Plan::draw(&mut random);
+        let plan = Plan::draw(&mut random, &mut fastrand::Rng::with_seed(!seed));
         let servers: Vec<_> = (0..plan.servers()).map(|node| Server::new(node, &plan)).collect();
-        let clients: Vec<_> = (0..plan.clients).map(|number| Client::new(plan.servers() + number)).collect();
+        let clients: Vec<_> =
+            (0..plan.clients).map(|number| Client::new(plan.servers() + number, plan.client_plans[number])).collect();
         let invariants = Invariants::new(&plan);
         Self {
             now: 0,
@@ -76,6 +78,7 @@ impl World {
             servers,
             clients,
             invariants,
+            kept: Kept::default(),
             oracle: Oracle::default(),
             survival: Survival::default(),
             recovering: None,

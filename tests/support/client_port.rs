@@ -87,7 +87,7 @@ impl ClientPort {
     /// Takes the bytes for a client, and whether its connection closes after them.
     pub(crate) fn write(&mut self, id: ConnectionId) -> Option<(Vec<u8>, bool)> {
         let mut state = self.connections.get(&id)?.client.lock();
-        Some((state.take_out(), state.phase() == ConnectionPhase::Closing))
+        Some((state.take_out(), state.is_finished()))
     }
 
     /// The connection is closed. Returns the input for the server.

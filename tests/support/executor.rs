@@ -53,7 +53,8 @@ pub(crate) trait OutputExecutor: Environment {
                     self.disk_failed(node, &error.to_string());
                 }
             }
-            Output::Truncate(zxid) => self.truncate(node, zxid),
+            Output::Truncate(zxid) => self.truncate(node, zxid, true),
+            Output::TruncateLog(zxid) => self.truncate(node, zxid, false),
             Output::ReadLog(link, after, before) => self.plan(node, Work::ReadLog { link, after, before }),
             Output::Fail(reason) => self.fail(node, &reason),
             Output::MembershipChanged(members) => self.write_members(node, *members),
@@ -176,7 +177,7 @@ pub(crate) trait OutputExecutor: Environment {
         }
     }
 
-    fn truncate(&mut self, node: Self::Node, zxid: Zxid) {
+    fn truncate(&mut self, node: Self::Node, zxid: Zxid, reloads: bool) {
         if !self.close_log(node) {
             return;
         }
@@ -184,7 +185,7 @@ pub(crate) trait OutputExecutor: Environment {
         let plan = match plan_truncation(&*self.storage(node).disk, zxid, options.body_bytes_max) {
             Ok(Some(plan)) => plan,
             Ok(None) => {
-                self.give(node, Input::Truncated(None));
+                self.give(node, if reloads { Input::Truncated(None) } else { Input::LogTruncated(None) });
                 return;
             }
             Err(error) => {
@@ -199,7 +200,13 @@ pub(crate) trait OutputExecutor: Environment {
             Ok::<_, String>(loading.into_reloaded(recovered.durable))
         });
         if let Some(restored) = restored {
-            self.give(node, Input::Truncated(Some(Box::new(restored))));
+            let input = if reloads {
+                Input::Truncated(Some(Box::new(restored)))
+            } else {
+                assert_eq!(restored.durable.zxid(), zxid, "the log ends elsewhere than the server assumes");
+                Input::LogTruncated(Some(restored.durable))
+            };
+            self.give(node, input);
         }
     }
 

@@ -6,35 +6,35 @@
 //! and is answered before any later txn is applied.
 
 mod authentication;
+mod hold;
 mod info;
+mod receive;
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::Waker;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
 pub use info::ConnectionInfo;
+pub use receive::{FrameArrival, LargeRequestConfig, ReceiveConfig, Received, receive};
 
-use super::activity::is_sampled;
-use super::audit::{AuditRecord, logged_in};
+use super::audit::AuditRecord;
 use super::database::Database;
-use super::early_refusal::{EarlyRefusalConfig, RefusalReason, refuse_early};
+use super::early_refusal::RefusalReason;
 use super::read;
 use super::statistics::{ConnectionStatistics, ServerStatistics};
 use crate::database::auth::sasl::LoginExchange;
 use crate::database::auth::{Identities, Identity};
-use crate::database::session::Heartbeat;
+use crate::database::session::{Heartbeat, NO_LEASES};
 use crate::database::watch::WatcherId;
 use crate::metrics::{AdvancedSummary, CachedNamespace};
 use crate::wire::id_table::HasId;
 use crate::wire::ids::{ConnectionId, SessionId};
-use crate::wire::proto::{
-    ConnectResponse, ErrorCode, OpCode, OpKind, ReplyHeader, RequestHeader, end_frame, start_frame, start_reply,
-};
+use crate::wire::proto::{ConnectResponse, OpCode, ReplyHeader, RequestHeader, end_frame, start_frame, start_reply};
 
 /// If a client leaves more bytes of responses and events unread, its connection is closed.
 const UNREAD_BYTES_MAX: usize = 64 << 20;
@@ -71,6 +71,7 @@ pub struct ClientConnection {
     port: u16,
     /// The server's port.
     pub port_kind: ClientPortKind,
+    accepts_read_only: AtomicBool,
     /// When it was accepted, ms since the Unix epoch.
     pub established_ms: i64,
     state: Mutex<ConnectionState>,
@@ -120,6 +121,8 @@ struct RequestQueue {
     /// Audit records of the writes that the event loop is handling. They are logged even if the client disconnects. Empty
     /// without an audit log.
     audit_records: VecDeque<AuditRecord>,
+    /// Set while the connection is held: the output from before, which is still sent.
+    out_before_hold: Option<Vec<u8>>,
 }
 
 impl RequestQueue {
@@ -201,52 +204,6 @@ pub struct WriteRequest {
     pub received_ms: u64,
 }
 
-/// The limit for large requests in flight (TH-07).
-#[derive(Clone, Copy, Debug)]
-pub struct LargeRequestConfig {
-    /// `zookeeper.largeRequestThreshold`: a request with more bytes is large. `None`: no request is.
-    pub threshold: Option<usize>,
-    /// `zookeeper.largeRequestMaxBytes`: if another large request exceeds this sum, its connection is closed.
-    pub bytes_max: usize,
-}
-
-/// The limits for incoming requests.
-#[derive(Clone, Copy, Debug)]
-pub struct ReceiveConfig {
-    /// How many bytes of large requests may be in flight.
-    pub large: LargeRequestConfig,
-    /// Which requests are refused at once.
-    pub early: EarlyRefusalConfig,
-}
-
-/// When a frame came in.
-#[derive(Clone, Copy, Debug)]
-pub struct FrameArrival {
-    /// When the frame is handled, monotonic clock, ms.
-    pub now_ms: u64,
-    /// The same time, ms since the Unix epoch. Kerberos tickets are validated against it.
-    pub wall_ms: i64,
-    /// How long the frame waited because too many requests were in flight, ms.
-    pub waited_ms: u64,
-}
-
-impl FrameArrival {
-    /// A frame that did not wait, while both clocks show the same time.
-    #[must_use]
-    pub const fn at(now_ms: u64) -> Self {
-        Self { now_ms, wall_ms: now_ms.cast_signed(), waited_ms: 0 }
-    }
-}
-
-/// What the caller of [`receive`] has to do.
-#[derive(Debug)]
-pub enum Received {
-    /// Nothing: the request is answered, or waits in the queue.
-    Done,
-    /// Pass this write to the event loop.
-    Write(WriteRequest),
-}
-
 impl ClientConnection {
     /// A new connection from `address`.
     #[must_use]
@@ -288,7 +245,16 @@ impl ClientConnection {
             statistics: ConnectionStatistics::default(),
         };
         let (ip, port) = (address.ip(), address.port());
-        Arc::new(Self { id, ip, port, port_kind, established_ms, state: Mutex::new(state), statistics })
+        Arc::new(Self {
+            id,
+            ip,
+            port,
+            port_kind,
+            accepts_read_only: AtomicBool::new(false),
+            established_ms,
+            state: Mutex::new(state),
+            statistics,
+        })
     }
 
     /// The client's address.
@@ -403,13 +369,20 @@ impl ConnectionState {
 
     /// Takes the buffer with everything to be sent. [`ConnectionState::recycle`] gives it back.
     pub fn take_out(&mut self) -> Vec<u8> {
-        std::mem::take(&mut self.out)
+        let before_hold = self.queue.as_mut().and_then(|queue| queue.out_before_hold.as_mut());
+        std::mem::take(before_hold.unwrap_or(&mut self.out))
     }
 
     /// Whether there is something to send.
     #[must_use]
     pub fn has_out(&self) -> bool {
-        !self.out.is_empty()
+        !self.queue.as_ref().and_then(|queue| queue.out_before_hold.as_ref()).unwrap_or(&self.out).is_empty()
+    }
+
+    /// Whether the socket is to be closed, because nothing more will be sent.
+    #[must_use]
+    pub fn is_finished(&self) -> bool {
+        self.phase == ConnectionPhase::Closing && !self.is_held() && self.out.is_empty()
     }
 
     /// Bytes of responses and events that [`ConnectionState::take_out`] has not taken yet.
@@ -465,6 +438,7 @@ impl ConnectionState {
     /// Closes the connection at once, without sending the rest.
     pub fn cut(&mut self) -> Option<Waker> {
         (self.out, self.is_cut) = (Vec::new(), true);
+        self.end_hold();
         self.close()
     }
 
@@ -477,10 +451,15 @@ impl ConnectionState {
                 session = %self.session, unread = self.out.len(),
                 "client is not reading its responses; closing the connection"
             );
-            let waker = self.cut();
-            self.waker = waker;
+            self.cut_unwoken();
         }
         exceeds_unread_limit
+    }
+
+    /// Like [`ConnectionState::cut`], but the waker stays for the caller's next `take_waker`.
+    fn cut_unwoken(&mut self) {
+        let waker = self.cut();
+        self.waker = waker;
     }
 
     /// Like [`ConnectionState::close`], but the waker stays for the caller's next `take_waker`.
@@ -538,110 +517,14 @@ impl ConnectionState {
     }
 }
 
-/// Handles one request frame: answers it, puts it into the queue, or returns a write for the event loop.
-pub fn receive(
-    database: &Database,
-    connection: &Arc<ClientConnection>,
-    state: &mut ConnectionState,
-    frame: &[u8],
-    arrival: FrameArrival,
-    config: ReceiveConfig,
-) -> Received {
-    let now_ms = arrival.now_ms;
-    if state.phase != ConnectionPhase::Open {
-        return Received::Done;
-    }
-    state.statistics.received += 1;
-    let Some(size) = admit_size(connection, frame.len(), config.large) else {
-        state.cut();
-        return Received::Done;
-    };
-    let Ok((body, header)) = RequestHeader::decode(frame) else {
-        state.cut();
-        return Received::Done;
-    };
-    if is_sampled(state.statistics.received) {
-        connection.statistics.activity.count(header.op, body, now_ms);
-    }
-    if header.op.kind() == OpKind::Connection {
-        let known = state.identities.len();
-        authentication::authenticate(database, connection, state, header, body, arrival.wall_ms);
-        logged_in(connection.address(), database.auth(), state.identities.get(known..).unwrap_or_default());
-        return Received::Done;
-    }
-    if !database.auth().admits(&state.identities) {
-        let reply = authentication::connection_reply(header.xid, ErrorCode::SESSION_CLOSED_REQUIRE_AUTH);
-        state.push_reply(&connection.statistics, None, (header.op, now_ms, now_ms), reply, |_| ());
-        state.close();
-        return Received::Done;
-    }
-    if let Some(heartbeat) = &state.heartbeat {
-        heartbeat.touch(now_ms);
-    }
-    let identities = Arc::clone(&state.identities);
-    let received_ms = now_ms.saturating_sub(arrival.waited_ms);
-    let refusal = refuse_early(database, &identities, (header.op, body), arrival.waited_ms, config.early);
-    if refusal == Some(RefusalReason::Throttled) {
-        connection.statistics.throttled_ops.fetch_add(1, Relaxed);
-    }
-    let asks_event_loop = header.op.kind() == OpKind::Write || header.op == OpCode::SYNC;
-    if asks_event_loop && refusal.is_none() {
-        let queue = state.queue.get_or_insert_default();
-        queue.waiting_bytes += body.len();
-        queue.waiting.push_back(QueuedRequest::Write { bytes: body.len(), size });
-        if database.audits() {
-            let asked = (header.op, header.xid, body);
-            queue.audit_records.extend(AuditRecord::new(
-                asked,
-                state.session,
-                connection.ip,
-                (database.auth(), &identities),
-            ));
-        }
-        connection.statistics.outstanding.fetch_add(1, Relaxed);
-        return Received::Write(WriteRequest {
-            connection: Arc::clone(connection),
-            session: state.session,
-            xid: header.xid,
-            op: header.op,
-            body: Bytes::copy_from_slice(body),
-            identities,
-            received_ms,
-        });
-    }
-    match state.queue.as_mut().filter(|queue| !queue.waiting.is_empty()) {
-        Some(queue) => {
-            let body = Bytes::copy_from_slice(body);
-            queue.waiting_bytes += body.len();
-            let read = WaitingRead { header, body, identities, received_ms, refusal, _size: size };
-            queue.waiting.push_back(QueuedRequest::Read(Box::new(read)));
-        }
-        None => {
-            let request = ReadRequest { header, body, identities: &identities, received_ms, refusal };
-            read::answer(database, connection, state, &request, now_ms);
-        }
-    }
-    Received::Done
-}
-
-/// Counts a request if it is large. Returns `None` if too many bytes of large requests are in flight.
-fn admit_size(connection: &ClientConnection, bytes: usize, config: LargeRequestConfig) -> Option<LargeRequest> {
-    if config.threshold.is_none_or(|threshold| bytes <= threshold) {
-        return Some(LargeRequest::default());
-    }
-    let statistics = &connection.statistics;
-    let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-    let in_flight = statistics.large_request_bytes.fetch_add(bytes, Relaxed).saturating_add(bytes);
-    let counted = LargeRequest(Some((Arc::clone(statistics), bytes)));
-    if usize::try_from(in_flight).is_ok_and(|in_flight| in_flight <= config.bytes_max) {
-        return Some(counted);
-    }
-    statistics.large_requests_rejected.fetch_add(1, Relaxed);
-    tracing::warn!(
-        client = %connection.address(), bytes, in_flight,
-        "large requests in flight exceed largeRequestMaxBytes; closing this connection"
+/// Closes a connection whose session may have expired. The client finds out when it reconnects.
+#[cold]
+fn end_of_lease(connection: &ClientConnection, state: &mut ConnectionState) {
+    tracing::info!(
+        client = %connection.address(), session = %state.session,
+        "closing a client's connection: no leader has confirmed its session within the session timeout"
     );
-    None
+    state.cut_unwoken();
 }
 
 /// Handles the end of a socket: nothing more is sent, and the watches of the connection are removed.
@@ -663,6 +546,11 @@ pub(super) fn answer_waiting(
 ) -> usize {
     let mut answered = 0;
     while let Some(read) = state.queue.as_mut().and_then(|queue| queue.pop_read()) {
+        let confirmed_ms = database.confirmed_ms();
+        if confirmed_ms != NO_LEASES && !state.is_held() && now_ms >= state.lease_end_ms(confirmed_ms) {
+            end_of_lease(connection, state);
+            break;
+        }
         let WaitingRead { header, body, identities, received_ms, refusal, _size } = read;
         let request = ReadRequest { header, body: &body, identities: &identities, received_ms, refusal };
         read::answer(database, connection, state, &request, now_ms);

@@ -9,13 +9,14 @@ use bytes::Bytes;
 
 use super::activity::SLOW_MS;
 use super::answer::{put_path_or_null, put_result};
-use super::client_connection::{ClientConnection, answer_waiting};
+use super::client_connection::{ClientConnection, WriteRequest, answer_waiting};
 use super::database::Database;
+use super::forwarded::ForwardedRequests;
 use crate::database::session::Heartbeat;
 use crate::metrics::AdvancedSummary;
-use crate::wire::ids::{LinkId, Now, SessionId, Zxid};
+use crate::wire::ids::{Now, SessionId, Zxid};
 use crate::wire::proto::{ErrorCode, OpCode, ReplyHeader};
-use crate::wire::txn::{LogEntry, Txn, TxnHeader};
+use crate::wire::txn::{LogEntry, Txn};
 
 /// The client that waits for a txn, as far as it is known when the txn is queued.
 #[derive(Debug)]
@@ -25,14 +26,8 @@ pub enum Origin {
     NoClientRecorded,
     /// A client's request.
     Request {
-        /// The client's connection.
-        connection: Arc<ClientConnection>,
-        /// The client's id for the request.
-        xid: i32,
-        /// The requested operation.
-        op: OpCode,
-        /// When the request came in, monotonic clock, ms.
-        received_ms: u64,
+        /// The request. It is sent again if an election loses it.
+        request: WriteRequest,
         /// The op codes under which the results of a multi are sent.
         result_ops: Box<[OpCode]>,
     },
@@ -56,20 +51,33 @@ pub enum Origin {
 }
 
 impl Origin {
+    /// A client's request that is not a multi.
+    #[must_use]
+    pub fn of(request: WriteRequest) -> Self {
+        Self::Request { request, result_ops: Box::default() }
+    }
+
+    /// Answers the client without a txn.
+    pub fn answer(&self, error: ErrorCode, database: &Database, now: Now, wake: &mut Vec<Waker>) {
+        log_audit_record(self, database, None, error);
+        answer_client(self, database, now, wake, database.last_zxid(), error, |_| ());
+    }
+
     /// Notes that the request will not be answered, and is no longer outstanding.
     pub fn abandon(self) {
-        if let Self::Request { connection, .. } = self {
-            connection.statistics().outstanding.fetch_sub(1, Relaxed);
+        if let Self::Request { request, .. } = self {
+            request.connection.statistics().outstanding.fetch_sub(1, Relaxed);
         }
     }
 
     /// The connection that waits.
-    fn connection(&self) -> Option<&Arc<ClientConnection>> {
+    #[must_use]
+    pub const fn connection(&self) -> Option<&Arc<ClientConnection>> {
         match self {
             Self::NoClientRecorded => None,
-            Self::Request { connection, .. } | Self::Connect { connection, .. } | Self::Reconnected(connection) => {
-                Some(connection)
-            }
+            Self::Request { request: WriteRequest { connection, .. }, .. }
+            | Self::Connect { connection, .. }
+            | Self::Reconnected(connection) => Some(connection),
         }
     }
 }
@@ -94,8 +102,25 @@ pub enum InFlightItem {
         /// The client that waits for it.
         origin: Origin,
     },
-    /// A sync. It is answered when everything before it is applied.
-    Sync(SyncRequest),
+    /// A sync. It is answered when everything before it is applied, and its barrier is passed.
+    Sync(SyncRequest, SyncBarrier),
+}
+
+/// What a sync waits for on the server that orders writes (rule C6 of docs/replication.md).
+#[derive(Clone, Copy, Debug)]
+pub struct SyncBarrier {
+    /// The last proposal when the sync arrived.
+    pub after: Zxid,
+    /// The round in which a quorum has to confirm that this server still leads; 0 if none is needed.
+    pub round: u64,
+}
+
+impl SyncBarrier {
+    /// Whether the sync may be answered. The commit of a later proposal confirms the leader as well as a round does.
+    #[must_use]
+    pub fn is_passed(self, committed: Zxid, confirmed_round: u64) -> bool {
+        committed > self.after || committed == self.after && self.round <= confirmed_round
+    }
 }
 
 /// A client's `sync` request.
@@ -120,160 +145,8 @@ impl SyncRequest {
 impl InFlightItem {
     const fn origin(&self) -> &Origin {
         match self {
-            Self::Txn { origin, .. } | Self::Answer { origin, .. } | Self::Sync(SyncRequest { origin, .. }) => origin,
-        }
-    }
-}
-
-/// The requests of this server's clients that were forwarded to the leader and have not come back, oldest first.
-///
-/// The leader turns each forwarded write into exactly one txn, in the order in which they were sent. So a txn answers the
-/// oldest write if session and cxid match (zab.md 7). A txn that was proposed before the write was sent belongs to an older
-/// request: some clients restart their cxids when they reconnect. Syncs come back in the same order, and responses that need no
-/// leader wait for their turn.
-#[derive(Debug, Default)]
-pub struct ForwardedRequests {
-    queue: VecDeque<ForwardedRequest>,
-}
-
-#[derive(Debug)]
-enum ForwardedRequest {
-    /// A write, which comes back as a txn.
-    Write {
-        session: SessionId,
-        cxid: i32,
-        /// The last proposal when the write was sent. The txn has a higher zxid.
-        sent_after: Zxid,
-        origin: Origin,
-    },
-    Sync(SyncRequest),
-    /// A sync of an observer that is connected to this server.
-    Relayed(LinkId),
-    /// A response that needs no leader.
-    Answer(ErrorCode, Origin),
-}
-
-/// What became of a sync that has come back from the leader.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SyncOutcome {
-    /// It was requested by a client of this server, and is answered.
-    Answered,
-    /// It was requested by an observer, which has to be told.
-    Relayed(LinkId),
-    /// No sync was expected: another request is older.
-    OutOfTurn,
-}
-
-impl ForwardedRequests {
-    /// Adds a write that was sent to the leader. `last` was the last proposal at that time.
-    pub fn push(&mut self, session: SessionId, cxid: i32, last: Zxid, origin: Origin) {
-        self.queue.push_back(ForwardedRequest::Write { session, cxid, sent_after: last, origin });
-    }
-
-    /// Whether a write of this session has not come back.
-    #[must_use]
-    pub fn has_request_of(&self, session: SessionId) -> bool {
-        self.queue
-            .iter()
-            .any(|request| matches!(request, ForwardedRequest::Write { session: of, .. } if *of == session))
-    }
-
-    /// Adds a sync that was sent to the leader.
-    pub fn push_sync(&mut self, request: SyncRequest) {
-        self.queue.push_back(ForwardedRequest::Sync(request));
-    }
-
-    /// Adds a sync that was sent to the leader for an observer.
-    pub fn push_relayed(&mut self, link: LinkId) {
-        self.queue.push_back(ForwardedRequest::Relayed(link));
-    }
-
-    /// Answers a request without the leader, after everything that was sent before it.
-    pub fn answer(&mut self, error: ErrorCode, origin: Origin, database: &Database, now: Now, wake: &mut Vec<Waker>) {
-        self.push_answer(error, origin);
-        self.answer_first(database, now, wake);
-    }
-
-    /// Adds a response that needs no leader and waits for its turn.
-    pub fn push_answer(&mut self, error: ErrorCode, origin: Origin) {
-        self.queue.push_back(ForwardedRequest::Answer(error, origin));
-    }
-
-    /// Handles the return of the oldest sync.
-    pub fn synced(&mut self, database: &Database, now: Now, wake: &mut Vec<Waker>) -> SyncOutcome {
-        let synced = match self.queue.pop_front() {
-            Some(ForwardedRequest::Sync(request)) => {
-                request.answer(database, now, wake);
-                SyncOutcome::Answered
-            }
-            Some(ForwardedRequest::Relayed(link)) => SyncOutcome::Relayed(link),
-            Some(other) => {
-                self.queue.push_front(other);
-                return SyncOutcome::OutOfTurn;
-            }
-            None => return SyncOutcome::OutOfTurn,
-        };
-        self.answer_first(database, now, wake);
-        synced
-    }
-
-    /// Sends the responses at the front of the queue that need no leader.
-    fn answer_first(&mut self, database: &Database, now: Now, wake: &mut Vec<Waker>) {
-        while let Some(ForwardedRequest::Answer(error, origin)) =
-            self.queue.pop_front_if(|request| matches!(request, ForwardedRequest::Answer(..)))
-        {
-            log_audit_record(&origin, database, None, error);
-            answer_client(&origin, database, now, wake, database.last_zxid(), error, |_| ());
-        }
-    }
-
-    /// Describes the oldest request, for messages about one that does not come back.
-    #[must_use]
-    pub fn oldest(&self) -> String {
-        match self.queue.front() {
-            None => "nothing".to_owned(),
-            Some(ForwardedRequest::Write { session, cxid, .. }) => format!("a txn of session {session}, number {cxid}"),
-            Some(ForwardedRequest::Sync(_)) => "a sync".to_owned(),
-            Some(ForwardedRequest::Relayed(_)) => "an observer's sync".to_owned(),
-            Some(ForwardedRequest::Answer(error, _)) => format!("a response {error:?}"),
-        }
-    }
-
-    /// How many requests have not come back.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.queue.len()
-    }
-
-    /// Drops all requests: their clients are disconnected.
-    pub fn abandon(&mut self) {
-        for request in self.queue.drain(..) {
-            match request {
-                ForwardedRequest::Write { origin, .. }
-                | ForwardedRequest::Sync(SyncRequest { origin, .. })
-                | ForwardedRequest::Answer(_, origin) => origin.abandon(),
-                ForwardedRequest::Relayed(_) => {}
-            }
-        }
-    }
-
-    /// Whether all requests have come back.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.queue.is_empty()
-    }
-
-    fn take(&mut self, header: &TxnHeader) -> Option<Origin> {
-        let is_this = |request: &mut ForwardedRequest| match request {
-            ForwardedRequest::Write { session, cxid, sent_after, .. } => {
-                (*session, *cxid) == (header.session, header.cxid) && header.zxid > *sent_after
-            }
-            ForwardedRequest::Sync(_) | ForwardedRequest::Relayed(_) | ForwardedRequest::Answer(..) => false,
-        };
-        match self.queue.pop_front_if(is_this) {
-            Some(ForwardedRequest::Write { origin, .. }) => Some(origin),
-            Some(ForwardedRequest::Sync(_) | ForwardedRequest::Relayed(_) | ForwardedRequest::Answer(..)) | None => {
-                None
+            Self::Txn { origin, .. } | Self::Answer { origin, .. } | Self::Sync(SyncRequest { origin, .. }, _) => {
+                origin
             }
         }
     }
@@ -302,6 +175,8 @@ struct AppliedTxn {
 #[derive(Debug, Default)]
 pub struct InFlight {
     queue: VecDeque<InFlightItem>,
+    /// The last round in which a quorum has confirmed that this server leads.
+    confirmed_round: u64,
 }
 
 impl InFlight {
@@ -322,19 +197,30 @@ impl InFlight {
         if self.has_request_from(&origin) {
             self.queue.push_back(InFlightItem::Answer { error, origin });
         } else {
-            log_audit_record(&origin, database, None, error);
-            answer_client(&origin, database, now, wake, database.last_zxid(), error, |_| ());
+            origin.answer(error, database, now, wake);
         }
     }
 
     /// Answers a sync after everything that is in flight. If the txns in flight are `stuck`, it is answered at once,
     /// unless the same client waits for one of them.
-    pub fn sync(&mut self, request: SyncRequest, stuck: bool, database: &Database, now: Now, wake: &mut Vec<Waker>) {
+    pub fn sync(
+        &mut self,
+        (request, barrier): (SyncRequest, SyncBarrier),
+        stuck: bool,
+        database: &Database,
+        now: Now,
+        wake: &mut Vec<Waker>,
+    ) {
         if stuck && !self.has_request_from(&request.origin) {
             request.answer(database, now, wake);
         } else {
-            self.queue.push_back(InFlightItem::Sync(request));
+            self.queue.push_back(InFlightItem::Sync(request, barrier));
         }
+    }
+
+    /// A quorum has confirmed in this round that this server leads.
+    pub const fn confirm(&mut self, round: u64) {
+        self.confirmed_round = round;
     }
 
     /// Whether the client of this request also waits for something in flight.
@@ -358,25 +244,36 @@ impl InFlight {
     /// Whether the first element can be applied or answered, if txns up to `committed` are committed.
     #[must_use]
     pub fn is_ready(&self, committed: Zxid) -> bool {
-        self.queue.front().is_some_and(|item| is_ready(item, committed))
+        self.queue.front().is_some_and(|item| is_ready(item, committed, self.confirmed_round))
     }
 
-    /// Forgets the waiting clients, which are disconnected. Only the txns stay.
-    pub fn abandon(&mut self) {
-        for item in &mut self.queue {
-            let (InFlightItem::Txn { origin, .. }
-            | InFlightItem::Answer { origin, .. }
-            | InFlightItem::Sync(SyncRequest { origin, .. })) = item;
-            std::mem::replace(origin, Origin::NoClientRecorded).abandon();
+    /// This server no longer orders writes. Its clients wait in `forwarded` from now on, like those of a learner. Only the txns
+    /// stay.
+    pub fn hand_clients_to(&mut self, forwarded: &mut ForwardedRequests) {
+        for item in std::mem::take(&mut self.queue) {
+            match item {
+                InFlightItem::Txn { zxid, body, origin } => {
+                    if let Origin::Request { request, .. } = &origin {
+                        forwarded.push(request.session, request.xid, Zxid(zxid.0 - 1), origin);
+                    }
+                    self.queue.push_back(InFlightItem::Txn { zxid, body, origin: Origin::NoClientRecorded });
+                }
+                InFlightItem::Answer { error, origin } => forwarded.push_answer(error, origin),
+                InFlightItem::Sync(request, _) => forwarded.push_sync(request),
+            }
         }
-        self.queue.retain(|item| matches!(item, InFlightItem::Txn { .. }));
+    }
+
+    /// Drops the txns after `last`, which the leader does not have. No client may be waiting here.
+    pub fn truncate(&mut self, last: Zxid) {
+        self.queue.retain(|item| matches!(item, InFlightItem::Txn { zxid, .. } if *zxid <= last));
     }
 
     /// The txns, oldest first.
     pub fn txns(&self) -> impl Iterator<Item = (Zxid, &Bytes)> {
         self.queue.iter().filter_map(|item| match item {
             InFlightItem::Txn { zxid, body, .. } => Some((*zxid, body)),
-            InFlightItem::Answer { .. } | InFlightItem::Sync(_) => None,
+            InFlightItem::Answer { .. } | InFlightItem::Sync(..) => None,
         })
     }
 
@@ -393,7 +290,7 @@ impl InFlight {
         wake: &mut Vec<Waker>,
     ) -> Applied {
         let mut applied = Applied::default();
-        while let Some(item) = self.queue.pop_front_if(|item| is_ready(item, committed)) {
+        while let Some(item) = self.queue.pop_front_if(|item| is_ready(item, committed, self.confirmed_round)) {
             match item {
                 InFlightItem::Txn { zxid, body, origin } => {
                     let txn = apply_txn(zxid, &body, origin, forwarded, database, now, &mut applied.ended, wake);
@@ -402,22 +299,19 @@ impl InFlight {
                     applied.own_txns += usize::from(txn.is_own);
                     keep(zxid, body, txn.time_ms);
                 }
-                InFlightItem::Sync(request) => request.answer(database, now, wake),
-                InFlightItem::Answer { error, origin } => {
-                    log_audit_record(&origin, database, None, error);
-                    let zxid = database.last_zxid();
-                    answer_client(&origin, database, now, wake, zxid, error, |_| ());
-                }
+                InFlightItem::Sync(request, _) => request.answer(database, now, wake),
+                InFlightItem::Answer { error, origin } => origin.answer(error, database, now, wake),
             }
         }
         applied
     }
 }
 
-fn is_ready(item: &InFlightItem, committed: Zxid) -> bool {
+fn is_ready(item: &InFlightItem, committed: Zxid, confirmed_round: u64) -> bool {
     match item {
         InFlightItem::Txn { zxid, .. } => *zxid <= committed,
-        InFlightItem::Answer { .. } | InFlightItem::Sync(_) => true,
+        InFlightItem::Answer { .. } => true,
+        InFlightItem::Sync(_, barrier) => barrier.is_passed(committed, confirmed_round),
     }
 }
 
@@ -439,7 +333,7 @@ fn apply_txn(
     };
     assert_eq!(entry.header.zxid, zxid, "the record says another zxid");
     let origin = match origin {
-        Origin::NoClientRecorded => forwarded.take(&entry.header).unwrap_or(Origin::NoClientRecorded),
+        Origin::NoClientRecorded => forwarded.take(&entry, database, now, wake).unwrap_or(Origin::NoClientRecorded),
         origin => origin,
     };
     database.apply(&entry, wake);
@@ -454,7 +348,7 @@ fn apply_txn(
         _ => ErrorCode::OK,
     };
     log_audit_record(&origin, database, Some(&entry.txn), error);
-    if let Origin::Request { connection, op, received_ms, .. } = &origin {
+    if let Origin::Request { request: WriteRequest { connection, op, received_ms, .. }, .. } = &origin {
         let took_ms = now.steady_ms.saturating_sub(*received_ms);
         if took_ms >= SLOW_MS {
             let client = (connection.address(), entry.header.session);
@@ -463,8 +357,8 @@ fn apply_txn(
         }
     }
     answer_client(&origin, database, now, wake, zxid, error, |out| {
-        if let Origin::Request { op, result_ops, .. } = &origin {
-            put_result(*op, &entry.txn, database.stats(), result_ops, out);
+        if let Origin::Request { request, result_ops } = &origin {
+            put_result(request.op, &entry.txn, database.stats(), result_ops, out);
         }
     });
     AppliedTxn { time_ms: entry.header.time_ms, is_own: !matches!(origin, Origin::NoClientRecorded) }
@@ -477,7 +371,7 @@ fn is_moved((_, part): &(OpCode, Txn<'_>)) -> bool {
 /// Writes the result of a client's request to the audit log.
 fn log_audit_record(origin: &Origin, database: &Database, txn: Option<&Txn<'_>>, error: ErrorCode) {
     if database.audits()
-        && let Origin::Request { connection, xid, .. } = origin
+        && let Origin::Request { request: WriteRequest { connection, xid, .. }, .. } = origin
         && let Some(record) = connection.lock().take_audit_record(*xid)
     {
         record.log_result(txn, error);
@@ -504,6 +398,7 @@ fn answer_client(
         Origin::Reconnected(connection) => {
             let mut state = connection.lock();
             if state.pop_write() {
+                state.account_for(zxid);
                 let _reads = answer_waiting(database, connection, &mut state, now.steady_ms);
                 wake.extend(state.take_waker());
                 let unsent = state.unsent();
@@ -511,7 +406,7 @@ fn answer_client(
                 connection.statistics().unread.raise(connection, unsent, wake);
             }
         }
-        Origin::Request { connection, xid, op, received_ms, .. } => {
+        Origin::Request { request: WriteRequest { connection, xid, op, received_ms, .. }, .. } => {
             connection.statistics().outstanding.fetch_sub(1, Relaxed);
             let mut state = connection.lock();
             let queued = state.waiting();
@@ -526,6 +421,9 @@ fn answer_client(
             }
             if error == ErrorCode::OK {
                 connection.statistics().count_operation(*op);
+                if *op != OpCode::SYNC {
+                    state.account_for(zxid);
+                }
             }
             let header = ReplyHeader { xid: *xid, zxid, error };
             let kind = if *op == OpCode::SYNC { AdvancedSummary::readlatency } else { AdvancedSummary::updatelatency };
@@ -541,20 +439,5 @@ fn answer_client(
             drop(state);
             connection.statistics().unread.raise(connection, unsent, wake);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The client library kazoo restarts its request numbers with each connection.
-    #[test]
-    fn a_txn_that_was_proposed_before_a_request_does_not_answer_it() {
-        let mut forwarded = ForwardedRequests::default();
-        forwarded.push(SessionId(7), 1, Zxid(5), Origin::NoClientRecorded);
-        let txn = |zxid| TxnHeader { session: SessionId(7), cxid: 1, zxid: Zxid(zxid), time_ms: 0, op: OpCode::CREATE };
-        assert!(forwarded.take(&txn(5)).is_none() && forwarded.has_request_of(SessionId(7)));
-        assert!(forwarded.take(&txn(6)).is_some() && forwarded.is_empty());
     }
 }

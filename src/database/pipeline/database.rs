@@ -1,15 +1,18 @@
 //! The database of a server: its tree, the watches on it, the sessions, and the last applied zxid.
 
+mod replacement;
+
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::Waker;
 
 use parking_lot::{Mutex, RwLock};
 
 use super::audit::ephemeral_deleted;
 use super::client_connection::{ClientConnection, ConnectionState};
-use super::database_builder::DatabaseBuilder;
 use crate::database::auth::AuthConfig;
+use crate::database::session::{LastWrites, NO_LEASES};
 use crate::database::storage::snapshot::SnapshotDigest;
 use crate::database::tree::{ChangeListener, Tree, TreeChange, WalkProgress};
 use crate::database::watch::{WatchKind, WatchTable, WatcherId};
@@ -31,6 +34,9 @@ pub struct Database {
     last_zxid: Zxid,
     /// The sessions of the log and the snapshots, with their timeouts, ms.
     sessions: BTreeMap<SessionId, i32>,
+    last_writes: LastWrites,
+    /// See [`Database::confirmed_ms`].
+    confirmed_ms: AtomicU64,
     watchers: Mutex<Watchers>,
     auth: Arc<AuthConfig>,
     digests: DigestLog,
@@ -44,6 +50,8 @@ pub struct Database {
     pub(super) is_fuzzy: bool,
     /// The number of the last snapshot: see [`Database::begin_snapshot`].
     walk: u64,
+    /// The snapshot that is being written to a file, and whether the next one waits for it.
+    file_walk: Option<(u64, bool)>,
     /// The maximum size of the results of a multiRead, bytes.
     multi_read_bytes_max: usize,
     /// The longest request that clients may send, bytes; 0 for any length.
@@ -112,7 +120,9 @@ impl Database {
         Self {
             tree,
             last_zxid,
+            last_writes: LastWrites::at_most(last_zxid, sessions.keys().copied()),
             sessions,
+            confirmed_ms: AtomicU64::new(NO_LEASES),
             watchers,
             auth,
             digests: DigestLog::default(),
@@ -121,19 +131,12 @@ impl Database {
             written: None,
             is_fuzzy: false,
             walk: 0,
+            file_walk: None,
             multi_read_bytes_max: MULTI_READ_BYTES,
             request_bytes_max: 0,
             leader_knows_clickhouse: false,
             stats: Vec::new(),
         }
-    }
-
-    /// Replaces the tree and the sessions with those that a leader has sent or that are left after a truncation. The caller has
-    /// closed all connections, so there are no watches. A snapshot that is being written is aborted.
-    pub fn install(&mut self, load: DatabaseBuilder) {
-        self.is_fuzzy = load.is_fuzzy;
-        self.last_zxid = load.last_zxid();
-        (self.tree, self.sessions) = load.into_parts();
     }
 
     /// Whether the tree may contain effects of txns after the last one.
@@ -182,6 +185,28 @@ impl Database {
     #[must_use]
     pub const fn sessions(&self) -> &BTreeMap<SessionId, i32> {
         &self.sessions
+    }
+
+    /// When each global session has written last.
+    #[must_use]
+    pub const fn last_writes(&self) -> &LastWrites {
+        &self.last_writes
+    }
+
+    /// When each global session has written last, mutable.
+    pub const fn last_writes_mut(&mut self) -> &mut LastWrites {
+        &mut self.last_writes
+    }
+
+    /// The time that the leases of sessions depend on: see [`Heartbeat`](crate::database::session::Heartbeat).
+    #[must_use]
+    pub fn confirmed_ms(&self) -> u64 {
+        self.confirmed_ms.load(Relaxed)
+    }
+
+    /// Sets [`Database::confirmed_ms`].
+    pub fn confirm(&self, confirmed_ms: u64) {
+        self.confirmed_ms.store(confirmed_ms, Relaxed);
     }
 
     /// How clients authenticate, and what ACLs allow.
@@ -315,11 +340,14 @@ impl Database {
         match entry.txn {
             Txn::CreateSession(timeout_ms) => {
                 self.sessions.insert(session, timeout_ms);
+                self.last_writes.begin(session);
             }
             Txn::CloseSession(_) => {
                 self.sessions.remove(&session);
+                self.last_writes.end(session);
             }
-            _ => {}
+            Txn::Error(_) => {}
+            _ => self.last_writes.note(session, entry.header.zxid),
         }
         self.last_zxid = self.last_zxid.max(entry.header.zxid);
         if self.tree.options().digest {
@@ -340,15 +368,24 @@ impl Database {
         }
     }
 
-    /// Begins a snapshot of the current database, and returns its number. Returns `None` while another snapshot is
-    /// being written.
+    /// Begins a snapshot of the current database for a file, and returns its number. Returns `None` while another snapshot file
+    /// is being written.
     pub fn begin_snapshot(&mut self, out: &mut Vec<u8>) -> Option<u64> {
-        let number = self.walk + 1;
+        if let Some((_, is_awaited)) = &mut self.file_walk {
+            *is_awaited = true;
+            return None;
+        }
+        let number = self.begin_transfer(out);
+        self.file_walk = Some((number, false));
+        Some(number)
+    }
+
+    /// Begins a snapshot of the current database for a learner, and returns its number. It waits for no other snapshot.
+    pub fn begin_transfer(&mut self, out: &mut Vec<u8>) -> u64 {
+        self.walk += 1;
         let sessions = self.sessions.iter().map(|(&id, &timeout_ms)| (id, timeout_ms));
-        self.tree.begin_walk(number, sessions, out).then(|| {
-            self.walk = number;
-            number
-        })
+        self.tree.begin_walk(self.walk, sessions, out);
+        self.walk
     }
 
     /// Encodes the next part of a snapshot; see [`Tree::walk`].
@@ -356,14 +393,21 @@ impl Database {
         self.tree.walk(number, bytes_max, out)
     }
 
+    /// Whether a snapshot file is being written.
+    #[must_use]
+    pub const fn is_writing_snapshot(&self) -> bool {
+        self.file_walk.is_some()
+    }
+
     /// Whether the next snapshot waits until this one is written.
     #[must_use]
     pub fn snapshot_is_awaited(&self) -> bool {
-        self.tree.walk_is_awaited()
+        self.file_walk.is_some_and(|(_, is_awaited)| is_awaited)
     }
 
     /// Ends a snapshot.
     pub fn end_snapshot(&mut self, number: u64) {
+        self.file_walk.take_if(|(walk, _)| *walk == number);
         self.tree.end_walk(number);
     }
 }

@@ -26,6 +26,7 @@ mod commit;
 mod database;
 mod database_builder;
 mod early_refusal;
+mod forwarded;
 mod outstanding_changes;
 mod prepare;
 mod read;
@@ -40,10 +41,11 @@ pub use client_connection::{
     ClientConnection, ClientPortKind, ConnectionInfo, ConnectionPhase, ConnectionState, FrameArrival,
     LargeRequestConfig, ReceiveConfig, Received, WriteRequest, disconnect, receive,
 };
-pub use commit::{Applied, ForwardedRequests, InFlight, InFlightItem, Origin, SyncOutcome, SyncRequest};
+pub use commit::{Applied, InFlight, InFlightItem, Origin, SyncBarrier, SyncRequest};
 pub use database::{Database, DigestLog, DigestSample, SharedDatabase};
 pub use database_builder::DatabaseBuilder;
 pub use early_refusal::EarlyRefusalConfig;
+pub use forwarded::{ForwardedRequests, SyncOutcome};
 pub use outstanding_changes::{ChangeCounts, OutstandingChanges};
 pub use prepare::{
     PrepareConfig, Prepared, Requester, TxnPreparer, makes_ephemeral, multi_result_ops, refuse_unsafe_for_apache,

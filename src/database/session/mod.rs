@@ -1,7 +1,13 @@
 //! Sessions: their passwords, their timeouts, and when they expire (semantics.md 7; SE-01 … SE-05).
 
+mod ended;
+mod heartbeat;
+mod last_writes;
 mod password;
 mod tracker;
 
+pub use ended::EndedSessions;
+pub use heartbeat::{Heartbeat, NO_LEASES};
+pub use last_writes::LastWrites;
 pub use password::password;
-pub use tracker::{Heartbeat, Session, SessionOwner, SessionTimeoutBounds, Sessions};
+pub use tracker::{Session, SessionOwner, SessionTimeoutBounds, Sessions};

@@ -6,27 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
+use super::Heartbeat;
 use crate::wire::id_table::{HasId, IdTable};
 use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId};
-
-/// When a session was last active, monotonic clock, ms.
-#[derive(Debug, Default)]
-pub struct Heartbeat(AtomicU64);
-
-impl Heartbeat {
-    /// Notes that the session is active.
-    pub fn touch(&self, steady_ms: u64) {
-        self.0.fetch_max(steady_ms, Ordering::Relaxed);
-    }
-
-    /// When the session was last active, monotonic clock, ms.
-    #[must_use]
-    pub fn heard_ms(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
 
 /// The bounds of a session timeout (CL-12).
 #[derive(Clone, Copy, Debug)]
@@ -121,6 +104,20 @@ impl Sessions {
             buckets.entry(bucket).or_default().push(id);
         }
         session
+    }
+
+    /// Tracks a session whose connection to this server is open already.
+    pub fn resume(
+        &mut self,
+        now: Now,
+        id: SessionId,
+        timeout_ms: i32,
+        connection: ConnectionId,
+        heartbeat: Arc<Heartbeat>,
+    ) {
+        heartbeat.touch(now.steady_ms);
+        let session = self.track(now, id, timeout_ms);
+        (session.owner, session.heartbeat) = (Some(SessionOwner::Connection(connection)), heartbeat);
     }
 
     /// The session, if it is tracked.

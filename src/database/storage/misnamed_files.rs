@@ -178,7 +178,7 @@ mod tests {
     fn snapshot(zxid: Zxid, compression: Compression) -> Vec<u8> {
         let (disk, mut tree) = (MemoryDisk::new(), Tree::new(TreeOptions::default()));
         let mut body = Vec::new();
-        assert!(tree.begin_walk(1, std::iter::empty(), &mut body));
+        tree.begin_walk(1, std::iter::empty(), &mut body);
         assert_eq!(tree.walk(1, usize::MAX, &mut body), WalkProgress::Done);
         let digest = Some(SnapshotDigest { zxid, version: TxnDigest::VERSION, tree: tree.digest() });
         let file = SnapshotFile::new(zxid, compression);

@@ -68,7 +68,7 @@ pub struct Tree {
     digest: u64,
     /// The lengths of all paths and data in bytes. The root counts twice, as in Apache.
     bytes: u64,
-    walk: Option<Walk>,
+    walks: Vec<Walk>,
 }
 
 impl Tree {
@@ -100,7 +100,7 @@ impl Tree {
             quotas: Quotas::default(),
             digest: 0,
             bytes: 1,
-            walk: None,
+            walks: Vec::new(),
         };
         tree.add_digest("", ROOT);
         tree

@@ -3,9 +3,10 @@
 //! A walk goes through the [`ZnodeTable`] from start to end, a few znodes at a time. Before a write changes a znode that the
 //! walk has not reached yet, its old record is saved. If a znode is created in a slot that the walk has not reached yet, the
 //! walk remembers that the slot was empty. So the result is the tree as it was when the walk began. The cost is proportional to
-//! the znodes that change in the meantime.
+//! the znodes that change in the meantime. Several walks may run at once, each at its own pace.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::wire::ids::SessionId;
@@ -23,9 +24,13 @@ pub(super) struct Walk {
     /// The end of the slots that existed when the walk began.
     end: ZnodeId,
     /// The old records of slots that have changed since; `None` for a slot that was empty.
-    old_records: HashMap<ZnodeId, Option<Vec<u8>>>,
-    /// Whether another walk was asked for meanwhile.
-    is_awaited: bool,
+    old_records: HashMap<ZnodeId, Option<Arc<[u8]>>>,
+}
+
+impl Walk {
+    fn needs_old_record(&self, id: ZnodeId) -> bool {
+        (self.next.load(Ordering::Relaxed)..self.end).contains(&id) && !self.old_records.contains_key(&id)
+    }
 }
 
 /// The result of a step of a walk.
@@ -42,18 +47,12 @@ pub enum WalkProgress {
 impl Tree {
     /// Begins walk `number`. Appends what a snapshot has before the znodes: the sessions and the ACL table (storage.md
     /// 3.2).
-    ///
-    /// Returns false and does nothing if another walk is running.
     pub fn begin_walk(
         &mut self,
         number: u64,
         sessions: impl ExactSizeIterator<Item = (SessionId, i32)>,
         out: &mut Vec<u8>,
-    ) -> bool {
-        if let Some(running) = &mut self.walk {
-            running.is_awaited = true;
-            return false;
-        }
+    ) {
         out.length(sessions.len());
         for (session, timeout_ms) in sessions {
             out.long(session.0);
@@ -64,31 +63,17 @@ impl Tree {
             out.long(key);
             out.extend_from_slice(acl.as_bytes());
         }
-        self.walk = Some(Walk {
+        self.walks.push(Walk {
             number,
             next: AtomicU32::new(ROOT),
             end: self.nodes.end(),
             old_records: HashMap::new(),
-            is_awaited: false,
         });
-        true
-    }
-
-    /// Whether a walk is under way.
-    #[must_use]
-    pub const fn is_walked(&self) -> bool {
-        self.walk.is_some()
-    }
-
-    /// Whether the next walk waits for the end of the running one.
-    #[must_use]
-    pub fn walk_is_awaited(&self) -> bool {
-        self.walk.as_ref().is_some_and(|walk| walk.is_awaited)
     }
 
     /// Appends the next znodes of walk `number`, until more than `bytes_max` bytes are appended.
     pub fn walk(&self, number: u64, bytes_max: usize, out: &mut Vec<u8>) -> WalkProgress {
-        let Some(walk) = self.walk.as_ref().filter(|walk| walk.number == number) else { return WalkProgress::Lost };
+        let Some(walk) = self.walks.iter().find(|walk| walk.number == number) else { return WalkProgress::Lost };
         let start = out.len();
         let mut next = walk.next.load(Ordering::Relaxed);
         let mut path = LastPath::default();
@@ -111,10 +96,10 @@ impl Tree {
 
     /// Ends walk `number`, complete or not, and frees the old records.
     pub fn end_walk(&mut self, number: u64) {
-        self.walk.take_if(|walk| walk.number == number);
+        self.walks.retain(|walk| walk.number != number);
     }
 
-    /// Keeps the record of a znode that is about to change, if the walk needs it.
+    /// Keeps the record of a znode that is about to change, if a walk needs it.
     pub(super) fn preserve(&mut self, id: ZnodeId) {
         if self.needs_old_record(id) {
             let mut record = Vec::new();
@@ -131,15 +116,14 @@ impl Tree {
     }
 
     fn keep(&mut self, id: ZnodeId, record: Option<Vec<u8>>) {
-        if let Some(walk) = &mut self.walk {
-            walk.old_records.insert(id, record);
+        let record = record.map(Arc::from);
+        for walk in self.walks.iter_mut().filter(|walk| walk.needs_old_record(id)) {
+            walk.old_records.insert(id, record.clone());
         }
     }
 
     fn needs_old_record(&self, id: ZnodeId) -> bool {
-        self.walk.as_ref().is_some_and(|walk| {
-            (walk.next.load(Ordering::Relaxed)..walk.end).contains(&id) && !walk.old_records.contains_key(&id)
-        })
+        self.walks.iter().any(|walk| walk.needs_old_record(id))
     }
 
     fn put_record(&self, id: ZnodeId, path: &str, out: &mut Vec<u8>) {

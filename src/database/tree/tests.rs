@@ -66,7 +66,7 @@ fn deleting_a_parent_in_the_fuzzy_range_deletes_its_children() {
 /// Loads the snapshot that a walk writes into another tree.
 fn walked(tree: &mut Tree, mut meanwhile: impl FnMut(&mut Tree, usize)) -> Tree {
     let mut out = Vec::new();
-    assert!(tree.begin_walk(1, [].into_iter(), &mut out));
+    tree.begin_walk(1, [].into_iter(), &mut out);
     let mut steps = 0;
     while tree.walk(1, 1, &mut out) == WalkProgress::More {
         meanwhile(tree, steps);

@@ -25,7 +25,9 @@ impl WatchModes {
     /// All modes.
     pub const ANY: WatchModes = WatchModes(7);
 
-    const fn intersects(self, other: WatchModes) -> bool {
+    /// Whether both have a mode in common.
+    #[must_use]
+    pub const fn intersects(self, other: WatchModes) -> bool {
         self.0 & other.0 != 0
     }
 
@@ -215,6 +217,31 @@ impl WatchTable {
         self.remove_modes(id, WatchKind::Child, watcher, child);
         self.remove_if_unwatched(id);
         true
+    }
+
+    /// Removes a one-shot watch that has fired.
+    pub fn use_up(&mut self, kind: WatchKind, path: &str, watcher: WatcherId) {
+        if let Some(id) = self.path_id(path) {
+            self.remove_modes(id, kind, watcher, WatchModes::ONE_SHOT);
+            self.remove_if_unwatched(id);
+        }
+    }
+
+    /// The paths that are watched in either table.
+    pub fn paths(&self) -> impl Iterator<Item = &str> {
+        let watched = self.paths.iter().filter(|watched| !watched.data.is_none() || !watched.child.is_none());
+        watched.map(|watched| &*watched.path)
+    }
+
+    /// The watchers of this path itself in one table.
+    #[must_use]
+    pub fn watchers_of(&self, kind: WatchKind, path: &str) -> Vec<(WatcherId, WatchModes)> {
+        let mut found = Vec::new();
+        if let Some(watched) = self.path_id(path).map(|id| &self.paths[id as usize]) {
+            let watchers = if kind == WatchKind::Data { &watched.data } else { &watched.child };
+            watchers.for_each(|watcher, modes| found.push((watcher, modes)));
+        }
+        found
     }
 
     /// Removes all watches of a closed connection.

@@ -1,4 +1,6 @@
 //! The receiving side of a replication connection: decodes packets for the event loop.
+//!
+//! The event loop is told of every read, even if it completes no packet: a server whose bytes arrive is alive.
 
 use std::io;
 use std::sync::Arc;
@@ -17,9 +19,6 @@ use crate::wire::ids::LinkId;
 const READ_BYTES: usize = 64 * 1024;
 /// If this many inputs of one connection wait for the event loop, its socket is not read.
 const UNHANDLED_MAX: usize = 64;
-/// While a large snapshot arrives, progress is reported to the event loop after this many bytes. Otherwise the leader would be
-/// considered unresponsive, because the transfer may take longer than any timeout.
-const PROGRESS_BYTES: usize = 256 * 1024;
 
 /// Decodes the packets of a learner until the connection ends. `received` are the bytes that were read before. `on_packet` sees
 /// each packet before the event loop.
@@ -38,9 +37,7 @@ pub(super) async fn receive_from_learner(
         let mut packets = Vec::new();
         decoder.take(&mut buffer, &mut packets).map_err(io::Error::other)?;
         packets.iter().for_each(&on_packet);
-        if !packets.is_empty() {
-            inputs.send_with_permit(Input::FromLearner(link, packets), acquire(&permits).await?);
-        }
+        inputs.send_with_permit(Input::FromLearner(link, packets), acquire(&permits).await?);
     }
 }
 
@@ -53,15 +50,11 @@ pub(super) async fn receive_from_leader(
 ) -> io::Result<()> {
     let mut buffer = BytesMut::new();
     let permits = Arc::new(Semaphore::new(UNHANDLED_MAX));
-    let mut unreported = 0;
     loop {
-        unreported += read_more(&mut reader, &mut buffer).await?;
+        read_more(&mut reader, &mut buffer).await?;
         let mut messages = Vec::new();
         decoder.take(&mut buffer, &mut messages).map_err(io::Error::other)?;
-        if !messages.is_empty() || unreported >= PROGRESS_BYTES {
-            unreported = 0;
-            inputs.send_with_permit(Input::FromLeader(link, messages), acquire(&permits).await?);
-        }
+        inputs.send_with_permit(Input::FromLeader(link, messages), acquire(&permits).await?);
     }
 }
 
@@ -71,11 +64,11 @@ async fn acquire(permits: &Arc<Semaphore>) -> io::Result<FlowPermit> {
     Ok(Box::new(permit))
 }
 
-/// Reads more bytes; returns how many.
-async fn read_more(reader: &mut ReadSide, buffer: &mut BytesMut) -> io::Result<usize> {
+/// Reads more bytes.
+async fn read_more(reader: &mut ReadSide, buffer: &mut BytesMut) -> io::Result<()> {
     buffer.reserve(READ_BYTES);
     match reader.read_buf(buffer).await? {
         0 => Err(io::ErrorKind::UnexpectedEof.into()),
-        bytes => Ok(bytes),
+        _ => Ok(()),
     }
 }

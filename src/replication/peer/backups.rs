@@ -89,12 +89,12 @@ impl QuorumPeer {
             return;
         }
         let last = self.core.log.last;
-        let _nobody_is_connected = self.core.apply(now, last, &[], wake);
+        self.core.apply_log(now, wake);
         if let Some(mut load) = self.to_restore.take() {
             // This leaves a gap in the log. Without it, txns after the restore would appear to continue those before it.
             load.advance_last_zxid(Zxid(last.0 + 1));
             self.restored += 1;
-            self.core.take_over(now, *load);
+            self.core.take_over(now, *load, wake);
             return;
         }
         match Standalone::begin(&mut self.core, now) {

@@ -1,10 +1,10 @@
 //! The clients of a learner. The leader tracks their sessions and orders their writes (zab.md 8, 9).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::task::Waker;
 
-use super::core::{Core, drop_request};
+use super::core::{Core, ResumedSession, drop_request};
 use super::local_sessions::LocalSessions;
 use crate::database::pipeline::{
     ClientConnection, Origin, SessionRequest, SyncRequest, WriteRequest, makes_ephemeral, multi_result_ops,
@@ -13,7 +13,7 @@ use crate::database::pipeline::{
 use crate::database::session::{Heartbeat, Session, SessionOwner, password};
 use crate::metrics::Counter;
 use crate::replication::zab::{LearnerRequest, Packet};
-use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId};
+use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId, Zxid};
 use crate::wire::jute::JuteWrite;
 use crate::wire::proto::{ErrorCode, OpCode, Request, needs_clickhouse_leader};
 
@@ -29,7 +29,7 @@ pub(super) struct Clients {
     departed: Vec<(SessionId, i32)>,
     local: Option<LocalSessions>,
     /// Clients that reconnect to a session, in the order in which the leader was asked whether it is valid.
-    returning: Vec<Returning>,
+    returning: BTreeMap<SessionId, VecDeque<Returning>>,
 }
 
 /// A global session whose client is connected to this server.
@@ -45,8 +45,8 @@ struct GlobalSession {
 /// A client that reconnects to a session, while the leader is asked whether it is valid.
 #[derive(Debug)]
 struct Returning {
-    session: SessionId,
     timeout_ms: i32,
+    asked_ms: u64,
     place: ClientPlace,
 }
 
@@ -60,9 +60,10 @@ enum ClientPlace {
 }
 
 impl GlobalSession {
-    /// The session with its timeout, if it has new activity to report to the leader.
-    fn unreported(&self, session: SessionId) -> Option<(SessionId, i32)> {
-        (self.heartbeat.heard_ms() > self.told_ms).then_some((session, self.timeout_ms))
+    /// The session with its timeout, if it has new activity to report to the leader. That counts as reported from now on.
+    fn take_unreported(&mut self, session: SessionId) -> Option<(SessionId, i32)> {
+        let heard_ms = self.heartbeat.heard_ms();
+        (heard_ms > std::mem::replace(&mut self.told_ms, heard_ms)).then_some((session, self.timeout_ms))
     }
 
     fn is_silent(&self, now: Now) -> bool {
@@ -73,8 +74,13 @@ impl GlobalSession {
 
 impl Clients {
     /// No clients yet.
-    pub(super) fn new(core: &Core) -> Self {
-        Self { known: BTreeMap::new(), departed: Vec::new(), local: core.local_sessions(), returning: Vec::new() }
+    pub(super) fn new(core: &mut Core) -> Self {
+        Self {
+            known: BTreeMap::new(),
+            departed: Vec::new(),
+            local: core.take_local_sessions(),
+            returning: BTreeMap::new(),
+        }
     }
 
     /// The local sessions, if they are enabled.
@@ -82,13 +88,31 @@ impl Clients {
         self.local.as_ref()
     }
 
+    /// The role ends: takes the local sessions.
+    pub(super) const fn take_local(&mut self) -> Option<LocalSessions> {
+        self.local.take()
+    }
+
+    /// Takes over the connections that were held.
+    pub(super) fn resume(&mut self, now: Now, sessions: Vec<ResumedSession>) {
+        for resumed in sessions {
+            match self.local.as_mut().filter(|_| !resumed.is_global) {
+                Some(local) => local.resume(now, resumed),
+                None => {
+                    let ResumedSession { session, connection, timeout_ms, heartbeat, .. } = resumed;
+                    let known = GlobalSession { connection: connection.id, timeout_ms, heartbeat, told_ms: 0 };
+                    self.known.insert(session, known);
+                }
+            }
+        }
+    }
+
     /// Takes the sessions that have been active since the last call. A connection that was silent for too long is
     /// closed: its client has gone to another server (client-protocol.md 3.6).
     pub(super) fn heard(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Vec<(SessionId, i32)> {
         let mut heard = std::mem::take(&mut self.departed);
         self.known.retain(|id, session| {
-            heard.extend(session.unreported(*id));
-            session.told_ms = session.heartbeat.heard_ms();
+            heard.extend(session.take_unreported(*id));
             let is_silent = session.is_silent(now);
             core.clients.cut_connection(is_silent.then_some(session.connection), wake);
             !is_silent
@@ -135,7 +159,7 @@ impl Clients {
             return false;
         }
         core.clients.connections.insert(Arc::clone(connection));
-        self.ask(core, session, timeout_ms, ClientPlace::Here(Arc::clone(connection), read_only));
+        self.ask(core, now, (session, timeout_ms), ClientPlace::Here(Arc::clone(connection), read_only));
         true
     }
 
@@ -144,28 +168,30 @@ impl Clients {
     pub(super) fn observer_asks(
         &mut self,
         core: &mut Core,
+        now: Now,
         link: LinkId,
         (session, timeout_ms): (SessionId, i32),
         wake: &mut Vec<Waker>,
     ) {
         self.close_old(core, session, wake);
-        self.ask(core, session, timeout_ms, ClientPlace::AtObserver(link));
+        self.ask(core, now, (session, timeout_ms), ClientPlace::AtObserver(link));
     }
 
     /// Closes the connections that have this session, or have asked for it.
     fn close_old(&mut self, core: &mut Core, session: SessionId, wake: &mut Vec<Waker>) {
         let known = self.known.remove(&session).map(|session| session.connection);
         core.clients.cut_connection(known, wake);
-        for returning in self.returning.iter().filter(|returning| returning.session == session) {
+        core.cut_held(session, wake);
+        for returning in self.returning.get(&session).into_iter().flatten() {
             if let ClientPlace::Here(connection, _) = &returning.place {
                 core.clients.cut_connection(Some(connection.id), wake);
             }
         }
     }
 
-    fn ask(&mut self, core: &mut Core, session: SessionId, timeout_ms: i32, place: ClientPlace) {
+    fn ask(&mut self, core: &mut Core, now: Now, (session, timeout_ms): (SessionId, i32), place: ClientPlace) {
         core.outbox.send_to_leader(&Packet::Revalidate { session, timeout_ms });
-        self.returning.push(Returning { session, timeout_ms, place });
+        self.returning.entry(session).or_default().push_back(Returning { timeout_ms, asked_ms: now.steady_ms, place });
     }
 
     fn create_session(
@@ -177,6 +203,7 @@ impl Clients {
     ) {
         let session = core.new_session(|id| self.known.contains_key(&id));
         let heartbeat = self.admit(now, session, connection.id, timeout_ms);
+        heartbeat.grant_lease(now.steady_ms, timeout_ms);
         core.clients.connections.insert(Arc::clone(connection));
         let (connection, asked_ms) = (Arc::clone(connection), now.steady_ms);
         let origin = Origin::Connect { connection, session, timeout_ms, heartbeat, read_only, asked_ms };
@@ -200,8 +227,11 @@ impl Clients {
         valid: bool,
         wake: &mut Vec<Waker>,
     ) -> Option<LinkId> {
-        let at = self.returning.iter().position(|returning| returning.session == session)?;
-        let Returning { timeout_ms, place, .. } = self.returning.remove(at);
+        let asked = self.returning.get_mut(&session)?;
+        let Returning { timeout_ms, asked_ms, place } = asked.pop_front()?;
+        if asked.is_empty() {
+            self.returning.remove(&session);
+        }
         let (connection, read_only) = match place {
             ClientPlace::Here(connection, read_only) => (connection, read_only),
             ClientPlace::AtObserver(link) => {
@@ -217,6 +247,7 @@ impl Clients {
         }
         if valid {
             let heartbeat = self.admit(now, session, connection.id, timeout_ms);
+            core.grant_lease((session, timeout_ms), &heartbeat, asked_ms);
             core.open_connection(&connection, (session, timeout_ms), heartbeat, read_only, wake);
         } else {
             core.clients.connections.remove(connection.id);
@@ -227,37 +258,34 @@ impl Clients {
 
     /// Forwards a client's write to the leader, or responds to it locally.
     pub(super) fn write(&mut self, core: &mut Core, now: Now, request: WriteRequest, wake: &mut Vec<Waker>) {
-        let WriteRequest { connection, session, xid, op, body, identities, received_ms } = request;
-        let is_local = self.local.as_ref().is_some_and(|local| local.is_here(session, connection.id));
-        if !is_local && self.known.get(&session).is_none_or(|known| known.connection != connection.id) {
-            drop_request(&connection, wake);
+        let (connection, session, xid, op) = (request.connection.id, request.session, request.xid, request.op);
+        let is_local = self.local.as_ref().is_some_and(|local| local.is_here(session, connection));
+        if !is_local && self.known.get(&session).is_none_or(|known| known.connection != connection) {
+            drop_request(&request.connection, wake);
             return;
         }
-        if !core.database.read().leader_knows_clickhouse() && needs_clickhouse_leader(op, &body) {
+        if !core.database.read().leader_knows_clickhouse() && needs_clickhouse_leader(op, &request.body) {
             // The client has connected under another leader. Once it reconnects, it is told what this leader can do.
-            drop_request(&connection, wake);
+            drop_request(&request.connection, wake);
             return;
         }
-        let result_ops = multi_result_ops(op, &body);
-        let origin = Origin::Request { connection, xid, op, received_ms, result_ops };
-        if let Some(error) = self.answer_local(core, is_local, session, (op, &body)) {
+        let result_ops = multi_result_ops(op, &request.body);
+        let local_answer = self.answer_local(core, now, is_local, session, (op, &request.body));
+        if let Some(error) = local_answer.or_else(|| refuse_unsafe_for_apache(op, &request.body)) {
+            let origin = Origin::Request { request, result_ops };
             core.clients.forwarded.answer(error, origin, &core.database.read(), now, wake);
             return;
         }
-        if let Some(error) = refuse_unsafe_for_apache(op, &body) {
-            core.clients.forwarded.answer(error, origin, &core.database.read(), now, wake);
-            return;
-        }
+        core.outbox.forward_to_leader(&request);
         if op == OpCode::SYNC
-            && let Ok((_, Request::Sync(path))) = Request::decode(op, &body)
+            && let Ok((_, Request::Sync(path))) = Request::decode(op, &request.body)
         {
             let path = path.map(std::borrow::Cow::into_owned);
-            core.clients.forwarded.push_sync(SyncRequest { origin, path });
+            core.clients.forwarded.push_sync(SyncRequest { origin: Origin::of(request), path });
         } else {
-            core.clients.forwarded.push(session, xid, core.log.last, origin);
+            let last = last_proposal(core);
+            core.clients.forwarded.push(session, xid, last, Origin::Request { request, result_ops });
         }
-        let identities = Some(identities.to_vec());
-        core.outbox.send_to_leader(&Packet::Request(LearnerRequest { session, cxid: xid, op, body, identities }));
     }
 
     /// Responds to a request of a local session if it does not need the leader. If the session is about to create an ephemeral,
@@ -265,6 +293,7 @@ impl Clients {
     fn answer_local(
         &mut self,
         core: &mut Core,
+        now: Now,
         is_local: bool,
         session: SessionId,
         (op, body): (OpCode, &[u8]),
@@ -279,6 +308,7 @@ impl Clients {
             return None;
         }
         let Session { timeout_ms, heartbeat, owner, .. } = local.remove(session)?;
+        heartbeat.grant_lease(now.steady_ms, timeout_ms);
         if let Some(SessionOwner::Connection(connection)) = owner {
             self.known.insert(session, GlobalSession { connection, timeout_ms, heartbeat, told_ms: 0 });
         }
@@ -291,9 +321,9 @@ impl Clients {
             local.disconnected(session, connection);
         }
         if self.known.get(&session).is_some_and(|known| known.connection == connection)
-            && let Some(known) = self.known.remove(&session)
+            && let Some(mut known) = self.known.remove(&session)
         {
-            self.departed.extend(known.unreported(session));
+            self.departed.extend(known.take_unreported(session));
         }
     }
 
@@ -305,14 +335,20 @@ impl Clients {
     }
 
     /// When [`Clients::tick`] is due.
-    pub(super) fn next_deadline(&self) -> Option<u64> {
-        self.local.as_ref().and_then(LocalSessions::next_deadline)
+    pub(super) fn next_deadline(&self, core: &Core) -> Option<u64> {
+        self.local.as_ref().and_then(|local| local.next_deadline(core))
     }
+}
+
+/// The leader's last proposal that has arrived here, or the beginning of its epoch.
+fn last_proposal(core: &Core) -> Zxid {
+    core.log.last.max(Zxid::new(core.role_status.epoch, 0))
 }
 
 /// Asks the leader to create a session.
 fn forward_session(core: &mut Core, session: SessionId, timeout_ms: i32, origin: Origin) {
-    core.clients.forwarded.push(session, 0, core.log.last, origin);
+    let last = last_proposal(core);
+    core.clients.forwarded.push(session, 0, last, origin);
     let mut body = Vec::with_capacity(4);
     body.int(timeout_ms);
     let op = OpCode::CREATE_SESSION;

@@ -79,6 +79,10 @@ pub struct EnsembleConfig {
     pub observer_masters: bool,
     /// `zookeeper.observer.election.DelayMs`: an observer that has lost its leader waits for a random time up to this, ms.
     pub observer_delay_ms: u64,
+    /// `peerTimeoutMs`: how long a zkd leader, or a quorum of zkd followers, may be silent. `syncLimit` applies if it is shorter.
+    pub peer_timeout_ms: u64,
+    /// `keepClientConnections`: whether clients stay connected when a role ends.
+    pub keeps_connections: bool,
 }
 
 /// When to write snapshots (ST-11).

@@ -9,6 +9,7 @@
 
 mod dialling;
 mod observers;
+mod resumption;
 mod serving;
 mod synchronisation;
 
@@ -22,7 +23,7 @@ use self::serving::{ReceivedPackets, Serving};
 use self::synchronisation::Synchronisation;
 use super::Output;
 use super::clients::Clients;
-use super::core::{Core, WalkFor, drop_request};
+use super::core::{Core, drop_request};
 use super::leave::{Leave, Outcome};
 use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use crate::database::storage::epochs::EpochFile;
@@ -87,6 +88,8 @@ struct LeaderEpoch {
     history: Option<EpochHistory>,
     /// The configurations of which the leader requires a quorum. Only zkd leaders send them; NEWLEADER has one of them.
     configurations: Vec<Ensemble>,
+    /// Whether the leader answers heartbeats.
+    has_heartbeats: bool,
 }
 
 impl LeaderEpoch {
@@ -274,7 +277,7 @@ impl Learner {
                         "the leader is stepping down for a member that has data up to {last}"
                     )));
                 }
-                LeaderMessage::Database(load) => self.take_database(core, now, *load)?,
+                LeaderMessage::Database(load) => self.take_database(core, now, *load, wake)?,
                 LeaderMessage::Packet(packet) => match &mut self.phase {
                     LearnerPhase::Serving(_) => self.serve_packet(core, now, packet, &mut received, wake)?,
                     LearnerPhase::Synchronising(_) => self.synchronise(core, now, packet, wake)?,
@@ -289,13 +292,21 @@ impl Learner {
         match (&mut self.phase, packet) {
             (
                 LearnerPhase::AwaitingEpoch,
-                Packet::LeaderInfo { zxid, epochs, knows_clickhouse, configurations, .. },
+                Packet::LeaderInfo { zxid, epochs, knows_clickhouse, configurations, answers_heartbeats, .. },
             ) => {
                 if core.has_diverged_from(epochs.as_ref()) {
                     return self.diverged(core, epochs.is_some());
                 }
                 core.database.write().follow(knows_clickhouse);
-                self.accept_epoch(core, LeaderEpoch { number: zxid.epoch(), history: epochs, configurations })
+                self.accept_epoch(
+                    core,
+                    LeaderEpoch {
+                        number: zxid.epoch(),
+                        history: epochs,
+                        configurations,
+                        has_heartbeats: answers_heartbeats,
+                    },
+                )
             }
             (LearnerPhase::AwaitingEpoch, Packet::DuplicateMyid) => Err(Leave::for_a_while(
                 "another server with the same myid follows the leader, so this one stays out of the ensemble for 30 s; \
@@ -389,14 +400,13 @@ impl Learner {
         if let LearnerPhase::Synchronising(synchronisation) = &mut self.phase {
             synchronisation.log_history(core, now, wake);
         }
-        self.walk_ended(core, WalkFor::File, true);
         self.handle_inbox(core, now, wake)
     }
 
-    /// A tree walk has ended, whichever snapshot it was for.
-    pub(super) fn walk_ended(&mut self, core: &mut Core, whom: WalkFor, whole: bool) {
+    /// The transfer of a snapshot to an observer has ended.
+    pub(super) fn snapshot_sent(&mut self, core: &mut Core, link: LinkId, whole: bool) {
         if let Some(observers) = self.observers_mut() {
-            observers.walk_ended(core, whom, whole);
+            observers.snapshot_sent(core, link, whole);
         }
     }
 
@@ -426,7 +436,7 @@ impl Learner {
     ) {
         let Some(Serving { observers: Some(observers), clients, .. }) = self.serving_mut() else { return };
         for (session, timeout_ms) in observers.packets(core, now, link, packets) {
-            clients.observer_asks(core, link, (session, timeout_ms), wake);
+            clients.observer_asks(core, now, link, (session, timeout_ms), wake);
         }
     }
 
@@ -462,8 +472,8 @@ impl Learner {
     /// Writes of this server's clients.
     pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>, wake: &mut Vec<Waker>) {
         core.config.metrics.sample(BasicSummary::learner_request_processor_queue_size, requests.len() as u64);
-        match self.clients_mut().filter(|_| !core.stopping) {
-            Some(clients) => requests.into_iter().for_each(|request| clients.write(core, now, request, wake)),
+        match self.serving_mut() {
+            Some(serving) => serving.writes(core, now, requests, wake),
             None => requests.iter().for_each(|request| drop_request(&request.connection, wake)),
         }
     }
@@ -486,7 +496,8 @@ impl Learner {
             _ => {}
         }
         if now.steady_ms >= self.silence_until_ms(core) {
-            return Err(Leave::because("the leader has sent nothing for too long"));
+            let reason = format!("the leader has sent nothing for {} ms", now.steady_ms - self.heard_ms);
+            return Err(Leave::without(self.dialling.target(), reason));
         }
         Ok(())
     }
@@ -500,14 +511,18 @@ impl Learner {
             LearnerPhase::Serving(_) => config.sync_limit,
             _ => config.init_limit,
         };
-        self.heard_ms + core.ticks_ms(ticks)
+        let until_ms = self.heard_ms + core.ticks_ms(ticks);
+        if self.serving().is_some_and(|serving| serving.has_heartbeats) {
+            return until_ms.min(self.heard_ms.max(core.pauses.listening_since_ms()) + core.peer_timeout_ms());
+        }
+        until_ms
     }
 
     /// When [`Learner::tick`] is due.
     pub(super) fn next_deadline(&self, core: &Core) -> u64 {
         let phase_ms = match &self.phase {
             LearnerPhase::Connecting => Some(self.dialling.next_deadline()),
-            LearnerPhase::Serving(serving) => serving.next_deadline(),
+            LearnerPhase::Serving(serving) => serving.next_deadline(core),
             _ => None,
         };
         self.silence_until_ms(core).min(phase_ms.unwrap_or(u64::MAX))

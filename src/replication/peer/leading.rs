@@ -10,9 +10,10 @@
 
 mod alone;
 mod broadcast;
+mod confirmation;
 mod duplicate_myid;
 mod establishment;
-mod silence;
+mod health;
 mod support;
 
 use std::collections::BTreeSet;
@@ -20,11 +21,13 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use self::broadcast::Broadcast;
+use self::confirmation::Confirmation;
 use self::duplicate_myid::Duplicates;
 use self::establishment::{Discovery, Establishment, NewEpoch};
+use self::health::DiskStall;
 use self::support::GivingWay;
-use super::core::{Core, WalkFor, refuse_all};
-use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage, learner_statuses};
+use super::core::{Core, Fenced, refuse_all};
+use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage, last_writes, learner_statuses};
 use super::learner_sync::{LearnersEpoch, Rejected, log_read, synchronise_waiting};
 use super::leave::{Leave, Outcome};
 use super::role_status::{Mode, RoleStatus};
@@ -45,8 +48,10 @@ pub(super) struct Leader {
     duplicates: Duplicates,
     /// Up to which txn each voter has synced its log.
     acks: Acks,
+    confirmation: Confirmation,
     /// When learners are pinged next.
     ping_at_ms: u64,
+    disk_stall: DiskStall,
     /// Until when supporters that have not connected are expected.
     expects_until_ms: u64,
     /// Set once this leader begins to step down for a member that has data. From then on it commits nothing.
@@ -100,7 +105,9 @@ impl Leader {
             learners: LearnerHandlers::new(),
             duplicates: Duplicates::new(),
             acks: Acks::default(),
-            ping_at_ms: now.steady_ms + core.config.tick_ms / 2,
+            confirmation: Confirmation::default(),
+            ping_at_ms: now.steady_ms + core.heartbeat_ms(),
+            disk_stall: None,
             expects_until_ms: now.steady_ms + timeout_ms,
             giving_way: None,
         };
@@ -175,13 +182,39 @@ impl Leader {
         requests: Vec<WriteRequest>,
         wake: &mut Vec<Waker>,
     ) -> Outcome {
+        if matches!(self.phase, LeaderPhase::Broadcast(_)) && !self.takes_writes() {
+            core.clients.held.unsent.extend(requests);
+            return Ok(());
+        }
+        let syncs = requests.iter().any(|request| request.op == OpCode::SYNC);
+        let round = if syncs { self.confirmation.request() } else { 0 };
         let reconfigures = requests.iter().any(|request| request.op == OpCode::RECONFIG);
         let followers = if reconfigures { self.followers(core, now) } else { BTreeSet::new() };
-        let takes_writes = self.takes_writes();
-        match self.coordinator_mut().filter(|_| takes_writes) {
-            Some(coordinator) => coordinator.writes(core, now, requests, &followers, wake),
+        match self.coordinator_mut() {
+            Some(coordinator) => coordinator.writes(core, now, requests, (&followers, round), wake),
             None => refuse_all(&requests, wake),
         }
+    }
+
+    /// Serves the held clients again, once the epoch has begun. Its history has all their writes that will ever take effect.
+    pub(super) fn resume_clients(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        let takes_writes = self.takes_writes();
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return Ok(()) };
+        if !takes_writes {
+            return Ok(());
+        }
+        if !core.ensemble().leader_serves {
+            core.cut_held_if(|_| true, wake);
+            return Ok(());
+        }
+        let (sessions, writes) = core.resume_clients(now, (Fenced::All, broadcast.epoch.joined_ms), wake);
+        broadcast.coordinator.resume(now, sessions);
+        self.writes(core, now, writes, wake)
+    }
+
+    /// How many SYNC requests of learners wait.
+    pub(super) fn pending_syncs(&self) -> usize {
+        self.confirmation.pending_syncs()
     }
 
     /// The followers that have this leader's history. A server that has become an observer, and has not heard of it yet, does
@@ -251,9 +284,11 @@ impl Leader {
             core.config.metrics.sample(BasicSummary::prep_processor_queue_size, requests as u64);
         }
         let has_acks = packets.iter().any(|packet| matches!(packet, Packet::Ack(_)));
-        for packet in packets {
-            let Some(learner) = self.learners.get_mut(&link) else { break };
+        if let Some(learner) = self.learners.get_mut(&link) {
             learner.heard_ms = now.steady_ms;
+        }
+        for packet in packets {
+            let Some(learner) = self.learners.get(&link) else { break };
             match (learner.stage, packet) {
                 (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(core, now, link, info)?,
                 (LearnerStage::EpochSent, Packet::AckEpoch { zxid, epoch }) => {
@@ -292,8 +327,11 @@ impl Leader {
                     coordinator.learner_request(core, now, link, &request, &followers)?;
                 }
             }
-            Packet::Pong { sessions, .. } => {
-                if let Some(coordinator) = self.coordinator() {
+            Packet::Heartbeat(_) => self.send_confirmed(core, link, packet),
+            Packet::LastWrites(asked) => core.outbox.send_to_learner(link, &last_writes(core, &asked)),
+            Packet::Pong { zxid, sessions } => {
+                self.ping_answered(link, zxid);
+                if let Some(coordinator) = self.coordinator_mut() {
                     coordinator.touch(now, &sessions);
                 }
             }
@@ -301,7 +339,7 @@ impl Leader {
                 let Some(coordinator) = self.coordinator_mut() else { return Ok(()) };
                 core.config.metrics.count(Counter::revalidate_count, 1);
                 let valid = coordinator.revalidate(core, now, link, (session, timeout_ms), wake);
-                core.outbox.send_to_learner(link, &Packet::Revalidated { session, valid });
+                self.send_confirmed(core, link, Packet::Revalidated { session, valid });
             }
             // Unknown kinds are ignored once the handshake is over (zab.md 1).
             other => tracing::debug!(?link, ?other, "ignored"),
@@ -341,12 +379,11 @@ impl Leader {
         }
     }
 
-    /// A tree walk has ended, whichever snapshot it was for.
-    pub(super) fn walk_ended(&mut self, core: &mut Core, whom: WalkFor, whole: bool) {
-        if let (WalkFor::Learner(link), false) = (whom, whole) {
+    /// The transfer of a snapshot has ended.
+    pub(super) fn snapshot_sent(&mut self, core: &mut Core, link: LinkId, whole: bool) {
+        if !whole {
             self.close(core, link, "the snapshot could not be sent");
         }
-        self.synchronise_waiting(core);
     }
 
     /// Reports this leader and its learners, once it serves.
@@ -375,10 +412,12 @@ impl Leader {
             return Err(Leave::because(format!("this leader timed out waiting for {awaited}")));
         }
         if now.steady_ms >= self.ping_at_ms {
-            self.ping_at_ms = now.steady_ms + core.config.tick_ms / 2;
+            self.ping_at_ms = now.steady_ms + core.heartbeat_ms();
+            self.check_disk(core, now)?;
             self.ping(core, now);
+            self.check_silence(core, now)?;
+            core.cut_unleased(now, wake);
         }
-        self.check_silence(core, now)?;
         self.commit_alone(core, now);
         self.check_quorum(core, now)
     }
@@ -404,10 +443,12 @@ impl Leader {
                 late.push((*link, reason));
             }
             learner.note_missing_ack(now.steady_ms, last_proposal);
-            if learner.is_forwarded_to() {
+            if learner.is_forwarded_to() && learner.is_observer() {
                 core.outbox.send_to_learner(*link, &Packet::Ping(last));
             }
         }
+        // Followers are pinged by the round.
+        self.confirmation.request();
         self.reject(core, late);
     }
 

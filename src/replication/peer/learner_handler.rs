@@ -8,7 +8,7 @@ use super::learner_sync::SyncMethod;
 use super::outbox::Outbox;
 use super::role_status::LearnerStatus;
 use crate::replication::zab::{Ensemble, LearnerInfo, Membership, Packet};
-use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
+use crate::wire::ids::{Epoch, LinkId, Now, SessionId, Sid, Zxid};
 
 /// How far a learner has come (zab.md 3, 4, 6).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -58,8 +58,8 @@ pub(super) struct LearnerHandler {
     pub(super) synced_by: SyncMethod,
     /// The oldest ACK that it has not sent.
     missing_ack: Option<MissingAck>,
-    /// It gets a snapshot as soon as the tree is not walked for another one.
-    pub(super) awaits_snapshot: bool,
+    /// The last round of PINGs that it has answered.
+    pub(super) answered_round: u64,
     /// COMMITs that are sent after UPTODATE. If the learner does not come that far within initLimit, it is disconnected.
     held_commits: Vec<Packet>,
 }
@@ -82,7 +82,7 @@ impl LearnerHandler {
             synced_upto: Zxid::ZERO,
             synced_by: SyncMethod::Txns,
             missing_ack: None,
-            awaits_snapshot: false,
+            answered_round: 0,
             held_commits: Vec::new(),
         }
     }
@@ -182,6 +182,13 @@ pub(super) fn too_new(info: LearnerInfo, core: &Core) -> Option<String> {
     is_newer.then(|| format!("its configuration {:x} is newer than {config_version:x}", info.config_version))
 }
 
+/// The response to LASTWRITES.
+pub(super) fn last_writes(core: &Core, asked: &[(SessionId, Zxid)]) -> Packet {
+    let database = core.database.read();
+    let known = asked.iter().filter_map(|(session, _)| Some((*session, database.last_writes().of(*session)?)));
+    Packet::LastWrites(known.collect())
+}
+
 /// Another connection of the same server, if there is one.
 pub(super) fn earlier_connection(learners: &LearnerHandlers, link: LinkId, sid: Option<Sid>) -> Option<LinkId> {
     sid?;
@@ -215,9 +222,10 @@ pub(super) enum Successor {
 ///
 /// It prefers the server that the fewest learners have removed from their static configurations. That change ends only under a
 /// leader that has the new configuration, and until then the removed voters cannot be stopped.
-pub(super) fn find_successor(learners: &LearnerHandlers, core: &Core, last: Option<Zxid>) -> Successor {
+pub(super) fn find_successor(learners: &LearnerHandlers, core: &Core, now: Now, last: Option<Zxid>) -> Successor {
     let (ensemble, me) = (core.members(), core.me());
-    let serving = || learners.values().filter(|learner| learner.is_serving() && learner.is_zkd());
+    let is_heard = |learner: &LearnerHandler| now.steady_ms <= learner.heard_ms + core.peer_timeout_ms();
+    let serving = || learners.values().filter(|learner| learner.is_serving() && learner.is_zkd() && is_heard(learner));
     if !ensemble.is_quorum(|sid| sid != me && serving().any(|learner| learner.sid == Some(sid))) {
         return Successor::Nobody;
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Output;
 use super::config::EnsembleConfig;
-use super::core::{Core, WalkFor};
+use super::core::Core;
 use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage};
 use crate::metrics::{BasicSummary, Counter};
 use crate::replication::zab::{LearnerLog, LoggedTxn, Packet, SyncPlan, plan_sync};
@@ -34,20 +34,16 @@ pub(super) type Rejected = (LinkId, &'static str);
 
 /// How many learners are being synchronised at this time. Those that get txns from memory are done at once, and do not count.
 struct Concurrent {
-    /// They are sent a snapshot, or wait for one.
+    /// They are sent a snapshot.
     snapshots: usize,
     /// Txns are read from the log on disk for them.
     log_reads: usize,
 }
 
 impl Concurrent {
-    fn count(learners: &LearnerHandlers, is_sending_snapshot: bool) -> Self {
-        let awaits_snapshot = |learner: &&LearnerHandler| learner.awaits_snapshot;
+    fn count(learners: &LearnerHandlers, snapshots: usize) -> Self {
         let reads_log = |learner: &&LearnerHandler| matches!(learner.stage, LearnerStage::ReadingLog { .. });
-        Self {
-            snapshots: learners.values().filter(awaits_snapshot).count() + usize::from(is_sending_snapshot),
-            log_reads: learners.values().filter(reads_log).count(),
-        }
+        Self { snapshots, log_reads: learners.values().filter(reads_log).count() }
     }
 
     const fn is_full_for(&self, plan: &SyncPlan, config: &EnsembleConfig) -> bool {
@@ -69,7 +65,7 @@ fn is_in_flight(zxid: Zxid, applied: Zxid, epoch: LearnersEpoch) -> bool {
 pub(super) fn waits_for(learners: &LearnerHandlers, applied: Zxid, epoch: LearnersEpoch) -> bool {
     let waits = |learner: &LearnerHandler| {
         let LearnerStage::Unsynced(zxid) = learner.stage else { return false };
-        !learner.awaits_snapshot && zxid.epoch() == epoch.zxid.epoch() && zxid <= applied
+        zxid.epoch() == epoch.zxid.epoch() && zxid <= applied
     };
     learners.values().any(waits)
 }
@@ -111,7 +107,7 @@ fn synchronise(
     link: LinkId,
     epoch: LearnersEpoch,
 ) -> Option<Rejected> {
-    let concurrent = Concurrent::count(learners, core.snapshots.walks_for_learner());
+    let concurrent = Concurrent::count(learners, core.snapshots.transfers());
     let learner = learners.get(&link)?;
     let LearnerStage::Unsynced(zxid) = learner.stage else { return None };
     let applied = core.database.read().last_zxid();
@@ -127,7 +123,7 @@ fn synchronise(
         plan = SyncPlan::Snap;
     }
     // Followers are never throttled: without them there is no quorum.
-    if learner.is_observer() && !learner.awaits_snapshot && concurrent.is_full_for(&plan, config) {
+    if learner.is_observer() && concurrent.is_full_for(&plan, config) {
         return Some((link, "too many other learners are being synchronised; it has to reconnect later"));
     }
     // An Apache server with more txns gets the tree. Once the epoch has begun, the snapshot has the epoch's zxid. Before, it
@@ -157,10 +153,7 @@ fn synchronise(
         }
         SyncPlan::Snap => {
             let database = Arc::clone(&core.database);
-            let start = core.snapshots.begin_walk(&mut database.write(), WalkFor::Learner(link));
-            // While the tree is walked for another snapshot, this learner goes on waiting.
-            learner.awaits_snapshot = start.is_none();
-            let mut start = start?;
+            let mut start = core.snapshots.begin_transfer(&mut database.write(), link);
             // After a restart, an Apache server finds its newer txns in its log again, and would replay them on a snapshot with
             // an older zxid.
             start.zxid = if has_more { zxid } else { last };

@@ -15,6 +15,8 @@ pub(super) struct Leave {
 pub(super) enum AfterRole {
     /// An election.
     Election,
+    /// An election that does not wait for this server, unless it speaks up.
+    Without(Sid),
     /// An election after this time, ms.
     Pause(u64),
     /// An election in which this leader is passed over for this time, ms.
@@ -39,6 +41,11 @@ impl Leave {
     pub(super) fn to(successor: Sid, stopping: Option<Sid>, reason: &str) -> Self {
         let next = AfterRole::HandOver(HandOver { successor, stopping });
         Self { reason: format!("{reason} server {}", successor.0), next }
+    }
+
+    /// Leaves a leader that has fallen silent.
+    pub(super) fn without(leader: Sid, reason: String) -> Self {
+        Self { reason, next: AfterRole::Without(leader) }
     }
 
     /// Leaves, and stays out of elections for a while.

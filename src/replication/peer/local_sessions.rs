@@ -1,10 +1,10 @@
-//! Local sessions: only this server knows them, and no txn begins or ends them (SE-10). A read-only server has no other
-//! sessions.
+//! Local sessions: only this server knows them, and no txn begins or ends them (SE-10). A read-only server treats every
+//! session as a local one.
 
 use std::sync::Arc;
 use std::task::Waker;
 
-use super::core::Core;
+use super::core::{Core, ResumedSession};
 use crate::database::pipeline::{ClientConnection, SessionRequest};
 use crate::database::session::{Session, SessionOwner, Sessions, password};
 use crate::wire::ids::{ConnectionId, Now, SessionId};
@@ -56,12 +56,24 @@ impl LocalSessions {
         // The old connection is closed before the password is checked (CL-10).
         core.clients.warn_of_takeover(session, old, connection);
         core.clients.cut_connection(old, wake);
-        if request.password == password(session) {
-            self.open(core, now, connection, session, request, wake);
+        self.attach(core, now, connection, request, wake);
+        true
+    }
+
+    /// Opens a connection for the session that a client names, if it has the password.
+    pub(super) fn attach(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) {
+        if request.password == password(request.session) {
+            self.open(core, now, connection, request.session, request, wake);
         } else {
             wake.extend(connection.refuse(request.read_only.map(|_| self.read_only)));
         }
-        true
     }
 
     fn open(
@@ -79,6 +91,11 @@ impl LocalSessions {
         let read_only = request.read_only.map(|_| self.read_only);
         core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only, wake);
         core.clients.connections.insert(Arc::clone(connection));
+    }
+
+    /// Takes over a connection that was held. Its session is here already, unless an election has lost its upgrade.
+    pub(super) fn resume(&mut self, now: Now, resumed: ResumedSession) {
+        self.sessions.resume(now, resumed.session, resumed.timeout_ms, resumed.connection.id, resumed.heartbeat);
     }
 
     /// Whether this connection belongs to this local session.
@@ -100,6 +117,9 @@ impl LocalSessions {
 
     /// Ends the sessions that have expired.
     pub(super) fn expire(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+        if now.steady_ms < core.pauses.expires_from_ms() {
+            return;
+        }
         for session in self.sessions.expire(now) {
             tracing::info!(%session, "local session expired");
             let connection = self.sessions.remove(session).and_then(|session| session.connection());
@@ -108,7 +128,7 @@ impl LocalSessions {
     }
 
     /// When [`LocalSessions::expire`] is due.
-    pub(super) fn next_deadline(&self) -> Option<u64> {
-        self.sessions.next_deadline()
+    pub(super) fn next_deadline(&self, core: &Core) -> Option<u64> {
+        self.sessions.next_deadline().map(|at_ms| at_ms.max(core.pauses.expires_from_ms()))
     }
 }

@@ -76,7 +76,7 @@ pub enum Input {
     Reachable(Sid, bool),
     /// A learner has connected to the quorum port, or to `observerMasterPort`.
     LearnerConnected(LinkId),
-    /// Packets from a learner.
+    /// Packets from a learner. While a large one arrives, the list is empty.
     FromLearner(LinkId, Vec<Packet>),
     /// A learner has received more of its snapshot.
     SnapshotProgress(LinkId),
@@ -84,7 +84,7 @@ pub enum Input {
     LearnerGone(LinkId),
     /// [`Output::Dial`] has reached the leader.
     LeaderConnected(LinkId),
-    /// What the leader has sent. A snapshot comes as one message once it is complete; until then the list may be empty.
+    /// What the leader has sent. While a snapshot or a large packet arrives, the list is empty.
     FromLeader(LinkId, Vec<LeaderMessage>),
     /// The leader was not reached, or its connection is gone.
     LeaderGone(LinkId),
@@ -94,6 +94,8 @@ pub enum Input {
     EpochWritten(EpochFile, Epoch),
     /// [`Output::Truncate`] is done: the database that is left. `None`: the files on disk do not allow it.
     Truncated(Option<Box<ReloadedDatabase>>),
+    /// [`Output::TruncateLog`] is done: the new end of the log. `None`: the files on disk do not allow it.
+    LogTruncated(Option<Durable>),
     /// [`Output::ReadLog`] is done. `None`: the log does not go back far enough, or the txns are too many.
     LogRead(LinkId, Option<Vec<LoggedTxn>>),
     /// An operator restores a snapshot: it replaces this server's database. Members of an ensemble ignore this.
@@ -127,6 +129,9 @@ pub enum Output {
     /// Remove the txns after this one from the log, and load the database that is left. Completion is reported with
     /// [`Input::Truncated`].
     Truncate(Zxid),
+    /// Remove the txns after this one from the log. The database has applied none of them. Completion is reported with
+    /// [`Input::LogTruncated`].
+    TruncateLog(Zxid),
     /// Read the txns between these two from the log for a learner, without the two themselves. The log has to begin at or
     /// before the first. Completion is reported with [`Input::LogRead`].
     ReadLog(LinkId, Zxid, Zxid),

@@ -17,12 +17,15 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::{LearnerPort, Output, SnapshotStart};
+use crate::database::pipeline::WriteRequest;
 use crate::database::storage::Durable;
 use crate::replication::zab::{LoggedTxn, Packet};
-use crate::wire::ids::{LinkId, Sid, Zxid};
+use crate::wire::ids::{LinkId, SessionId, Sid, Zxid};
 
 /// Type, zxid, length of the data, and number of identities (zab.md 1).
 const PACKET_OVERHEAD_BYTES: usize = 20;
+/// How many sessions a leader reads in one packet: each takes 12 bytes, and a packet at most two mebibytes.
+const PONG_SESSIONS_MAX: usize = 100_000;
 
 /// Outputs that the event loop has not taken yet, and what will become of them.
 #[derive(Debug, Default)]
@@ -155,6 +158,21 @@ impl Outbox {
     /// Sends a packet to the leader.
     pub(super) fn send_to_leader(&mut self, packet: &Packet) {
         packet.encode(&mut self.send_to_leader);
+    }
+
+    /// Tells the leader that these sessions are active. `zxid` is that of the PING which this answers, if there is one.
+    pub(super) fn report_sessions(&mut self, zxid: Zxid, mut sessions: Vec<(SessionId, i32)>) {
+        while sessions.len() > PONG_SESSIONS_MAX {
+            let some = sessions.split_off(sessions.len() - PONG_SESSIONS_MAX);
+            self.send_to_leader(&Packet::Pong { zxid, sessions: some });
+        }
+        self.send_to_leader(&Packet::Pong { zxid, sessions });
+    }
+
+    /// Sends a client's request to the leader.
+    pub(super) fn forward_to_leader(&mut self, request: &WriteRequest) {
+        let WriteRequest { session, xid, op, body, identities, .. } = request;
+        Packet::encode_request((*session, *xid, *op), body, Some(identities), &mut self.send_to_leader);
     }
 
     /// Acknowledges a proposal as soon as the log has synced it.

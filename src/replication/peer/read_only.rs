@@ -18,8 +18,12 @@ pub(super) struct ReadOnlyService {
 
 impl ReadOnlyService {
     /// Begins to serve.
-    pub(super) fn begin(core: &mut Core, now: Now) -> Self {
+    pub(super) fn begin(core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Self {
         tracing::warn!("no quorum was found: serving read-only clients");
+        // Only a connect response can tell a client that its server is read-only.
+        core.cut_held_if(ClientConnection::accepts_read_only, wake);
+        // Clients may have seen any txn in the log at other servers.
+        core.apply_log(now, wake);
         let since = core.database.read().last_zxid();
         let since_ms = now.steady_ms;
         core.report_status(RoleStatus { mode: Mode::ReadOnly, serves: true, since, since_ms, ..RoleStatus::default() });
@@ -34,34 +38,35 @@ impl ReadOnlyService {
         request: &SessionRequest,
         wake: &mut Vec<Waker>,
     ) {
-        let known = self.local.sessions().get(request.session).is_some();
-        let is_new = request.session == SessionId::NONE;
-        // With local sessions, an unknown session may have been a local one of another server. Then it is over. A global one
-        // may still be alive at another server.
-        let is_global = core.database.read().sessions().contains_key(&request.session);
-        let is_over = !is_new && !known && !is_global && core.ensemble().local_sessions;
-        if core.stopping || request.read_only != Some(true) || !(is_new || known || is_over) {
+        let session = request.session;
+        let has = |local: &LocalSessions| local.sessions().get(session).is_some();
+        let is_known = has(&self.local)
+            || core.clients.held.local.as_ref().is_some_and(has)
+            || core.database.read().sessions().contains_key(&session);
+        let is_new = session == SessionId::NONE;
+        // With local sessions, an unknown session may have been a local one of another server. Then it is over. Without them, it
+        // may be newer than this server's database.
+        let is_over = !is_new && !is_known && core.ensemble().local_sessions;
+        if core.stopping || request.read_only != Some(true) || !(is_new || is_known || is_over) {
             wake.extend(connection.lock().cut());
+        } else if is_new {
+            self.local.create(core, now, connection, request, wake);
         } else if is_over {
             wake.extend(connection.refuse(Some(true)));
-        } else if known {
-            self.local.reattach(core, now, connection, request, wake);
-        } else {
-            self.local.create(core, now, connection, request, wake);
+        } else if !self.local.reattach(core, now, connection, request, wake) {
+            self.local.attach(core, now, connection, request, wake);
         }
     }
 
     /// Refuses all writes, because they need a quorum. A client may end its session.
     pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>, wake: &mut Vec<Waker>) {
         for request in requests {
-            let WriteRequest { connection, session, xid, op, received_ms, .. } = request;
             let mut error = ErrorCode::NOT_READ_ONLY;
-            if op == OpCode::CLOSE_SESSION {
-                self.local.remove(session);
+            if request.op == OpCode::CLOSE_SESSION {
+                self.local.remove(request.session);
                 error = ErrorCode::OK;
             }
-            let origin = Origin::Request { connection, xid, op, received_ms, result_ops: Box::default() };
-            core.log.in_flight.refuse(error, origin, &core.database.read(), now, wake);
+            core.log.in_flight.refuse(error, Origin::of(request), &core.database.read(), now, wake);
         }
     }
 

@@ -3,6 +3,7 @@
 use std::task::Waker;
 
 use super::Output;
+use super::clients::Clients;
 use super::following::Learner;
 use super::leading::Leader;
 use super::leave::{AfterRole, HandOver, Leave, Outcome};
@@ -31,15 +32,21 @@ impl QuorumPeer {
             election.pause();
             match next {
                 AfterRole::Election => {}
+                AfterRole::Without(leader) => election.reachable(leader, false),
                 AfterRole::Pause(pause_ms) => not_before_ms += pause_ms,
                 AfterRole::Avoid(leader, avoid_ms) => election.avoid(leader, now.steady_ms + avoid_ms),
                 AfterRole::HandOver(named) => hand_over = Some(named),
             }
         }
+        let mut local = None;
         match &mut self.role {
-            Role::Leading(_) => self.core.outbox.after_log(Output::Listen(None)),
+            Role::Leading(leader) => {
+                self.core.outbox.after_log(Output::Listen(None));
+                local = leader.coordinator_mut().and_then(|coordinator| coordinator.local.take());
+            }
             Role::Following(learner) => {
                 learner.leave(&mut self.core);
+                local = learner.clients_mut().and_then(Clients::take_local);
                 if self.core.observes() && hand_over.is_none() {
                     let chance_ms = self.core.random.u64(0..self.core.ensemble().observer_delay_ms.max(1));
                     not_before_ms += self.core.ensemble().observer_reconnect_ms + chance_ms;
@@ -51,19 +58,18 @@ impl QuorumPeer {
         self.no_service.role_ended(now, &reason);
         self.role = Role::WindingUp { not_before_ms, hand_over };
         self.core.log.history.release_all();
-        self.core.cut_clients(wake);
+        self.core.hold_clients(now, local, wake);
         self.core.report_status(RoleStatus { mode: Mode::Looking, ..RoleStatus::default() });
     }
 
-    /// Looks for a leader once the whole log is synced: a vote covers everything in it (election.md 4).
+    /// Looks for a leader once the whole log is synced: a vote covers everything in it (election.md 4). Txns that are not
+    /// known to be committed stay unapplied, because the next leader may not have them.
     pub(super) fn try_look(&mut self, now: Now, wake: &mut Vec<Waker>) {
         let Role::WindingUp { not_before_ms, hand_over } = self.role else { return };
         self.core.write_unlogged(now, wake);
         if !self.core.is_settled() || now.steady_ms < not_before_ms {
             return;
         }
-        let last = self.core.log.last;
-        let _nobody_is_connected = self.core.apply(now, last, &[], wake);
         match hand_over {
             Some(hand_over) => self.take_over(now, hand_over, wake),
             None => self.look(now),
@@ -131,7 +137,7 @@ impl QuorumPeer {
     /// Leads or follows. A leader's quorum has to connect within `timeout_ms`.
     fn take_role(&mut self, now: Now, leader: Sid, timeout_ms: u64, wake: &mut Vec<Waker>) {
         if let Role::Looking { read_only: Some(_), .. } = self.role {
-            self.core.cut_clients(wake);
+            self.core.cut_unheld(wake);
             self.core.report_status(RoleStatus { mode: Mode::Looking, ..RoleStatus::default() });
         }
         self.role = if leader == self.core.me() {
@@ -139,6 +145,16 @@ impl QuorumPeer {
         } else {
             Role::Following(Box::new(Learner::begin(&mut self.core, now, leader)))
         };
+    }
+
+    /// Serves the held clients again, if this server has begun an epoch.
+    pub(super) fn resume_as_leader(&mut self, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        match &mut self.role {
+            Role::Leading(leader) if !self.core.clients.held.is_empty() => {
+                leader.resume_clients(&mut self.core, now, wake)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Ends a role that is waiting for something that can no longer happen.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use super::config::PeerConfig;
-use super::core::{Core, WalkFor, refuse_all};
+use super::core::{Core, refuse_all};
 use super::following::Learner;
 use super::leading::Leader;
 use super::leave::{HandOver, Leave, Outcome};
@@ -14,7 +14,7 @@ use super::read_only::ReadOnlyService;
 use super::role_status::{ExpirySets, Mode, PeerCounters, RoleStatus};
 use super::standalone::Standalone;
 use super::{Input, OracleAnswer, Output, RecoveredState, StateMachine};
-use crate::database::pipeline::{ClientConnection, DatabaseBuilder, WriteRequest};
+use crate::database::pipeline::{ClientConnection, DatabaseBuilder, SessionRequest, WriteRequest};
 use crate::database::session::Sessions;
 use crate::replication::zab::Election;
 use crate::wire::ids::{Now, Zxid};
@@ -159,17 +159,7 @@ impl QuorumPeer {
 
     fn dispatch(&mut self, now: Now, input: Input, wake: &mut Vec<Waker>) -> Outcome {
         match input {
-            Input::Connect(connection, request) => match &mut self.role {
-                Role::Standalone(standalone) => {
-                    standalone.coordinator.connect(&mut self.core, now, &connection, &request, wake)?;
-                }
-                Role::Leading(leader) => leader.connect(&mut self.core, now, &connection, &request, wake)?,
-                Role::Following(learner) => learner.connect(&mut self.core, now, &connection, &request, wake),
-                Role::Looking { read_only: Some(read_only), .. } => {
-                    read_only.connect(&mut self.core, now, &connection, &request, wake);
-                }
-                Role::WindingUp { .. } | Role::Looking { .. } => wake.extend(connection.lock().cut()),
-            },
+            Input::Connect(connection, request) => self.connect(now, &connection, &request, wake)?,
             Input::Writes(requests) => self.writes(now, requests, wake)?,
             Input::Disconnected(connection) => {
                 if let Some(connection) = self.core.clients.connections.remove(connection) {
@@ -187,23 +177,21 @@ impl QuorumPeer {
             }
             Input::DiskFull(full) => self.disk_full(full)?,
             Input::SnapshotSent(number, whole) => match (&mut self.role, self.core.end_walk(number)) {
-                (Role::Leading(leader), Some(whom)) => leader.walk_ended(&mut self.core, whom, whole),
-                (Role::Following(learner), Some(whom)) => learner.walk_ended(&mut self.core, whom, whole),
+                (Role::Leading(leader), Some(link)) => leader.snapshot_sent(&mut self.core, link, whole),
+                (Role::Following(learner), Some(link)) => learner.snapshot_sent(&mut self.core, link, whole),
                 (_, _) => {}
             },
             Input::SnapshotWritten(number, durable) => {
                 self.core.snapshot_written(number, durable);
-                match &mut self.role {
-                    Role::Leading(leader) => leader.walk_ended(&mut self.core, WalkFor::File, true),
-                    Role::Following(learner) => learner.snapshot_written(&mut self.core, now, wake)?,
-                    Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
+                if let Role::Following(learner) = &mut self.role {
+                    learner.snapshot_written(&mut self.core, now, wake)?;
                 }
             }
             Input::LogFileFull => self.core.outbox.after_log(Output::RollLog),
             Input::EpochWritten(file, epoch) => {
                 self.core.epoch_written(file, epoch);
                 match &mut self.role {
-                    Role::Leading(leader) => leader.epoch_written(&mut self.core, now, file)?,
+                    Role::Leading(leader) => leader.epoch_written(&mut self.core, now, file, wake)?,
                     Role::Following(learner) => learner.epoch_written(&mut self.core, now, file, epoch),
                     Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
                 }
@@ -251,14 +239,12 @@ impl QuorumPeer {
                 }
             }
             Input::Truncated(restored) => {
-                self.core.disk_work_done();
-                let is_truncated = restored.is_some();
-                if let Some(restored) = restored {
-                    self.core.take_truncated(now, *restored);
-                }
-                if let Role::Following(learner) = &mut self.role {
-                    learner.truncated(&mut self.core, now, is_truncated, wake)?;
-                }
+                let is_truncated = restored.map(|restored| self.core.take_truncated(now, *restored, wake)).is_some();
+                self.truncated(now, is_truncated, wake)?;
+            }
+            Input::LogTruncated(durable) => {
+                let is_truncated = durable.map(|durable| self.core.log_truncated(now, durable)).is_some();
+                self.truncated(now, is_truncated, wake)?;
             }
             Input::Notified(from, notification) => {
                 self.learn_members(now, from, &notification)?;
@@ -271,11 +257,7 @@ impl QuorumPeer {
                     election.reachable(sid, reachable);
                 }
             }
-            Input::PeerInputPaused => {
-                if let Role::Leading(leader) = &mut self.role {
-                    leader.peer_input_paused(now);
-                }
-            }
+            Input::PeerInputPaused => self.core.pauses.note_pause(now),
             Input::Restore(load) => self.restore(load)?,
             Input::Oracle(answer) => self.oracle_answered(now, answer)?,
             Input::Tick => self.tick(now, wake)?,
@@ -287,7 +269,28 @@ impl QuorumPeer {
         Ok(())
     }
 
-    fn writes(&mut self, now: Now, requests: Vec<WriteRequest>, wake: &mut Vec<Waker>) -> Outcome {
+    fn connect(
+        &mut self,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        let core = &mut self.core;
+        connection.set_accepts_read_only(request.read_only == Some(true));
+        core.cut_held(request.session, wake);
+        match &mut self.role {
+            Role::Standalone(standalone) => standalone.coordinator.connect(core, now, connection, request, wake)?,
+            Role::Leading(leader) => leader.connect(core, now, connection, request, wake)?,
+            Role::Following(learner) => learner.connect(core, now, connection, request, wake),
+            Role::Looking { read_only: Some(read_only), .. } => read_only.connect(core, now, connection, request, wake),
+            Role::WindingUp { .. } | Role::Looking { .. } => wake.extend(connection.lock().cut()),
+        }
+        Ok(())
+    }
+
+    fn writes(&mut self, now: Now, mut requests: Vec<WriteRequest>, wake: &mut Vec<Waker>) -> Outcome {
+        self.core.defer_held_writes(&mut requests);
         match &mut self.role {
             Role::Standalone(standalone) => standalone.writes(&mut self.core, now, requests, wake),
             Role::Leading(leader) => leader.writes(&mut self.core, now, requests, wake),
@@ -301,6 +304,20 @@ impl QuorumPeer {
             }
             Role::WindingUp { .. } | Role::Looking { .. } => refuse_all(&requests, wake),
         }
+    }
+
+    fn truncated(&mut self, now: Now, is_truncated: bool, wake: &mut Vec<Waker>) -> Outcome {
+        self.core.disk_work_done();
+        let Role::Following(learner) = &mut self.role else { return Ok(()) };
+        learner.truncated(&mut self.core, now, is_truncated, wake)
+    }
+
+    /// Whether this server has to notice its own pauses: it expires sessions, or judges the silence of other servers.
+    fn watches_time(&self) -> bool {
+        let has_sessions = |sessions: Option<&Sessions>| sessions.is_some_and(|sessions| !sessions.is_empty());
+        self.core.role_status.epoch > 0
+            || has_sessions(self.sessions()) && !self.core.disk_full
+            || has_sessions(self.local_sessions().map(LocalSessions::sessions))
     }
 
     fn disconnected(&mut self, connection: &Arc<ClientConnection>) {
@@ -345,6 +362,7 @@ impl QuorumPeer {
 
     fn tick(&mut self, now: Now, wake: &mut Vec<Waker>) -> Outcome {
         self.log_no_service(now);
+        self.core.expire_held(now, wake);
         match &mut self.role {
             Role::Standalone(standalone) => standalone.coordinator.tick(&mut self.core, now, wake),
             Role::Leading(leader) => leader.tick(&mut self.core, now, wake),
@@ -353,7 +371,7 @@ impl QuorumPeer {
                 if let Some(read_only) = read_only {
                     read_only.local.expire(&mut self.core, now, wake);
                 } else if read_only_at_ms.is_some_and(|at| at <= now.steady_ms) {
-                    *read_only = Some(Box::new(ReadOnlyService::begin(&mut self.core, now)));
+                    *read_only = Some(Box::new(ReadOnlyService::begin(&mut self.core, now, wake)));
                 }
                 Ok(())
             }
@@ -366,9 +384,10 @@ impl QuorumPeer {
         match &mut self.role {
             Role::Standalone(standalone) => standalone.apply(&mut self.core, now, wake),
             Role::Leading(leader) => {
+                leader.confirm(&mut self.core, now);
                 leader.apply(&mut self.core, now, wake);
                 if self.core.stopping {
-                    leader.hand_over(&mut self.core);
+                    leader.hand_over(&mut self.core, now);
                 }
                 leader.send_proposals(&mut self.core);
             }
@@ -396,12 +415,18 @@ impl QuorumPeer {
 
 impl StateMachine for QuorumPeer {
     fn handle(&mut self, now: Now, input: Input, wake: &mut Vec<Waker>) {
+        let gap_max_ms = self.watches_time().then(|| self.core.input_gap_max_ms());
+        self.core.pauses.note_input(now, gap_max_ms);
         if self.core.members.oracle_answer.is_some_and(|answer| answer.has_expired(now))
             && !matches!(input, Input::Oracle(_))
         {
             self.handle(now, Input::Oracle(OracleAnswer::No), wake);
         }
-        if let Err(leave) = self.dispatch(now, input, wake).and_then(|()| self.check_support(now)) {
+        if let Err(leave) = self
+            .dispatch(now, input, wake)
+            .and_then(|()| self.check_support(now))
+            .and_then(|()| self.resume_as_leader(now, wake))
+        {
             if self.election.is_some() || self.to_restore.is_some() {
                 self.wind_up(now, leave, wake);
             } else {
@@ -425,8 +450,10 @@ impl StateMachine for QuorumPeer {
                 Some(*not_before_ms).filter(|_| self.election.is_some() && self.core.is_settled())
             }
             Role::Looking { read_only_at_ms, read_only: None } => *read_only_at_ms,
-            Role::Looking { read_only: Some(read_only), .. } => read_only.local.next_deadline(),
+            Role::Looking { read_only: Some(read_only), .. } => read_only.local.next_deadline(&self.core),
         };
-        election.into_iter().chain(role).chain(self.stop_by_ms).chain(self.no_service.next_deadline()).min()
+        let pulse = self.watches_time().then(|| self.core.pauses.last_input_ms() + self.core.input_gap_max_ms() / 2);
+        let held = self.core.clients.held.next_deadline();
+        [election, role, pulse, held, self.stop_by_ms, self.no_service.next_deadline()].into_iter().flatten().min()
     }
 }

@@ -35,7 +35,7 @@ impl Standalone {
         requests: Vec<WriteRequest>,
         wake: &mut Vec<Waker>,
     ) -> Outcome {
-        self.coordinator.writes(core, now, requests, &BTreeSet::new(), wake)
+        self.coordinator.writes(core, now, requests, (&BTreeSet::new(), 0), wake)
     }
 
     /// Applies what is committed, and sends the responses to clients.

@@ -6,14 +6,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
 
 use super::Output;
-use super::core::{Core, drop_request};
+use super::core::{Core, ResumedSession, drop_request};
 use super::leave::{Leave, Outcome};
 use super::local_sessions::LocalSessions;
 use crate::database::pipeline::{
-    ClientConnection, Origin, Prepared, Requester, SessionRequest, SyncRequest, TxnPreparer, WriteRequest,
+    ClientConnection, Database, Origin, Prepared, Requester, SessionRequest, SyncRequest, TxnPreparer, WriteRequest,
     makes_ephemeral,
 };
-use crate::database::session::{Session, SessionOwner, Sessions, password};
+use crate::database::session::{EndedSessions, Session, SessionOwner, Sessions, password};
 use crate::database::tree::Tree;
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
 use crate::replication::zab::{LearnerRequest, ReconfigLimits, next_members};
@@ -27,7 +27,11 @@ pub(super) struct WriteCoordinator {
     prepare: TxnPreparer,
     pub(super) sessions: Sessions,
     pub(super) local: Option<LocalSessions>,
+    /// Only with local sessions.
+    ended: EndedSessions,
     reap_at_ms: u64,
+    /// The last txn that expires a session.
+    pub(super) last_expiry: Zxid,
 }
 
 impl WriteCoordinator {
@@ -43,7 +47,14 @@ impl WriteCoordinator {
             TxnPreparer::new(core.config.prepare.clone(), database.tree(), last)
         };
         let reap_at_ms = now.steady_ms + core.config.reaper.interval_ms;
-        let mut serving = Self { prepare, sessions, local: core.local_sessions(), reap_at_ms };
+        let mut serving = Self {
+            prepare,
+            sessions,
+            local: core.take_local_sessions(),
+            ended: EndedSessions::default(),
+            reap_at_ms,
+            last_expiry: Zxid::ZERO,
+        };
         serving.close_orphans(core, now)?;
         Ok(serving)
     }
@@ -70,6 +81,11 @@ impl WriteCoordinator {
         for session in applied.ended {
             let connection = self.sessions.remove(session).and_then(|session| session.connection());
             core.clients.close_connection(connection, wake);
+            if self.local.is_some() {
+                // A learner that is further behind than this has been disconnected.
+                let (init_ms, sync_ms) = core.timeout_ms();
+                self.ended.insert(now, session, init_ms + 2 * sync_ms);
+            }
         }
         last
     }
@@ -120,13 +136,15 @@ impl WriteCoordinator {
         let old = self.sessions.get(session).and_then(Session::connection);
         core.clients.warn_of_takeover(session, old, connection);
         core.clients.cut_connection(old, wake);
-        let known = self.sessions.get(session).is_some_and(|session| !session.closing);
-        if !known || request.password != password(session) {
+        if !self.is_alive(session) || request.password != password(session) {
             wake.extend(connection.refuse(read_only));
             return Ok(());
         }
         let tracked = self.sessions.track(now, session, timeout_ms);
         tracked.owner = Some(SessionOwner::Connection(connection.id));
+        // This server may have been deposed since its last confirmation.
+        let leased_from_ms = now.steady_ms.min(core.database.read().confirmed_ms());
+        core.grant_lease((session, timeout_ms), &tracked.heartbeat, leased_from_ms);
         core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only, wake);
         core.clients.connections.insert(Arc::clone(connection));
         Ok(())
@@ -144,6 +162,7 @@ impl WriteCoordinator {
         let tracked = self.sessions.track(now, session, timeout_ms);
         tracked.owner = Some(SessionOwner::Connection(connection.id));
         let heartbeat = Arc::clone(&tracked.heartbeat);
+        heartbeat.grant_lease(now.steady_ms, timeout_ms);
         core.clients.connections.insert(Arc::clone(connection));
         let prepared = self.prepare.create_session(now, core.database.read().tree(), session, timeout_ms);
         let (connection, asked_ms) = (Arc::clone(connection), now.steady_ms);
@@ -151,13 +170,27 @@ impl WriteCoordinator {
         propose(core, prepared, origin)
     }
 
-    /// Writes of this server's clients. `followers` have the leader's history, which matters for a reconfiguration.
+    /// Takes over the connections that were held.
+    pub(super) fn resume(&mut self, now: Now, sessions: Vec<ResumedSession>) {
+        for resumed in sessions {
+            match self.local.as_mut().filter(|_| !resumed.is_global) {
+                Some(local) => local.resume(now, resumed),
+                None => {
+                    let ResumedSession { session, connection, timeout_ms, heartbeat, .. } = resumed;
+                    self.sessions.resume(now, session, timeout_ms, connection.id, heartbeat);
+                }
+            }
+        }
+    }
+
+    /// Writes of this server's clients. `followers` have the leader's history, which matters for a reconfiguration. Syncs wait
+    /// until a quorum has confirmed the leader in `round`.
     pub(super) fn writes(
         &mut self,
         core: &mut Core,
         now: Now,
         requests: Vec<WriteRequest>,
-        followers: &BTreeSet<Sid>,
+        (followers, round): (&BTreeSet<Sid>, u64),
         wake: &mut Vec<Waker>,
     ) -> Outcome {
         core.config.metrics.sample(BasicSummary::prep_processor_queue_size, requests.len() as u64);
@@ -165,78 +198,77 @@ impl WriteCoordinator {
         let database = database.read();
         let mut requests = requests.into_iter();
         while let Some(request) = requests.next() {
-            let WriteRequest { connection, session, xid, op, body, identities, received_ms } = request;
-            let queued_ms = now.steady_ms.saturating_sub(received_ms);
+            let queued_ms = now.steady_ms.saturating_sub(request.received_ms);
             core.config.metrics.observe(AdvancedSummary::prep_processor_queue_time_ms, queued_ms);
-            let mut origin = Origin::Request {
-                connection: Arc::clone(&connection),
-                xid,
-                op,
-                received_ms,
-                result_ops: Box::default(),
-            };
             if core.stopping {
-                drop_request(&connection, wake);
+                drop_request(&request.connection, wake);
                 continue;
             }
-            if op == OpCode::SYNC {
-                sync(core, origin, &body, now, &database, wake);
+            if request.op == OpCode::SYNC {
+                sync(core, request, round, now, &database, wake);
                 continue;
             }
-            if core.disk_full {
-                // A write that cannot be logged gets no zxid and no txn.
-                core.log.in_flight.refuse(ErrorCode::SYSTEM_ERROR, origin, &database, now, wake);
-                continue;
-            }
-            let requester = Requester { session, cxid: xid, identities: &identities, is_local: false };
-            let tree = database.tree();
-            if self.is_local_here(session, connection.id) {
-                if op == OpCode::CLOSE_SESSION {
-                    self.local.as_mut().map(|local| local.remove(session));
-                    core.log.in_flight.refuse(ErrorCode::OK, origin, &database, now, wake);
-                    continue;
+            match self.prepare_write(core, now, database.tree(), &request, followers) {
+                Some(Prepared::Txn { zxid, body, result_ops, .. }) => {
+                    core.append(zxid, body, Origin::Request { request, result_ops });
                 }
-                if core.ensemble().local_sessions_upgrade
-                    && makes_ephemeral(op, &body)
-                    && let Err(leave) = self.upgrade(core, now, tree, session)
-                {
-                    drop_all(&connection, requests, wake);
-                    return Err(leave);
+                Some(Prepared::Refused(error)) => {
+                    core.log.in_flight.refuse(error, Origin::of(request), &database, now, wake);
                 }
-            }
-            let is_local = self.is_local_here(session, connection.id);
-            let prepared = match self.sessions.get_mut(session) {
-                _ if is_local => {
-                    self.prepare(core, now, tree, Requester { is_local, ..requester }, (op, &body), followers)
+                Some(Prepared::EpochFull) => {
+                    core.clients.held.unsent.extend([request].into_iter().chain(requests));
+                    return Err(epoch_is_full());
                 }
-                Some(tracked) if !tracked.closing => {
-                    let here = SessionOwner::Connection(connection.id);
-                    if *tracked.owner.get_or_insert(here) != here && op != OpCode::CLOSE_SESSION {
-                        // The session has moved to another connection. This one is closed without a response (CL-58).
-                        drop_request(&connection, wake);
-                        continue;
-                    }
-                    tracked.closing = op == OpCode::CLOSE_SESSION;
-                    self.prepare(core, now, tree, requester, (op, &body), followers)
-                }
-                Some(_) | None => self.prepare.refuse(now, tree, session, xid, error_without_session(core, op)),
-            };
-            if let (Origin::Request { result_ops, .. }, Prepared::Txn { result_ops: prepared, .. }) =
-                (&mut origin, &prepared)
-            {
-                result_ops.clone_from(prepared);
-            }
-            match prepared {
-                Prepared::Refused(error) => core.log.in_flight.refuse(error, origin, &database, now, wake),
-                prepared => {
-                    if let Err(leave) = propose(core, prepared, origin) {
-                        drop_all(&connection, requests, wake);
-                        return Err(leave);
-                    }
-                }
+                None => drop_request(&request.connection, wake),
             }
         }
         Ok(())
+    }
+
+    /// `None`: the session has moved to another connection. This one is closed without a response (CL-58).
+    fn prepare_write(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        tree: &Tree,
+        request: &WriteRequest,
+        followers: &BTreeSet<Sid>,
+    ) -> Option<Prepared> {
+        let WriteRequest { connection, session, xid, op, body, identities, .. } = request;
+        let (session, op) = (*session, *op);
+        if core.disk_full {
+            // A write that cannot be logged gets no zxid and no txn.
+            return Some(Prepared::Refused(ErrorCode::SYSTEM_ERROR));
+        }
+        let requester = Requester { session, cxid: *xid, identities, is_local: false };
+        if self.is_local_here(session, connection.id) {
+            if op == OpCode::CLOSE_SESSION {
+                self.local.as_mut().map(|local| local.remove(session));
+                return Some(Prepared::Refused(ErrorCode::OK));
+            }
+            if !core.ensemble().local_sessions_upgrade || !makes_ephemeral(op, body) {
+                let requester = Requester { is_local: true, ..requester };
+                return Some(self.prepare(core, now, tree, requester, (op, body), followers));
+            }
+            if self.upgrade(core, now, tree, session).is_err() {
+                return Some(Prepared::EpochFull);
+            }
+        }
+        match self.sessions.get_mut(session) {
+            Some(tracked) if !tracked.closing => {
+                if tracked.connection() != Some(connection.id) && op != OpCode::CLOSE_SESSION {
+                    return None;
+                }
+                tracked.closing = op == OpCode::CLOSE_SESSION;
+                Some(self.prepare(core, now, tree, requester, (op, body), followers))
+            }
+            Some(_) | None => Some(self.prepare.refuse(now, tree, session, *xid, error_without_session(core, op))),
+        }
+    }
+
+    /// Whether this is a global session that has not begun to close.
+    pub(super) fn is_alive(&self, session: SessionId) -> bool {
+        self.sessions.get(session).is_some_and(|session| !session.closing)
     }
 
     fn is_local_here(&self, session: SessionId, connection: ConnectionId) -> bool {
@@ -248,6 +280,7 @@ impl WriteCoordinator {
         let Some(local) = self.local.as_mut().and_then(|local| local.remove(session)) else { return Ok(()) };
         let tracked = self.sessions.track(now, session, local.timeout_ms);
         (tracked.owner, tracked.heartbeat) = (local.owner, local.heartbeat);
+        tracked.heartbeat.grant_lease(now.steady_ms, local.timeout_ms);
         let prepared = self.prepare.create_session(now, tree, session, local.timeout_ms);
         propose(core, prepared, Origin::NoClientRecorded)
     }
@@ -269,7 +302,7 @@ impl WriteCoordinator {
         let identities = identities.as_deref().unwrap_or_default();
         let requester = Requester { session, cxid, identities, is_local: false };
         // With local sessions, only the server that has created a session may know it.
-        let maybe_local = self.local.is_some() && session.issuer() != core.me();
+        let maybe_local = self.local.is_some() && session.issuer() != core.me() && !self.ended.contains(session);
         let prepared = if op == OpCode::CREATE_SESSION {
             let timeout_ms = int(body).map_or(0, |(_, timeout_ms)| timeout_ms);
             self.sessions.track(now, session, timeout_ms).owner = Some(here);
@@ -342,7 +375,7 @@ impl WriteCoordinator {
         (session, timeout_ms): (SessionId, i32),
         wake: &mut Vec<Waker>,
     ) -> bool {
-        if self.sessions.get(session).is_none_or(|session| session.closing) {
+        if !self.is_alive(session) {
             return false;
         }
         let tracked = self.sessions.track(now, session, timeout_ms);
@@ -351,10 +384,14 @@ impl WriteCoordinator {
         true
     }
 
-    /// A learner has heard of these sessions.
-    pub(super) fn touch(&self, now: Now, sessions: &[(SessionId, i32)]) {
-        for tracked in sessions.iter().filter_map(|(session, _)| self.sessions.get(*session)) {
-            tracked.heartbeat.touch(now.steady_ms);
+    /// A learner has heard of these sessions. A client may have reconnected with a longer timeout than the log has, under an
+    /// earlier leader.
+    pub(super) fn touch(&mut self, now: Now, sessions: &[(SessionId, i32)]) {
+        for &(session, timeout_ms) in sessions {
+            if let Some(tracked) = self.sessions.get_mut(session) {
+                tracked.timeout_ms = tracked.timeout_ms.max(timeout_ms);
+                tracked.heartbeat.touch(now.steady_ms);
+            }
         }
     }
 
@@ -370,7 +407,8 @@ impl WriteCoordinator {
         if core.disk_full || core.stopping {
             return Ok(());
         }
-        for session in self.sessions.expire(now) {
+        let may_expire = now.steady_ms >= core.pauses.expires_from_ms();
+        for session in if may_expire { self.sessions.expire(now) } else { Vec::new() } {
             tracing::info!(%session, "session expired");
             let connection = self
                 .sessions
@@ -384,6 +422,7 @@ impl WriteCoordinator {
             core.config.metrics.session_ends.fetch_add(1, Relaxed);
             let prepared = self.prepare.close_session(now, core.database.read().tree(), session, 0);
             propose(core, prepared, Origin::NoClientRecorded)?;
+            self.last_expiry = core.log.last;
         }
         if let Some(local) = &mut self.local {
             local.expire(core, now, wake);
@@ -413,15 +452,10 @@ impl WriteCoordinator {
         if core.disk_full || core.stopping {
             return None;
         }
-        let local = self.local.as_ref().and_then(LocalSessions::next_deadline);
-        Some(self.sessions.next_deadline().into_iter().chain(local).fold(self.reap_at_ms, u64::min))
+        let local = self.local.as_ref().and_then(|local| local.next_deadline(core));
+        let global = self.sessions.next_deadline().map(|at_ms| at_ms.max(core.pauses.expires_from_ms()));
+        Some(global.into_iter().chain(local).fold(self.reap_at_ms, u64::min))
     }
-}
-
-/// Closes the connections of this request and of all requests after it.
-fn drop_all(connection: &ClientConnection, behind: impl Iterator<Item = WriteRequest>, wake: &mut Vec<Waker>) {
-    drop_request(connection, wake);
-    behind.for_each(|request| drop_request(&request.connection, wake));
 }
 
 /// The error for a request of a session that has ended.
@@ -437,26 +471,22 @@ fn propose(core: &mut Core, prepared: Prepared, origin: Origin) -> Outcome {
             Ok(())
         }
         Prepared::Refused(error) => unreachable!("only what a client sends is refused before it is a txn: {error:?}"),
-        Prepared::EpochFull => {
-            Err(Leave::because("the zxid counter of this epoch is exhausted; a new epoch is needed"))
-        }
+        Prepared::EpochFull => Err(epoch_is_full()),
     }
 }
 
-fn sync(
-    core: &mut Core,
-    origin: Origin,
-    body: &[u8],
-    now: Now,
-    database: &crate::database::pipeline::Database,
-    wake: &mut Vec<Waker>,
-) {
-    match Request::decode(OpCode::SYNC, body) {
+fn epoch_is_full() -> Leave {
+    Leave::because("the zxid counter of this epoch is exhausted; a new epoch is needed")
+}
+
+fn sync(core: &mut Core, request: WriteRequest, round: u64, now: Now, database: &Database, wake: &mut Vec<Waker>) {
+    match Request::decode(OpCode::SYNC, &request.body) {
         Ok((_, Request::Sync(path))) => {
             let path = path.map(std::borrow::Cow::into_owned);
+            let sync = (SyncRequest { origin: Origin::of(request), path }, core.sync_barrier(round));
             // On a full disk, writes may stay in flight for long, and no client has received a response to them.
-            core.log.in_flight.sync(SyncRequest { origin, path }, core.disk_full, database, now, wake);
+            core.log.in_flight.sync(sync, core.disk_full, database, now, wake);
         }
-        Ok(_) | Err(_) => core.log.in_flight.refuse(ErrorCode::MARSHALLING, origin, database, now, wake),
+        Ok(_) | Err(_) => core.log.in_flight.refuse(ErrorCode::MARSHALLING, Origin::of(request), database, now, wake),
     }
 }

@@ -37,6 +37,8 @@ const INFORM_AND_ACTIVATE: i32 = 19;
 const HAND_OVER: i32 = 0x7a6b_6401;
 const REFUSE: i32 = 0x7a6b_6402;
 const DUPLICATE_MYID: i32 = 0x7a6b_6403;
+const HEARTBEAT: i32 = 0x7a6b_6404;
+const LAST_WRITES: i32 = 0x7a6b_6405;
 
 /// One packet. Leader and learner use some types with different fields; then there is a variant for each.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,7 +56,7 @@ pub enum Packet {
     Ack(Zxid),
     /// COMMIT, leader to follower: apply this txn.
     Commit(Zxid),
-    /// PING, leader to learner.
+    /// PING, leader to learner. The learner repeats the zxid; a zkd leader uses zxids below -1 to number its rounds.
     Ping(Zxid),
     /// PING, learner to leader: the response, with the sessions that have been active at the learner since the last one.
     Pong {
@@ -125,6 +127,8 @@ pub enum Packet {
         /// The configurations of which the leader requires a quorum. They follow that mark. Empty from Apache servers and from
         /// earlier releases of zkd.
         configurations: Vec<Ensemble>,
+        /// Whether the leader answers [`Packet::Heartbeat`] and [`Packet::LastWrites`]. Another mark follows the configurations.
+        answers_heartbeats: bool,
     },
     /// Between zkd servers: a member has txns up to this one in a history that has diverged from the leader's. A learner sends
     /// it instead of following. A leader that yields to that member passes it on to its other learners.
@@ -150,6 +154,11 @@ pub enum Packet {
     HandOver(Sid),
     /// Leader to zkd learner: another server with the same `myid` follows.
     DuplicateMyid,
+    /// Between zkd servers. A learner sends the time on its clock, ms, after it has reported its sessions. The leader sends it
+    /// back once a quorum has confirmed that it still leads.
+    Heartbeat(u64),
+    /// Between zkd servers: for each session, a zxid after which it has no write. A learner asks with any zxids.
+    LastWrites(Vec<(SessionId, Zxid)>),
     /// A packet of an unknown type, which is ignored.
     Unknown(i32),
 }
@@ -189,6 +198,7 @@ pub struct LearnerInfo {
 
 const ZKD_MARK: &[u8; 4] = b"zkd1";
 const CLICKHOUSE_MARK: &[u8; 4] = b"chk1";
+const HEARTBEAT_MARK: &[u8; 4] = b"hbt1";
 
 /// Why bytes are no packet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -251,7 +261,9 @@ impl Packet {
     /// Appends the packet's bytes.
     pub fn encode(&self, out: &mut impl BufMut) {
         match self {
-            Self::Request(request) => put_request(request, out),
+            Self::Request(LearnerRequest { session, cxid, op, body, identities }) => {
+                Self::encode_request((*session, *cxid, *op), body, identities.as_deref(), out);
+            }
             Self::Proposal { zxid, txn } => Self::encode_proposal(*zxid, txn, out),
             Self::Ack(zxid) => put(out, ACK, *zxid, None),
             Self::Commit(zxid) => put(out, COMMIT, *zxid, None),
@@ -287,7 +299,7 @@ impl Packet {
             Self::Diff(zxid) => put(out, DIFF, *zxid, None),
             Self::Trunc(zxid) => put(out, TRUNC, *zxid, None),
             Self::Snap(zxid) => put(out, SNAP, *zxid, None),
-            Self::LeaderInfo { zxid, protocol, epochs, knows_clickhouse, configurations } => {
+            Self::LeaderInfo { zxid, protocol, epochs, knows_clickhouse, configurations, answers_heartbeats } => {
                 let mut data = protocol.to_be_bytes().to_vec();
                 if let Some(epochs) = epochs {
                     epochs.encode(&mut data);
@@ -295,6 +307,9 @@ impl Packet {
                         data.extend_from_slice(CLICKHOUSE_MARK);
                         data.length(configurations.len());
                         configurations.iter().for_each(|members| data.ustring(&members.text()));
+                        if *answers_heartbeats {
+                            data.extend_from_slice(HEARTBEAT_MARK);
+                        }
                     }
                 }
                 put(out, LEADER_INFO, *zxid, Some(&data));
@@ -309,6 +324,11 @@ impl Packet {
             }
             Self::HandOver(sid) => put(out, HAND_OVER, Zxid(-1), Some(&i64::from(sid.0).to_be_bytes())),
             Self::DuplicateMyid => put(out, DUPLICATE_MYID, Zxid(-1), None),
+            Self::Heartbeat(ms) => put(out, HEARTBEAT, Zxid(-1), Some(&ms.to_be_bytes())),
+            Self::LastWrites(sessions) => {
+                let numbers = sessions.iter().flat_map(|(session, zxid)| [session.0, zxid.0]);
+                put(out, LAST_WRITES, Zxid(-1), Some(&numbers.flat_map(i64::to_be_bytes).collect::<Vec<_>>()));
+            }
             Self::Unknown(kind) => put(out, *kind, Zxid::ZERO, None),
         }
     }
@@ -316,6 +336,32 @@ impl Packet {
     /// Appends the bytes of a [`Packet::Proposal`], without another reference to the txn.
     pub fn encode_proposal(zxid: Zxid, txn: &[u8], out: &mut impl BufMut) {
         put(out, PROPOSAL, zxid, Some(txn));
+    }
+
+    /// Appends the bytes of a [`Packet::Request`], without copies of its fields.
+    pub fn encode_request(
+        (session, cxid, op): (SessionId, i32, OpCode),
+        body: &[u8],
+        identities: Option<&[Identity]>,
+        out: &mut impl BufMut,
+    ) {
+        out.int(REQUEST);
+        out.long(-1);
+        out.length(16 + body.len());
+        out.long(session.0);
+        out.int(cxid);
+        out.int(op.0);
+        out.put_slice(body);
+        match identities {
+            None => out.int(-1),
+            Some(identities) => {
+                out.length(identities.len());
+                for identity in identities {
+                    out.ustring(&identity.scheme);
+                    out.ustring(&identity.id);
+                }
+            }
+        }
     }
 
     /// The packet's bytes.
@@ -399,7 +445,7 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         (ACK, _) => Packet::Ack(zxid),
         (COMMIT, _) => Packet::Commit(zxid),
         (PING, Recipient::Learner) => Packet::Ping(zxid),
-        (PING, Recipient::Leader) => Packet::Pong { zxid, sessions: sessions(data)? },
+        (PING, Recipient::Leader) => Packet::Pong { zxid, sessions: pairs(data, int)? },
         (REVALIDATE, Recipient::Leader) => {
             let (rest, session) = long(data)?;
             let (_, timeout_ms) = int(rest)?;
@@ -423,8 +469,9 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
             let (rest, protocol) = int(data)?;
             let (rest, epochs) = EpochHistory::decode(rest).map_or((rest, None), |(rest, epochs)| (rest, Some(epochs)));
             let rest = rest.strip_prefix(CLICKHOUSE_MARK).filter(|_| epochs.is_some());
-            let configurations = rest.and_then(configurations).unwrap_or_default();
-            Packet::LeaderInfo { zxid, protocol, epochs, knows_clickhouse: rest.is_some(), configurations }
+            let (marks, configurations) = rest.and_then(configurations).unwrap_or_default();
+            let (knows_clickhouse, answers_heartbeats) = (rest.is_some(), marks.starts_with(HEARTBEAT_MARK));
+            Packet::LeaderInfo { zxid, protocol, epochs, knows_clickhouse, configurations, answers_heartbeats }
         }
         (REFUSE, _) => Packet::Refuse(zxid),
         (ACK_EPOCH, _) => Packet::AckEpoch { zxid, epoch: int(data)?.1 },
@@ -437,22 +484,28 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
             Err(_) => Packet::Unknown(HAND_OVER),
         },
         (DUPLICATE_MYID, _) => Packet::DuplicateMyid,
+        (HEARTBEAT, _) => Packet::Heartbeat(long(data)?.1.cast_unsigned()),
+        (LAST_WRITES, _) => Packet::LastWrites(pairs(data, |data| long(data).map(|(rest, zxid)| (rest, Zxid(zxid))))?),
         (unknown, _) => Packet::Unknown(unknown),
     })
 }
 
 /// Decodes a list of configurations. `None` if it is missing or invalid.
-fn configurations(data: &[u8]) -> Option<Vec<Ensemble>> {
-    let (_, texts) = vector(text)(data).ok()?;
-    texts?.iter().map(|text| Ensemble::parse(text).ok()).collect()
+fn configurations(data: &[u8]) -> Option<(&[u8], Vec<Ensemble>)> {
+    let (rest, texts) = vector(text)(data).ok()?;
+    Some((rest, texts?.iter().map(|text| Ensemble::parse(text).ok()).collect::<Option<_>>()?))
 }
 
-fn sessions(mut data: &[u8]) -> Result<Vec<(SessionId, i32)>, nom::Err<JuteError>> {
+/// Decodes sessions, each with a value, up to the end of the data.
+fn pairs<T>(
+    mut data: &[u8],
+    value: impl Fn(&[u8]) -> Parsed<'_, T>,
+) -> Result<Vec<(SessionId, T)>, nom::Err<JuteError>> {
     let mut sessions = Vec::with_capacity(data.len() / 12);
     while !data.is_empty() {
         let (rest, session) = long(data)?;
-        let (rest, timeout_ms) = int(rest)?;
-        sessions.push((SessionId(session), timeout_ms));
+        let (rest, value) = value(rest)?;
+        sessions.push((SessionId(session), value));
         data = rest;
     }
     Ok(sessions)
@@ -483,26 +536,6 @@ fn put_info(info: &LearnerInfo, out: &mut impl BufMut) {
         }
     }
     put(out, kind, Zxid::new(info.epoch, 0), Some(&data));
-}
-
-fn put_request(request: &LearnerRequest, out: &mut impl BufMut) {
-    out.int(REQUEST);
-    out.long(-1);
-    out.length(16 + request.body.len());
-    out.long(request.session.0);
-    out.int(request.cxid);
-    out.int(request.op.0);
-    out.put_slice(&request.body);
-    match &request.identities {
-        None => out.int(-1),
-        Some(identities) => {
-            out.length(identities.len());
-            for identity in identities {
-                out.ustring(&identity.scheme);
-                out.ustring(&identity.id);
-            }
-        }
-    }
 }
 
 /// How many packets for a learner these bytes hold, and the last zxid above 0 among them.
@@ -580,6 +613,16 @@ mod tests {
     }
 
     #[test]
+    fn heartbeats_and_last_writes_are_the_same_in_both_directions() {
+        let last_writes = Packet::LastWrites(vec![(SessionId(1), Zxid::new(2, 3)), (SessionId(-4), Zxid::ZERO)]);
+        for (length, packet) in [(28, Packet::Heartbeat(77)), (52, last_writes)] {
+            for reader in [Recipient::Leader, Recipient::Learner] {
+                assert_eq!(Packet::decode(&packet.to_bytes(), reader, MAX), Ok(Some((length, packet.clone()))));
+            }
+        }
+    }
+
+    #[test]
     fn a_false_length_is_an_error_and_reserves_no_memory() {
         let mut bytes = Packet::Ack(Zxid(1)).to_bytes().to_vec();
         bytes[12..16].copy_from_slice(&i32::MAX.to_be_bytes());
@@ -597,7 +640,8 @@ mod tests {
             |bytes: &Bytes| Packet::decode(bytes, Recipient::Learner, MAX).map(|decoded| decoded.map(|(_, p)| p));
         let members = |text| Ensemble::parse(text).expect("members");
         let joint = vec![members("server.1=a:1:2"), members("server.1=a:1:2\nserver.2=b:1:2")];
-        let info = |epochs, knows_clickhouse, configurations| Packet::LeaderInfo {
+        let info = |epochs, knows_clickhouse, configurations: Vec<_>| Packet::LeaderInfo {
+            answers_heartbeats: !configurations.is_empty(),
             zxid,
             protocol: PROTOCOL_VERSION,
             epochs,

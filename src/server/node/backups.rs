@@ -132,7 +132,7 @@ impl ServerBackups {
     /// Waits for a limited time without asking for a snapshot: that would make the running one go at full speed.
     fn wait_for_running_snapshot(&self) {
         let deadline = Instant::now() + BUSY_MAX;
-        while self.snapshots.database.read().tree().is_walked() && Instant::now() < deadline {
+        while self.snapshots.database.read().is_writing_snapshot() && Instant::now() < deadline {
             thread::sleep(CHECK_INTERVAL);
         }
     }

@@ -18,7 +18,7 @@ use crate::database::storage::log_range::read_txns_between;
 use crate::database::storage::recovery::RecoveryOptions;
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
-use crate::database::storage::{Dir, Disk};
+use crate::database::storage::{Dir, Disk, Durable};
 use crate::database::tree::TreeOptions;
 use crate::disk::{LogOptions, LogReport, LogWriter, RealDisk, WaitedTxns, load_database};
 use crate::metrics::{AdvancedSummary, BasicSummary};
@@ -30,7 +30,7 @@ use crate::wire::ids::{LinkId, Zxid};
 const SLOW_FLUSH: Duration = Duration::from_millis(100);
 /// If about this many bytes of txns wait for the disk, the server stops reading the packets of other servers. This bounds its
 /// memory. A follower with a slow disk then falls behind, until its leader closes the connection. A leader with a slow disk
-/// receives no more acknowledgements: its clients wait, and it steps down when its followers seem silent for too long.
+/// receives no more acknowledgements: its clients wait. If that disk makes no progress at all, the leader steps down.
 const BEHIND_BYTES: usize = 128 << 20;
 /// A learner can get at least this many bytes of txns from the log, even if the newest snapshot is small: reading them costs
 /// less than writing a snapshot.
@@ -129,21 +129,39 @@ impl LogFiles {
     /// Removes the txns after `zxid` and loads the remaining database. Returns `None` if the files cannot restore the database
     /// at `zxid`.
     pub(super) fn truncate(&mut self, zxid: Zxid) -> anyhow::Result<Option<ReloadedDatabase>> {
+        self.truncate_and(zxid, |log| {
+            let mut loader = DatabaseLoader::new(log.tree, log.history_txns);
+            let recovered = load_database(&*log.disk, &log.recovery, &mut loader)?;
+            Ok((recovered.last_zxid, loader.into_reloaded(recovered.durable)))
+        })
+    }
+
+    /// Removes the txns after `zxid`. Returns `None` if the files cannot restore the database at `zxid`.
+    pub(super) fn truncate_log(&mut self, zxid: Zxid) -> anyhow::Result<Option<Durable>> {
+        // The log thread has flushed everything before it stopped.
+        self.truncate_and(zxid, |_| Ok((zxid, Durable::after_flush(zxid))))
+    }
+
+    /// `then` runs before the log thread starts again. It returns the last txn in the log, and the result.
+    fn truncate_and<T>(
+        &mut self,
+        zxid: Zxid,
+        then: impl FnOnce(&Self) -> anyhow::Result<(Zxid, T)>,
+    ) -> anyhow::Result<Option<T>> {
         self.stop_writer();
-        let reloaded = match plan_truncation(&*self.disk, zxid, self.recovery.body_bytes_max)? {
+        let result = match plan_truncation(&*self.disk, zxid, self.recovery.body_bytes_max)? {
             Some(plan) => {
                 tracing::info!(%zxid, ?plan, "removing txns above this zxid, which the leader does not have");
                 self.last_logged.while_truncating(|| carry_out(&*self.disk, &plan))?;
-                let mut loader = DatabaseLoader::new(self.tree, self.history_txns);
-                let recovered = load_database(&*self.disk, &self.recovery, &mut loader)?;
-                self.last_logged.note_durable(recovered.last_zxid);
+                let (last, result) = then(self)?;
+                self.last_logged.note_durable(last);
                 self.last_logged.write_on_thread();
-                Some(loader.into_reloaded(recovered.durable))
+                Some(result)
             }
             None => None,
         };
         self.start_writer()?;
-        Ok(reloaded)
+        Ok(result)
     }
 
     /// Reads the txns between two zxids for a learner, on another thread, and gives them to the event loop.

@@ -65,6 +65,12 @@ impl OutputExecutor {
                     self.event_loop.send(Input::Truncated(reloaded.map(Box::new)));
                 }
             }
+            Output::TruncateLog(zxid) => {
+                let truncated = self.log.truncate_log(zxid);
+                if let Some(durable) = self.stop_if_failed(truncated) {
+                    self.event_loop.send(Input::LogTruncated(durable));
+                }
+            }
             Output::ReadLog(link, from, until) => self.log.read_on_thread(link, from, until, &self.event_loop),
             Output::SessionExpired(_) => self.snapshots.metrics.count(Counter::stale_sessions_expired, 1),
             Output::ElectionStarted => self.role_times.election_started(Instant::now()),

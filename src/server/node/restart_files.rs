@@ -4,7 +4,9 @@
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::{self, JoinHandle};
 
 use crate::database::storage::disk::read_if_exists;
 use crate::database::storage::{Dir, Disk};
@@ -50,17 +52,24 @@ fn read_committed(disk: &dyn Disk) -> io::Result<Option<Zxid>> {
 }
 
 /// Writes `committedZxid`. The file survives the end of the process; after a power cut its content may be some seconds old.
+/// A thread of its own does the writing: a leader whose event loop waits for the disk looks dead to its followers.
 pub(super) struct CommittedZxidFile {
-    dir: PathBuf,
-    file: Option<File>,
+    to_writer: Sender<Zxid>,
+    writer: JoinHandle<()>,
     written: Zxid,
     not_before_ms: u64,
 }
 
 impl CommittedZxidFile {
     /// The file in `dir`, which contains `written`.
-    pub(super) const fn new(dir: PathBuf, written: Zxid) -> Self {
-        Self { dir, file: None, written, not_before_ms: 0 }
+    ///
+    /// # Errors
+    /// If the thread cannot be started.
+    pub(super) fn start(dir: PathBuf, written: Zxid) -> io::Result<Self> {
+        let (to_writer, zxids) = channel();
+        let work = move || write_each(&dir.join(COMMITTED_FILE), &zxids);
+        let writer = thread::Builder::new().name("committed-zxid".to_owned()).spawn(work)?;
+        Ok(Self { to_writer, writer, written, not_before_ms: 0 })
     }
 
     /// Writes a new zxid. If the last write was only a moment ago, it returns the time (steady clock, ms) at which the caller
@@ -78,35 +87,42 @@ impl CommittedZxidFile {
     }
 
     /// Writes the last zxid before the server stops.
-    pub(super) fn finish(&mut self, committed: Zxid) {
+    pub(super) fn finish(mut self, committed: Zxid) {
         if committed > self.written {
             self.write(committed);
         }
+        drop(self.to_writer);
+        let _reported = self.writer.join();
     }
 
     fn write(&mut self, committed: Zxid) {
         self.written = committed;
-        if let Err(error) = self.try_write(committed) {
+        let _reported = self.to_writer.send(committed);
+    }
+}
+
+/// Writes the newest zxid whenever there is one, until the sender is gone.
+fn write_each(path: &Path, zxids: &Receiver<Zxid>) {
+    let mut file = None;
+    while let Ok(first) = zxids.recv() {
+        if let Err(error) = write_in_place(&mut file, path, zxids.try_iter().last().unwrap_or(first)) {
             tracing::warn!(
                 %error,
-                file = %self.dir.join(COMMITTED_FILE).display(),
+                file = %path.display(),
                 "cannot record the last committed zxid; after a restart, this server may take longer to detect that other \
                  servers have lost transactions"
             );
         }
     }
+}
 
-    fn try_write(&mut self, committed: Zxid) -> io::Result<()> {
-        let file = match &mut self.file {
-            Some(file) => file,
-            none => {
-                let mut options = OpenOptions::new();
-                none.insert(options.write(true).create(true).truncate(false).open(self.dir.join(COMMITTED_FILE))?)
-            }
-        };
-        // The text always has the same length, so that a new zxid overwrites the old one in place.
-        file.write_all_at(format!("0x{:016x}\n", committed.0).as_bytes(), 0)
-    }
+fn write_in_place(file: &mut Option<File>, path: &Path, committed: Zxid) -> io::Result<()> {
+    let file = match file {
+        Some(file) => file,
+        none => none.insert(OpenOptions::new().write(true).create(true).truncate(false).open(path)?),
+    };
+    // The text always has the same length, so that a new zxid overwrites the old one in place.
+    file.write_all_at(format!("0x{:016x}\n", committed.0).as_bytes(), 0)
 }
 
 #[cfg(test)]
@@ -118,12 +134,18 @@ mod tests {
     fn the_committed_zxid_is_written_at_most_every_tenth_of_a_second_and_at_the_end() {
         let dir = tempfile::tempdir().expect("a directory");
         let read = || std::fs::read_to_string(dir.path().join(COMMITTED_FILE)).unwrap_or_default();
-        let mut file = CommittedZxidFile::new(dir.path().to_owned(), Zxid(5));
-        assert_eq!((file.update(Zxid(5), 1000), read()), (None, String::new()), "nothing new");
-        assert_eq!((file.update(Zxid::new(1, 7), 1000), read().as_str()), (None, "0x0000000100000007\n"));
+        let start = |written| CommittedZxidFile::start(dir.path().to_owned(), written).expect("a thread");
+        let mut file = start(Zxid(5));
+        assert_eq!(file.update(Zxid(5), 1000), None);
+        file.finish(Zxid(5));
+        assert_eq!(read(), "", "nothing new");
+        let mut file = start(Zxid(5));
+        assert_eq!(file.update(Zxid::new(1, 7), 1000), None);
         assert_eq!(file.update(Zxid::new(1, 8), 1050), Some(1100));
-        assert_eq!((file.update(Zxid::new(1, 9), 1100), read().as_str()), (None, "0x0000000100000009\n"));
-        file.finish(Zxid::new(1, 10));
+        assert_eq!(file.update(Zxid::new(1, 9), 1100), None);
+        file.finish(Zxid::new(1, 9));
+        assert_eq!(read(), "0x0000000100000009\n");
+        start(Zxid::new(1, 9)).finish(Zxid::new(1, 10));
         assert_eq!(read(), "0x000000010000000a\n");
     }
 

@@ -97,7 +97,7 @@ impl ServerData {
             committed,
             record,
         };
-        let committed_zxid = CommittedZxidFile::new(disk.snapshot_dir().to_owned(), committed);
+        let committed_zxid = CommittedZxidFile::start(disk.snapshot_dir().to_owned(), committed)?;
         Ok((Self { disk, tree, database, snapshots, last_logged, log_index: Arc::default(), committed_zxid }, state))
     }
 }

@@ -378,6 +378,8 @@ fn ensemble(config: &Config, kerberos: &mut KerberosKeys) -> Result<EnsembleSett
             observer_reconnect_ms: quorum.observer_reconnect_ms,
             observer_masters: quorum.observer_master_port.is_some(),
             observer_delay_ms: quorum.observer_election_ms,
+            peer_timeout_ms: quorum.peer_timeout_ms,
+            keeps_connections: quorum.keeps_connections,
         },
     })
 }

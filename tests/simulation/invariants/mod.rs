@@ -2,10 +2,14 @@
 //! servers and clients, which no single server has.
 
 pub(crate) mod agreement;
+pub(crate) mod barrier;
 pub(crate) mod durability;
+pub(crate) mod exactly_once;
 pub(crate) mod leaders;
 pub(crate) mod lineage;
 pub(crate) mod members;
+pub(crate) mod persistent_watches;
+pub(crate) mod pings;
 pub(crate) mod promises;
 pub(crate) mod reads;
 pub(crate) mod states;
@@ -25,13 +29,14 @@ use zkd::wire::txn::LogEntry;
 
 use self::agreement::Agreement;
 use self::durability::Durability;
+use self::exactly_once::ExactlyOnce;
 use self::leaders::Leaders;
 use self::lineage::Lineage;
 use self::members::Members;
+use self::pings::Pings;
 use self::promises::Promises;
 use self::states::States;
 use self::syncs::Syncs;
-use self::writes::Writes;
 use super::client::Pending;
 use super::model::Model;
 use super::plan::Plan;
@@ -47,7 +52,10 @@ pub(crate) struct Invariants {
     promises: Promises,
     states: States,
     syncs: Syncs,
-    writes: Writes,
+    exactly_once: ExactlyOnce,
+    pub(crate) pings: Pings,
+    /// The last txn that any response has shown to a client.
+    pub(crate) highest_seen: Zxid,
     pub(crate) model: Model,
     /// The role that each server reported last.
     pub(crate) role_status: Vec<RoleStatus>,
@@ -79,8 +87,10 @@ impl Invariants {
             promises: Promises::new(plan.servers()),
             states: States::new(plan.servers()),
             syncs: Syncs::default(),
-            writes: Writes::default(),
-            model: Model::default(),
+            exactly_once: ExactlyOnce::default(),
+            pings: Pings::default(),
+            highest_seen: Zxid::ZERO,
+            model: Model::new(plan.local_sessions),
             role_status: vec![RoleStatus::default(); plan.servers()],
             leader_epochs: BTreeSet::new(),
             txns: 0,
@@ -95,11 +105,6 @@ impl Invariants {
     /// Whether clients may send more writes.
     pub(crate) fn may_write_more(&self) -> bool {
         self.txns < TXNS_MAX
-    }
-
-    /// The highest zxid of any answered write.
-    pub(crate) fn highest_acknowledged(&self) -> Zxid {
-        self.writes.highest_acknowledged
     }
 
     pub(crate) fn started(&mut self, node: usize, last: Zxid, epochs: Epochs) {
@@ -263,6 +268,8 @@ impl Invariants {
             let body = self.lineage.body(zxid);
             let entry = LogEntry::decode(&body).expect("a txn that was logged");
             self.model.apply(&entry);
+            self.exactly_once.committed(&entry);
+            self.pings.committed(&entry);
         }
     }
 
@@ -290,8 +297,21 @@ impl Invariants {
         }
     }
 
+    /// A client sends a request.
+    pub(crate) fn requested(&mut self, session: SessionId, pending: &Pending) {
+        self.exactly_once.sent(session, pending, self.agreement.committed);
+    }
+
     /// A client has received an answer.
     pub(crate) fn answered(&mut self, session: SessionId, pending: &Pending, header: &ReplyHeader, body: &[u8]) {
+        let op = pending.request.op();
+        // A local session ends without a txn.
+        let has_txn = op.kind() == OpKind::Write
+            && !refused(header.error)
+            && !(op == OpCode::CLOSE_SESSION && self.model.is_local(session));
+        if op.kind() == OpKind::Write {
+            self.exactly_once.answered(session, pending, has_txn.then_some(header.zxid));
+        }
         if header.zxid.0 <= 0 {
             return;
         }
@@ -300,13 +320,13 @@ impl Invariants {
             self.lineage.holds(self.agreement.committed, zxid),
             "[linearizable writes] {session} gets an answer at {zxid}, which is not committed"
         );
-        let op = pending.request.op();
+        self.highest_seen = self.highest_seen.max(zxid);
         if op.kind() != OpKind::Write {
             self.reads_answered += 1;
             reads::answered(&self.model, pending, header, zxid, body);
             return;
         }
-        if refused(header.error) {
+        if !has_txn {
             return;
         }
         self.writes_answered += 1;
@@ -316,7 +336,7 @@ impl Invariants {
             op == OpCode::CLOSE_SESSION || entry.header.op != OpCode::CLOSE_SESSION,
             "[linearizable writes] {zxid}"
         );
-        self.writes.answered(session, pending, header, body, &entry);
+        writes::answered(session, pending, header, body, &entry);
     }
 }
 

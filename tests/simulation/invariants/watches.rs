@@ -1,15 +1,17 @@
 //! A watch fires once, for the first change after the read that set it, and the client sees this event before any
 //! newer state. This also holds after a reconnect (ZooKeeper Programmer's Guide, "What ZooKeeper Guarantees about
 //! Watches"; semantics.md 6; ZOOKEEPER-2355, -706).
+//!
+//! An event has the zxid -1 if a server has found the change by comparing states: for setWatches, or after it has received a snapshot.
+//! A connection that stays open through a change of leader gets no other allowance.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zkd::wire::ids::Zxid;
-use zkd::wire::jute::{int, ustring};
 use zkd::wire::proto::{ErrorCode, ReplyHeader};
 
 use super::super::client::Pending;
-use super::super::model::Model;
+use super::super::model::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED, Model, WatchEvent};
 use super::super::requests::Request;
 
 type Book = BTreeMap<String, Zxid>;
@@ -22,12 +24,10 @@ pub(crate) struct Watches {
     child: Book,
     /// The client has reconnected, and has not set its watches again.
     is_unset: bool,
+    /// Deletions that may be reported once more before the next response. Without a zxid, a server sends the event for the data watch
+    /// and for the child watch, as Apache does.
+    repeatable: BTreeSet<String>,
 }
-
-const CREATED: i32 = 1;
-const DELETED: i32 = 2;
-const DATA_CHANGED: i32 = 3;
-const CHILDREN_CHANGED: i32 = 4;
 
 impl Watches {
     pub(crate) fn is_empty(&self) -> bool {
@@ -50,49 +50,39 @@ impl Watches {
     }
 
     /// The client has received a watch event.
-    pub(crate) fn fired(&mut self, zxid: Zxid, body: &[u8], model: &Model) {
-        let (rest, kind) = int(body).expect("an event's type");
-        let (rest, _) = int(rest).expect("a state");
-        let path = ustring(rest).ok().and_then(|(_, path)| path).expect("a path").into_owned();
-        let mut spent = Vec::new();
-        match kind {
-            CREATED | DATA_CHANGED => spent.extend([self.data.remove(&path), self.exist.remove(&path)]),
-            DELETED => {
-                spent.extend([self.data.remove(&path), self.exist.remove(&path)]);
-                let child =
-                    self.child.remove(&path).and_then(|since| Model::first_event(&model.child_events, &path, since));
-                if let Some(first) = child.filter(|_| zxid.0 > 0) {
-                    assert_eq!(
-                        first, zxid,
-                        "[watches] the first event for {path} is its deletion, but there was an earlier change"
-                    );
-                    return;
-                }
-                if child.is_some() {
-                    return;
-                }
-            }
-            CHILDREN_CHANGED => {
-                let since = self.child.remove(&path);
-                assert!(since.is_some(), "[watches] an event for the children of {path}, which have no watch");
-                check(&model.child_events, &path, since.into_iter(), zxid);
-                return;
-            }
+    pub(crate) fn fired(&mut self, event: &WatchEvent, model: &Model) {
+        let WatchEvent { zxid, kind, ref path } = *event;
+        let (data, child) = match kind {
+            CREATED | DATA_CHANGED => ([self.data.remove(path), self.exist.remove(path)], None),
+            DELETED => ([self.data.remove(path), self.exist.remove(path)], self.child.remove(path)),
+            CHILDREN_CHANGED => ([None, None], self.child.remove(path)),
             other => panic!("[watches] an event of type {other}"),
-        }
-        let spent: Vec<_> = spent.into_iter().flatten().collect();
-        if kind == DELETED && zxid.0 <= 0 {
-            // After setWatches the server sends this event once for each list that has the path, as Apache does.
+        };
+        let Some(oldest) = data.into_iter().chain([child]).flatten().min() else {
+            let is_repeated = kind == DELETED && zxid.0 < 0 && self.repeatable.remove(path);
+            assert!(is_repeated, "[watches] an event of type {kind} for {path}, which has no watch ({zxid})");
             return;
+        };
+        if kind == DELETED && zxid.0 < 0 && child.is_some() && data != [None, None] {
+            self.repeatable.insert(path.clone());
         }
-        assert!(!spent.is_empty(), "[watches] an event of type {kind} for {path}, which has no watch ({zxid})");
-        check(&model.data_events, &path, spent.into_iter(), zxid);
+        check(&model.data_events, path, data.into_iter().flatten(), zxid);
+        check(&model.child_events, path, child.into_iter(), zxid);
+        // A znode that was deleted and created again differs in its data and its children.
+        let is_comparison = zxid.0 < 0 && matches!(kind, DATA_CHANGED | CHILDREN_CHANGED);
+        let is_change =
+            |change: &WatchEvent| change.kind == kind && change.path == *path && (zxid.0 < 0 || change.zxid == zxid);
+        assert!(
+            is_comparison || model.events.iter().rev().take_while(|change| change.zxid > oldest).any(is_change),
+            "[watches] no committed txn after {oldest} causes {event:?}"
+        );
     }
 
     /// The client has received an answer.
     pub(crate) fn answered(&mut self, pending: &Pending, header: &ReplyHeader, model: &Model) {
         let zxid = header.zxid;
-        if zxid.0 <= 0 {
+        self.repeatable.clear();
+        if zxid.0 < 0 {
             return;
         }
         if matches!(pending.request, Request::SetWatches) {
@@ -131,7 +121,7 @@ impl Watches {
     }
 }
 
-/// A normal event must be for the first change after the read. An event of setWatches only says that there was a
+/// A normal event must be for the first change after the read. An event without a zxid only says that there was a
 /// change.
 fn check(events: &BTreeMap<String, Vec<Zxid>>, path: &str, since: impl Iterator<Item = Zxid>, zxid: Zxid) {
     for since in since {

@@ -8,42 +8,25 @@ use zkd::wire::txn::{LogEntry, Txn};
 
 use super::super::client::Pending;
 
-/// The answers to writes.
-#[derive(Default)]
-pub(crate) struct Writes {
-    /// The highest zxid of any answered write.
-    pub(crate) highest_acknowledged: Zxid,
-}
-
-impl Writes {
-    /// A client's write is answered: it is the txn `entry` at `header.zxid`.
-    pub(super) fn answered(
-        &mut self,
-        session: SessionId,
-        pending: &Pending,
-        header: &ReplyHeader,
-        body: &[u8],
-        entry: &LogEntry<'_>,
-    ) {
-        let (zxid, txn) = (header.zxid, &entry.header);
-        assert!(
-            (txn.session, txn.cxid) == (session, pending.xid),
-            "[linearizable writes] request {} of {session} is answered with {zxid}, which is request {} of {}",
-            pending.xid,
-            txn.cxid,
-            txn.session
-        );
-        assert!(
-            zxid > pending.floor,
-            "[linearizable writes] request {} of {session} becomes {zxid}, but {} was already acknowledged when it was sent",
-            pending.xid,
-            pending.floor
-        );
-        self.highest_acknowledged = self.highest_acknowledged.max(zxid);
-        let error = if let Txn::Error(error) = entry.txn { error } else { ErrorCode::OK };
-        assert_eq!(header.error, error, "[linearizable writes] the answer to {zxid}");
-        result(pending.request.op(), &entry.txn, header.error, zxid, body);
-    }
+/// A client's write is answered: it is the txn `entry` at `header.zxid`.
+pub(super) fn answered(session: SessionId, pending: &Pending, header: &ReplyHeader, body: &[u8], entry: &LogEntry<'_>) {
+    let (zxid, txn) = (header.zxid, &entry.header);
+    assert!(
+        (txn.session, txn.cxid) == (session, pending.xid),
+        "[linearizable writes] request {} of {session} is answered with {zxid}, which is request {} of {}",
+        pending.xid,
+        txn.cxid,
+        txn.session
+    );
+    assert!(
+        zxid > pending.floor,
+        "[linearizable writes] request {} of {session} becomes {zxid}, but {} had been seen when it was sent",
+        pending.xid,
+        pending.floor
+    );
+    let error = if let Txn::Error(error) = entry.txn { error } else { ErrorCode::OK };
+    assert_eq!(header.error, error, "[linearizable writes] the answer to {zxid}");
+    result(pending.request.op(), &entry.txn, header.error, zxid, body);
 }
 
 fn result(op: OpCode, txn: &Txn<'_>, error: ErrorCode, zxid: Zxid, body: &[u8]) {

@@ -5,13 +5,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
 
 use super::Core;
+use super::held::HeldClients;
 use crate::database::pipeline::{ClientConnection, ForwardedRequests, InFlightItem, Origin, WriteRequest};
 use crate::database::session::Heartbeat;
 use crate::replication::peer::leave::Outcome;
 use crate::replication::peer::role_status::Mode;
 use crate::wire::id_table::IdTable;
-use crate::wire::ids::{ConnectionId, SessionId};
+use crate::wire::ids::{ConnectionId, Now, SessionId};
 use crate::wire::proto::ErrorCode;
+
+/// A confirmation is overdue after this many heartbeat intervals. Through an observer master it takes two.
+const OVERDUE_HEARTBEATS: u64 = 3;
 
 /// The clients that are connected to this server.
 #[derive(Debug)]
@@ -19,12 +23,18 @@ pub(crate) struct ConnectedClients {
     pub(crate) connections: IdTable<Arc<ClientConnection>>,
     /// On a learner: the requests that wait for the leader.
     pub(crate) forwarded: ForwardedRequests,
+    pub(crate) held: HeldClients,
     next_session: SessionId,
 }
 
 impl ConnectedClients {
     pub(super) fn new(first_session: SessionId) -> Self {
-        Self { connections: IdTable::default(), forwarded: ForwardedRequests::default(), next_session: first_session }
+        Self {
+            connections: IdTable::default(),
+            forwarded: ForwardedRequests::default(),
+            held: HeldClients::default(),
+            next_session: first_session,
+        }
     }
 
     /// Closes a client's connection after everything that was sent on it.
@@ -63,6 +73,29 @@ impl Core {
         session
     }
 
+    /// Begins the lease of a global session, whose timeout starts at `from_ms` or later.
+    pub(crate) fn grant_lease(&self, (session, timeout_ms): (SessionId, i32), heartbeat: &Heartbeat, from_ms: u64) {
+        heartbeat.grant_lease(from_ms, self.database.read().sessions().get(&session).copied().unwrap_or(timeout_ms));
+    }
+
+    /// While confirmations are overdue, closes the connections whose leases end before the next heartbeat. Their clients would
+    /// otherwise find out only with their next request.
+    pub(crate) fn cut_unleased(&mut self, now: Now, wake: &mut Vec<Waker>) {
+        let (confirmed_ms, heartbeat_ms) = (self.database.read().confirmed_ms(), self.heartbeat_ms());
+        if now.steady_ms.saturating_sub(confirmed_ms) <= OVERDUE_HEARTBEATS * heartbeat_ms {
+            return;
+        }
+        let is_ending = |connection: &&Arc<ClientConnection>| {
+            let state = connection.lock();
+            !state.is_held() && state.lease_end_ms(confirmed_ms) <= now.steady_ms + heartbeat_ms
+        };
+        let ending: Vec<_> = self.clients.connections.iter().filter(is_ending).map(|one| one.id).collect();
+        if !ending.is_empty() {
+            tracing::info!(connections = ending.len(), "closing client connections: no leader confirms their sessions");
+        }
+        ending.into_iter().for_each(|connection| self.clients.cut_connection(Some(connection), wake));
+    }
+
     /// Opens a connection for an existing session. Its reads come after the writes that the session has in flight: a client
     /// that has lost its connection comes back to see whether its writes have succeeded.
     pub(crate) fn open_connection(
@@ -82,6 +115,7 @@ impl Core {
         } else {
             !self.disk_full && self.log.in_flight.has_request_of(session)
         };
+        heartbeat.account_for(self.last_zxid());
         wake.extend(connection.open(session, timeout_ms, heartbeat, read_only, behind));
         let origin = Origin::Reconnected(Arc::clone(connection));
         match (behind, learns) {
@@ -89,15 +123,6 @@ impl Core {
             (true, true) => self.clients.forwarded.push_answer(ErrorCode::OK, origin),
             (true, false) => self.log.in_flight.push(InFlightItem::Answer { error: ErrorCode::OK, origin }),
         }
-    }
-
-    /// Stops serving: closes all client connections without responding to the requests in flight.
-    pub(crate) fn cut_clients(&mut self, wake: &mut Vec<Waker>) {
-        for connection in self.clients.connections.take_all() {
-            wake.extend(connection.lock().cut());
-        }
-        self.clients.forwarded.abandon();
-        self.log.in_flight.abandon();
     }
 }
 

@@ -4,6 +4,8 @@
 //! wrong directory, or after a restored backup. The leader's quorum cannot know that, but a member that still has the data can.
 //! Everything that would remove or continue a learner's txns asks here first.
 
+use bytes::Bytes;
+
 use super::Core;
 use crate::database::pipeline::DatabaseBuilder;
 use crate::database::tree::{Tree, ZnodeRef};
@@ -165,7 +167,11 @@ impl Core {
 
     /// Whether no client has ever written to this server's database.
     pub(crate) fn is_untouched(&self) -> bool {
-        self.database.read().tree().is_untouched()
+        let changes_no_znode = |(_, txn): (Zxid, &Bytes)| {
+            LogEntry::decode(txn)
+                .is_ok_and(|entry| matches!(entry.txn, Txn::CreateSession(_) | Txn::CloseSession(_) | Txn::Error(_)))
+        };
+        self.database.read().tree().is_untouched() && self.log.in_flight.txns().all(changes_no_znode)
     }
 
     /// D4: of two diverged histories, one to which no client has written is given up. Returns whether this server's is.

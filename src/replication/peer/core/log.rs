@@ -7,7 +7,7 @@ use std::task::Waker;
 use bytes::Bytes;
 
 use super::Core;
-use crate::database::pipeline::{Applied, InFlight, InFlightItem, Origin};
+use crate::database::pipeline::{Applied, InFlight, InFlightItem, Origin, SyncBarrier};
 use crate::database::storage::Durable;
 use crate::metrics::{AdvancedSummary, BasicSummary, SampleBatch};
 use crate::replication::peer::TxnRecord;
@@ -151,7 +151,34 @@ impl Core {
         if self.snapshots.can_begin_due() && keeps_log {
             self.begin_file(&mut database);
         }
+        if !self.clients.held.is_empty() {
+            self.held_sessions_ended(&applied.ended, wake);
+        }
         applied
+    }
+
+    /// What a sync that arrives now has to wait for, on the server that orders writes.
+    pub(crate) fn sync_barrier(&self, round: u64) -> SyncBarrier {
+        SyncBarrier { after: self.log.last.max(self.log.committed), round }
+    }
+
+    /// Applies the whole log, committed or not. Only held clients may be connected: what it sends them is withheld.
+    pub(crate) fn apply_log(&mut self, now: Now, wake: &mut Vec<Waker>) {
+        let _no_role_has_sessions = self.apply(now, self.log.last, &[], wake);
+    }
+
+    /// Whether the log can end at `last` without undoing anything in the database.
+    pub(crate) fn is_unapplied_after(&self, last: Zxid) -> bool {
+        let database = self.database.read();
+        let is_known = last == database.last_zxid() || self.log.in_flight.txns().any(|(zxid, _)| zxid == last);
+        is_known && last.counter() != 0 && !database.is_fuzzy()
+    }
+
+    /// The txns after `durable` are removed from the log on disk. None of them was applied.
+    pub(crate) fn log_truncated(&mut self, now: Now, durable: Durable) {
+        (self.log.last, self.log.durable) = (durable.zxid(), durable);
+        self.log.in_flight.truncate(self.log.last);
+        self.reload_members(now);
     }
 }
 

@@ -83,9 +83,10 @@ impl Core {
         self.publish_members(now);
     }
 
-    /// Another database has replaced this server's.
+    /// Another database has replaced this server's, or its log was truncated.
     pub(crate) fn reload_members(&mut self, now: Now) {
-        self.rewrite_members(self.members_in_tree());
+        let unapplied = self.log.in_flight.txns().filter_map(|(_, txn)| reconfiguration(txn).ok().flatten()).last();
+        self.rewrite_members(unapplied.or_else(|| self.members_in_tree()));
         self.publish_members(now);
     }
 

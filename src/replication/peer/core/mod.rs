@@ -2,23 +2,26 @@
 
 mod clients;
 mod divergence;
+mod held;
 mod log;
 mod members;
 mod oracle;
+mod pauses;
 mod snapshot_schedule;
 mod snapshots;
 
 use std::sync::Arc;
 
 pub(super) use self::clients::{drop_request, refuse_all};
+pub(super) use self::held::{Fenced, ResumedSession};
 pub(super) use self::log::age_ms;
 pub use self::oracle::OracleAnswer;
-pub(super) use self::snapshots::WalkFor;
 
 use self::clients::ConnectedClients;
 use self::divergence::Provenance;
 use self::log::LogTail;
 use self::members::Members;
+use self::pauses::Pauses;
 use self::snapshot_schedule::SnapshotSchedule;
 use self::snapshots::Snapshots;
 use super::config::{EnsembleConfig, PeerConfig};
@@ -32,6 +35,10 @@ use crate::wire::ids::{Epoch, LinkId, Now, SessionId, Sid};
 
 /// A leader that could not be joined is avoided for at least this multiple of the wait for a better vote.
 const AVOID_FINALIZE_WAITS: u64 = 5;
+/// The longest interval between heartbeats, ms.
+const HEARTBEAT_MAX_MS: u64 = 250;
+/// At least this many heartbeats fit into `peerTimeoutMs`, and into the shortest session timeout.
+const HEARTBEATS_PER_TIMEOUT: u64 = 6;
 
 /// What a server keeps in every role.
 #[derive(Debug)]
@@ -43,6 +50,7 @@ pub(super) struct Core {
     pub(super) clients: ConnectedClients,
     pub(super) members: Members,
     pub(super) provenance: Provenance,
+    pub(super) pauses: Pauses,
     pub(super) epochs: Epochs,
     /// The newest epoch that a voter had accepted while this server led with an older one.
     pub(super) promised: Epoch,
@@ -69,6 +77,7 @@ impl Core {
             members: Members::new(ensemble.map(|ensemble| ensemble.membership.clone())),
             provenance: Provenance::new(durable.zxid(), record),
             random: fastrand::Rng::with_seed(config.seed),
+            pauses: Pauses::default(),
             config,
             database,
             epochs,
@@ -98,10 +107,27 @@ impl Core {
         }
     }
 
-    /// An empty table of local sessions, if they are enabled.
-    pub(super) fn local_sessions(&self) -> Option<LocalSessions> {
+    /// The local sessions for a new role, if they are enabled.
+    pub(super) fn take_local_sessions(&mut self) -> Option<LocalSessions> {
         let wanted = self.config.ensemble.as_ref().is_some_and(|ensemble| ensemble.local_sessions);
-        wanted.then(|| LocalSessions::new(self, false))
+        wanted.then(|| self.clients.held.local.take().unwrap_or_else(|| LocalSessions::new(self, false)))
+    }
+
+    /// How long a zkd server that sends heartbeats may be silent, ms.
+    pub(super) fn peer_timeout_ms(&self) -> u64 {
+        let limit_ms = |config: &EnsembleConfig| config.peer_timeout_ms.min(self.ticks_ms(config.sync_limit));
+        self.config.ensemble.as_ref().map_or(HEARTBEATS_PER_TIMEOUT * HEARTBEAT_MAX_MS, limit_ms)
+    }
+
+    /// The interval between heartbeats, ms.
+    pub(super) fn heartbeat_ms(&self) -> u64 {
+        let session_ms = u64::try_from(self.config.session_timeouts.min_ms).unwrap_or(0).max(self.config.tick_ms / 4);
+        (self.peer_timeout_ms().min(session_ms) / HEARTBEATS_PER_TIMEOUT).clamp(1, HEARTBEAT_MAX_MS)
+    }
+
+    /// A server that handles no input for longer than this, although it has asked for ticks, was paused, ms.
+    pub(super) fn input_gap_max_ms(&self) -> u64 {
+        (self.peer_timeout_ms() / 3).clamp(2, 2 * HEARTBEAT_MAX_MS)
     }
 
     /// How long a leader that was replaced by a reconfiguration waits for its followers to leave, ms.

@@ -1,25 +1,17 @@
 //! Snapshots that are being written or sent, and replacing the database by another one.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Waker;
 
 use super::Core;
 use super::snapshot_schedule::SnapshotSchedule;
-use crate::database::pipeline::{Database, DatabaseBuilder};
+use crate::database::pipeline::{Database, DatabaseBuilder, InFlight};
 use crate::database::storage::Durable;
 use crate::replication::peer::role_status::Mode;
 use crate::replication::peer::{Output, ReloadedDatabase, SnapshotStart};
 use crate::replication::zab::{HistoryState, LoggedTxn};
 use crate::wire::ids::{LinkId, Now, Zxid};
-
-/// The snapshot for which the tree is being walked.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum WalkFor {
-    /// A snapshot file on disk.
-    File,
-    /// A snapshot for a learner.
-    Learner(LinkId),
-}
 
 /// A database that has replaced this server's, and is being written to disk.
 #[derive(Debug)]
@@ -29,11 +21,14 @@ struct Installing {
     logged_before: Zxid,
 }
 
-/// The snapshots of a server. The tree is walked for one of them at a time.
+/// The snapshots of a server. It writes one file at a time, and sends to any number of learners beside that.
 #[derive(Debug)]
 pub(crate) struct Snapshots {
     pub(super) schedule: SnapshotSchedule,
-    walk: Option<(u64, WalkFor)>,
+    /// The tree walk for a file.
+    file: Option<u64>,
+    /// The tree walks for learners.
+    transfers: BTreeMap<u64, LinkId>,
     installing: Option<Installing>,
     /// This server was an observer without a log, and has become a voter. Its database has to go to disk before it votes.
     pub(crate) has_unlogged: bool,
@@ -41,30 +36,38 @@ pub(crate) struct Snapshots {
 
 impl Snapshots {
     pub(super) const fn new(schedule: SnapshotSchedule) -> Self {
-        Self { schedule, walk: None, installing: None, has_unlogged: false }
+        Self { schedule, file: None, transfers: BTreeMap::new(), installing: None, has_unlogged: false }
     }
 
-    /// Whether a snapshot is due, and the tree is free to be walked.
+    /// Whether a snapshot is due, and no other file is being written.
     pub(super) const fn can_begin_due(&self) -> bool {
-        self.schedule.is_due() && self.walk.is_none()
+        self.schedule.is_due() && self.file.is_none()
     }
 
-    /// Begins to walk the tree for a snapshot. An input tells the end of the walk. `None` while another walk is under way.
-    pub(crate) fn begin_walk(&mut self, database: &mut Database, whom: WalkFor) -> Option<SnapshotStart> {
+    /// Begins to walk the tree for a file. An input tells the end of the walk. `None` while another file is being written.
+    fn begin_file_walk(&mut self, database: &mut Database) -> Option<SnapshotStart> {
         let mut head = Vec::new();
         let walk = database.begin_snapshot(&mut head)?;
-        self.walk = Some((walk, whom));
+        self.file = Some(walk);
         Some(SnapshotStart { walk, zxid: database.last_zxid(), digest: database.snapshot_digest(), head })
     }
 
-    /// Whether a snapshot is being sent to a learner.
-    pub(crate) const fn walks_for_learner(&self) -> bool {
-        matches!(self.walk, Some((_, WalkFor::Learner(_))))
+    /// Begins to walk the tree for a learner. An input tells the end of the walk.
+    pub(crate) fn begin_transfer(&mut self, database: &mut Database, link: LinkId) -> SnapshotStart {
+        let mut head = Vec::new();
+        let walk = database.begin_transfer(&mut head);
+        self.transfers.insert(walk, link);
+        SnapshotStart { walk, zxid: database.last_zxid(), digest: database.snapshot_digest(), head }
+    }
+
+    /// How many snapshots are being sent to learners.
+    pub(crate) fn transfers(&self) -> usize {
+        self.transfers.len()
     }
 
     /// Whether a snapshot file is being written. Until it has its final name, nothing may be truncated or replaced.
     pub(crate) const fn is_writing_file(&self) -> bool {
-        matches!(self.walk, Some((_, WalkFor::File)))
+        self.file.is_some()
     }
 
     /// Whether a database that has replaced this server's is not on disk yet.
@@ -80,16 +83,15 @@ impl Core {
             return;
         }
         let in_service = self.role_status.epoch > 0 || self.role_status.mode == Mode::Standalone;
-        if in_service && self.snapshots.walk.is_none() && self.keeps_log() {
+        if in_service && self.snapshots.file.is_none() && self.keeps_log() {
             let database = Arc::clone(&self.database);
             let _walk = self.begin_file(&mut database.write());
         }
     }
 
-    /// Begins to write a snapshot file. Returns the number of its tree walk; `None` while the tree is walked for another
-    /// snapshot.
+    /// Begins to write a snapshot file. Returns the number of its tree walk; `None` while another one is being written.
     pub(crate) fn begin_file(&mut self, database: &mut Database) -> Option<u64> {
-        let start = self.snapshots.begin_walk(database, WalkFor::File)?;
+        let start = self.snapshots.begin_file_walk(database)?;
         let walk = start.walk;
         self.snapshots.schedule.begun();
         self.outbox.after_log(Output::RollLog);
@@ -104,21 +106,22 @@ impl Core {
             return None;
         }
         let database = Arc::clone(&self.database);
-        let start = self.snapshots.begin_walk(&mut database.write(), WalkFor::File)?;
+        let start = self.snapshots.begin_file_walk(&mut database.write())?;
         self.snapshots.schedule.begun();
         self.outbox.after_log(Output::RollLog);
         Some(start)
     }
 
-    /// A tree walk has ended. Returns its snapshot, unless the tree has been replaced.
-    pub(crate) fn end_walk(&mut self, number: u64) -> Option<WalkFor> {
+    /// A tree walk has ended. Returns the learner that it was for, unless the tree has been replaced.
+    pub(crate) fn end_walk(&mut self, number: u64) -> Option<LinkId> {
         self.database.write().end_snapshot(number);
-        self.snapshots.walk.take_if(|(walk, _)| *walk == number).map(|(_, whom)| whom)
+        self.snapshots.file.take_if(|walk| *walk == number);
+        self.snapshots.transfers.remove(&number)
     }
 
     /// A snapshot file is written, or could not be written.
     pub(crate) fn snapshot_written(&mut self, number: u64, durable: Option<Durable>) {
-        let _this_file = self.end_walk(number);
+        let _no_learner = self.end_walk(number);
         if let Some(installing) = self.snapshots.installing.take_if(|installing| installing.walk == number) {
             match durable {
                 Some(durable) => self.installed(&installing, durable),
@@ -139,8 +142,8 @@ impl Core {
     /// older snapshot is being written.
     pub(crate) fn write_unlogged(&mut self, now: Now, wake: &mut Vec<Waker>) {
         self.snapshots.has_unlogged &= self.wants_log();
-        if self.snapshots.has_unlogged && self.snapshots.walk.is_none() {
-            let _nobody_is_connected = self.apply(now, self.log.last, &[], wake);
+        if self.snapshots.has_unlogged && self.snapshots.file.is_none() {
+            self.apply_log(now, wake);
             let database = Arc::clone(&self.database);
             let walk = self.begin_file(&mut database.write());
             self.snapshots.installing = walk.map(|walk| Installing { walk, logged_before: self.log.durable.zxid() });
@@ -149,7 +152,7 @@ impl Core {
     }
 
     /// Another database replaces this server's. It is written to disk before anything is logged after it.
-    pub(crate) fn take_over(&mut self, now: Now, load: DatabaseBuilder) {
+    pub(crate) fn take_over(&mut self, now: Now, load: DatabaseBuilder, wake: &mut Vec<Waker>) {
         let before = match &self.snapshots.installing {
             Some(earlier) => earlier.logged_before,
             // The remains of a lost or replaced database may have any zxid.
@@ -160,7 +163,7 @@ impl Core {
         if self.provenance.state == HistoryState::Replaceable {
             self.provenance.known_committed = Zxid::ZERO;
         }
-        self.install(now, load, Vec::new());
+        self.install(now, load, Vec::new(), wake);
         if !self.keeps_log() {
             return;
         }
@@ -170,18 +173,26 @@ impl Core {
     }
 
     /// The log was truncated, and this database is left.
-    pub(crate) fn take_truncated(&mut self, now: Now, restored: ReloadedDatabase) {
-        self.install(now, restored.load, restored.history);
+    pub(crate) fn take_truncated(&mut self, now: Now, restored: ReloadedDatabase, wake: &mut Vec<Waker>) {
+        self.install(now, restored.load, restored.history, wake);
         self.log.durable = restored.durable;
     }
 
-    /// Replaces the database. Nothing is in flight, and no client is connected.
-    fn install(&mut self, now: Now, load: DatabaseBuilder, history: Vec<LoggedTxn>) {
+    /// Replaces the database, and drops the txns that it has not applied.
+    fn install(&mut self, now: Now, load: DatabaseBuilder, history: Vec<LoggedTxn>, wake: &mut Vec<Waker>) {
+        // Held clients can go on only if the new database has everything that their output shows.
+        let shown = self.database.read().last_zxid();
+        if shown > self.log.committed.min(load.last_zxid()) || self.provenance.state != HistoryState::Known {
+            self.cut_held_if(|_| true, wake);
+        }
+        self.clients.forwarded.skip_txns();
+        self.log.in_flight = InFlight::default();
         self.log.last = load.last_zxid();
         self.log.history.clear();
         history.into_iter().for_each(|(zxid, body)| self.log.history.push(zxid, body));
-        self.snapshots.walk = None;
-        self.database.write().install(load);
+        self.snapshots.file = None;
+        self.snapshots.transfers.clear();
+        self.database.write().install(load, wake);
         self.reload_members(now);
     }
 }

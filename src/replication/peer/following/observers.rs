@@ -3,11 +3,11 @@
 //! It passes on what the leader has committed, and decides nothing. Requests of the observers' clients go to the leader, and
 //! the responses come back in order with the commits.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
-use super::super::core::{Core, WalkFor};
+use super::super::core::Core;
 use super::super::learner_handler::{
-    LearnerHandler, LearnerHandlers, LearnerStage, earlier_connection, learner_statuses, sid_of, too_new,
+    LearnerHandler, LearnerHandlers, LearnerStage, earlier_connection, last_writes, learner_statuses, sid_of, too_new,
 };
 use super::super::learner_sync::{LearnersEpoch, Rejected, log_read, sample_syncs, synchronise_waiting};
 use super::super::role_status::RoleStatus;
@@ -26,6 +26,10 @@ pub(super) struct Observers {
     /// The last txn that was sent to the observers.
     passed_on: Zxid,
     ping_at_ms: u64,
+    /// Whether the leader answers this server's heartbeats.
+    has_heartbeats: bool,
+    /// Heartbeats of observers, each with the time of its arrival, ms. They are answered when a later one of this server is.
+    heartbeats: VecDeque<(u64, LinkId, Packet)>,
     /// The sessions of which observers have heard since the last PING to the leader, with their timeouts, ms.
     heard: BTreeMap<SessionId, i32>,
     /// The observer to which each session's client last connected; `None` means this server.
@@ -37,13 +41,15 @@ pub(super) struct Observers {
 
 impl Observers {
     /// Begins to accept observers.
-    pub(super) fn begin(core: &mut Core, now: Now, epoch: Zxid) -> Self {
+    pub(super) fn begin(core: &mut Core, now: Now, epoch: Zxid, has_heartbeats: bool) -> Self {
         core.outbox.after_log(Output::Listen(Some(LearnerPort::ObserverMaster)));
         Self {
             epoch: LearnersEpoch { zxid: epoch, has_begun: true },
             learners: LearnerHandlers::new(),
             passed_on: Zxid::ZERO,
             ping_at_ms: now.steady_ms,
+            has_heartbeats,
+            heartbeats: VecDeque::new(),
             heard: BTreeMap::new(),
             locations: BTreeMap::new(),
         }
@@ -105,9 +111,11 @@ impl Observers {
         packets: Vec<Packet>,
     ) -> Vec<(SessionId, i32)> {
         let mut wanted = Vec::new();
+        if let Some(learner) = self.learners.get_mut(&link) {
+            learner.heard_ms = now.steady_ms;
+        }
         for packet in packets {
             let Some(learner) = self.learners.get_mut(&link) else { break };
-            learner.heard_ms = now.steady_ms;
             match (learner.stage, packet) {
                 (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(core, link, info),
                 (LearnerStage::EpochSent, Packet::AckEpoch { zxid, .. }) => {
@@ -132,7 +140,7 @@ impl Observers {
                     self.locations.insert(session, Some(link));
                     wanted.push((session, timeout_ms));
                 }
-                (LearnerStage::Serving, packet) => self.request(core, link, packet),
+                (LearnerStage::Serving, packet) => self.request(core, now, link, packet),
                 (_, packet) => {
                     let reason = format!("it sent an unexpected packet: {packet:?}");
                     self.close(core, link, &reason);
@@ -164,7 +172,14 @@ impl Observers {
         let knows_clickhouse = core.database.read().leader_knows_clickhouse();
         let (zxid, protocol) = (self.epoch.zxid, PROTOCOL_VERSION);
         let configurations = vec![core.membership().of_leader().clone()];
-        let leader_info = Packet::LeaderInfo { zxid, protocol, epochs, knows_clickhouse, configurations };
+        let leader_info = Packet::LeaderInfo {
+            zxid,
+            protocol,
+            epochs,
+            knows_clickhouse,
+            configurations,
+            answers_heartbeats: self.has_heartbeats,
+        };
         core.outbox.send_to_learner(link, &leader_info);
     }
 
@@ -199,19 +214,27 @@ impl Observers {
         self.reject(core, rejected);
     }
 
-    /// A tree walk has ended, whichever snapshot it was for.
-    pub(super) fn walk_ended(&mut self, core: &mut Core, whom: WalkFor, whole: bool) {
-        if let (WalkFor::Learner(link), false) = (whom, whole) {
+    /// The transfer of a snapshot has ended.
+    pub(super) fn snapshot_sent(&mut self, core: &mut Core, link: LinkId, whole: bool) {
+        if !whole {
             self.close(core, link, "the snapshot could not be sent");
         }
-        self.synchronise(core);
+    }
+
+    /// The leader has answered the heartbeat that this server sent at `sent_ms`.
+    pub(super) fn answer_heartbeats(&mut self, core: &mut Core, sent_ms: u64) {
+        while let Some((_, link, heartbeat)) = self.heartbeats.pop_front_if(|(arrived_ms, ..)| *arrived_ms < sent_ms) {
+            core.outbox.send_to_learner(link, &heartbeat);
+        }
     }
 
     /// Requests that an observer sends on behalf of its clients.
-    fn request(&mut self, core: &mut Core, link: LinkId, packet: Packet) {
+    fn request(&mut self, core: &mut Core, now: Now, link: LinkId, packet: Packet) {
         match packet {
             Packet::Request(_) if core.stopping => {}
             Packet::Request(request) => self.forward(core, link, request),
+            Packet::Heartbeat(_) if self.has_heartbeats => self.heartbeats.push_back((now.steady_ms, link, packet)),
+            Packet::LastWrites(asked) => core.outbox.send_to_learner(link, &last_writes(core, &asked)),
             Packet::Pong { sessions, .. } => {
                 let database = core.database.read();
                 let known = |(session, _): &(SessionId, i32)| database.sessions().contains_key(session);
@@ -225,27 +248,30 @@ impl Observers {
     fn forward(&mut self, core: &mut Core, link: LinkId, request: LearnerRequest) {
         let request = match request.op {
             OpCode::SYNC => {
+                // An observer that resumes its clients relies on the leader knowing of them when the sync is answered.
+                if !self.heard.is_empty() {
+                    core.outbox.report_sessions(core.log.last, self.heard().into_iter().collect());
+                }
                 core.clients.forwarded.push_relayed(link);
                 request
             }
             // A client may end its session at any server where it was.
-            op if op != OpCode::CLOSE_SESSION && self.has_moved(core, request.session, link) => failing(request),
+            op if op != OpCode::CLOSE_SESSION && self.has_moved(core, request.session, Some(link)) => failing(request),
             _ => request,
         };
         core.outbox.send_to_leader(&Packet::Request(request));
     }
 
     /// Whether a session's client is at another server now. If its place is unknown, it is where its first write comes from.
-    fn has_moved(&mut self, core: &Core, session: SessionId, link: LinkId) -> bool {
+    /// `from` is the observer that has sent a write, or `None` for this server's own client.
+    pub(super) fn has_moved(&mut self, core: &Core, session: SessionId, from: Option<LinkId>) -> bool {
         let is_known = core.database.read().sessions().contains_key(&session);
-        is_known && *self.locations.entry(session).or_insert(Some(link)) != Some(link)
+        is_known && *self.locations.entry(session).or_insert(from) != from
     }
 
     /// A session's client has connected to this server.
     pub(super) fn session_is_here(&mut self, session: SessionId) {
-        if !self.learners.is_empty() {
-            self.locations.insert(session, None);
-        }
+        self.locations.insert(session, None);
     }
 
     /// A session has ended.
@@ -290,7 +316,7 @@ impl Observers {
         if now.steady_ms < self.ping_at_ms {
             return;
         }
-        self.ping_at_ms = now.steady_ms + core.config.tick_ms / 2;
+        self.ping_at_ms = now.steady_ms + core.heartbeat_ms();
         let (first_ms, timeout_ms) = core.timeout_ms();
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {

@@ -8,22 +8,19 @@ use std::task::Waker;
 use bytes::{Bytes, BytesMut};
 
 use super::observers::Observers;
+use super::resumption::Resumption;
 use super::synchronisation::check_txn;
 use super::{Learner, LearnerPhase};
-use crate::database::pipeline::{ClientConnection, Origin, SessionRequest, SyncOutcome};
+use crate::database::pipeline::{ClientConnection, Origin, SessionRequest, SyncOutcome, WriteRequest};
+use crate::database::session::NO_LEASES;
 use crate::database::storage::log_files::follows;
 use crate::metrics::{AdvancedSummary, Counter, Metrics, SampleBatch};
 use crate::replication::peer::clients::Clients;
-use crate::replication::peer::core::{Core, age_ms};
+use crate::replication::peer::core::{Core, age_ms, drop_request};
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::zab::Packet;
 use crate::wire::ids::{Epoch, Now, SessionId, Zxid};
 
-/// How many sessions a leader reads in one packet: each takes 12 bytes, and a packet at most two mebibytes.
-const PONG_SESSIONS_MAX: usize = 100_000;
-/// The longest interval between a follower's packets to its leader, ms, even while its disk is behind and it reads no pings. A
-/// leader that does not hear from a quorum steps down.
-const SPEAK_EVERY_MS: u64 = 500;
 /// Received txns are copied into buffers of this size, one after the other.
 const ARENA_BYTES: usize = 64 * 1024;
 
@@ -38,21 +35,28 @@ pub(super) struct Serving {
     pub(super) clients: Clients,
     /// The observers that learn from this server, if it is an observer master.
     pub(super) observers: Option<Observers>,
-    /// When a follower tells the leader next that it is there.
+    /// Whether the leader answers heartbeats. Such a leader also sends something several times in `peerTimeoutMs`.
+    pub(super) has_heartbeats: bool,
+    /// Until the held clients are served again.
+    pub(super) resumption: Option<Resumption>,
+    /// When this server tells the leader next that it is there, even while its disk is behind and it reads no pings.
     speak_at_ms: u64,
     /// The rest of the buffer that the last txn was copied to.
     arena: BytesMut,
 }
 
 impl Serving {
-    pub(super) fn begin(core: &Core, now: Now, epoch: Epoch, acknowledges: bool) -> Self {
+    pub(super) fn begin(core: &mut Core, now: Now, epoch: Epoch, acknowledges: bool, has_heartbeats: bool) -> Self {
+        core.database.read().confirm(if has_heartbeats { 0 } else { NO_LEASES });
         Self {
             epoch,
             acknowledges,
             pending: VecDeque::new(),
             clients: Clients::new(core),
             observers: None,
-            speak_at_ms: now.steady_ms + SPEAK_EVERY_MS,
+            has_heartbeats,
+            resumption: None,
+            speak_at_ms: now.steady_ms + core.heartbeat_ms(),
             arena: BytesMut::new(),
         }
     }
@@ -145,18 +149,44 @@ impl Serving {
 
     /// Tells the leader that this server is there, and which sessions it has heard of.
     fn send_pong(&mut self, core: &mut Core, now: Now, zxid: Zxid, wake: &mut Vec<Waker>) {
-        self.speak_at_ms = now.steady_ms + SPEAK_EVERY_MS;
+        self.speak_at_ms = now.steady_ms + core.heartbeat_ms();
         let mut sessions = self.clients.heard(core, now, wake);
         sessions.extend(self.observers.iter_mut().flat_map(Observers::heard));
-        while sessions.len() > PONG_SESSIONS_MAX {
-            let some = sessions.split_off(sessions.len() - PONG_SESSIONS_MAX);
-            core.outbox.send_to_leader(&Packet::Pong { zxid, sessions: some });
+        core.outbox.report_sessions(zxid, sessions);
+        if self.has_heartbeats {
+            core.outbox.send_to_leader(&Packet::Heartbeat(now.steady_ms));
+            core.cut_unleased(now, wake);
         }
-        core.outbox.send_to_leader(&Packet::Pong { zxid, sessions });
+    }
+
+    /// The leader has answered the heartbeat of `sent_ms`, so it knows of all activity before that.
+    fn heartbeat_answered(&mut self, core: &mut Core, now: Now, sent_ms: u64, wake: &mut Vec<Waker>) {
+        // Sessions that the leader had expired by then must not get a new lease.
+        self.apply(core, now, wake);
+        let sent_ms = sent_ms.min(now.steady_ms);
+        core.database.read().confirm(sent_ms);
+        if let Some(observers) = &mut self.observers {
+            observers.answer_heartbeats(core, sent_ms);
+        }
+    }
+
+    /// Forwards writes of this server's clients.
+    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>, wake: &mut Vec<Waker>) {
+        for request in requests {
+            if core.stopping || self.observers.as_mut().is_some_and(|all| all.has_moved(core, request.session, None)) {
+                drop_request(&request.connection, wake);
+            } else {
+                self.clients.write(core, now, request, wake);
+            }
+        }
     }
 
     /// The leader has responded to the oldest SYNC.
     fn synced(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        if let Some(resumption) = self.resumption.take() {
+            self.resume(core, now, resumption, wake);
+            return Ok(());
+        }
         let synced = core.clients.forwarded.synced(&core.database.read(), now, wake);
         match synced {
             SyncOutcome::Answered => {}
@@ -199,16 +229,21 @@ impl Serving {
         if let Some(observers) = &mut self.observers {
             observers.tick(core, now);
         }
-        if self.acknowledges && now.steady_ms >= self.speak_at_ms {
+        if self.speaks() && now.steady_ms >= self.speak_at_ms {
             self.send_pong(core, now, core.log.last, wake);
         }
     }
 
+    /// Whether this server sends packets without being pinged.
+    const fn speaks(&self) -> bool {
+        self.acknowledges || self.has_heartbeats
+    }
+
     /// When [`Serving::tick`] is due.
-    pub(super) fn next_deadline(&self) -> Option<u64> {
+    pub(super) fn next_deadline(&self, core: &Core) -> Option<u64> {
         let observers = self.observers.as_ref().and_then(Observers::next_deadline);
-        let speaks = self.acknowledges.then_some(self.speak_at_ms);
-        [observers, self.clients.next_deadline(), speaks].into_iter().flatten().min()
+        let speaks = self.speaks().then_some(self.speak_at_ms);
+        [observers, self.clients.next_deadline(core), speaks].into_iter().flatten().min()
     }
 }
 
@@ -277,7 +312,18 @@ impl Learner {
                 serving.apply(core, now, wake);
                 self.stay(core, designated)?;
             }
+            // Finding the active sessions takes time, and every batch of syncs may cause a PING.
+            Packet::Ping(zxid) if serving.has_heartbeats => core.outbox.report_sessions(zxid, Vec::new()),
             Packet::Ping(zxid) => serving.send_pong(core, now, zxid, wake),
+            Packet::Heartbeat(sent_ms) => serving.heartbeat_answered(core, now, sent_ms, wake),
+            Packet::LastWrites(sessions) => {
+                if let Some(snapshot) = serving.resumption.and_then(|resumption| resumption.snapshot) {
+                    let mut database = core.database.write();
+                    sessions
+                        .into_iter()
+                        .for_each(|(session, zxid)| database.last_writes_mut().refine(snapshot, session, zxid));
+                }
+            }
             Packet::Sync => {
                 // The client that asked has to see everything that was committed before.
                 serving.apply(core, now, wake);

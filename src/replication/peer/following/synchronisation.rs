@@ -10,6 +10,7 @@ use std::task::Waker;
 use bytes::Bytes;
 
 use super::observers::Observers;
+use super::resumption::Upstream;
 use super::serving::Serving;
 use super::{LeaderEpoch, Learner, LearnerPhase, UNKNOWN_ORIGIN};
 use crate::database::pipeline::{DatabaseBuilder, Origin};
@@ -111,7 +112,7 @@ impl Synchronisation {
         while let Some((zxid, txn)) = self.received.pop_front_if(|(zxid, _)| *zxid <= committed) {
             core.append(zxid, txn, Origin::NoClientRecorded);
         }
-        let _nobody_is_connected = core.apply(now, committed, &[], wake);
+        let _no_role_has_sessions = core.apply(now, committed, &[], wake);
         if !core.is_log_synced() {
             return;
         }
@@ -190,11 +191,11 @@ impl Learner {
         let synchronisation = Synchronisation::begin(std::mem::take(epoch), zxid);
         synchronisation.record_leader(core);
         self.phase = LearnerPhase::Truncating(synchronisation);
-        core.disk_work(Output::Truncate(zxid));
+        core.disk_work(if core.is_unapplied_after(zxid) { Output::TruncateLog(zxid) } else { Output::Truncate(zxid) });
         Ok(())
     }
 
-    /// The log was truncated, and the database that is left was loaded; or that was not possible.
+    /// The log was truncated, or that was not possible.
     pub(in crate::replication::peer) fn truncated(
         &mut self,
         core: &mut Core,
@@ -216,7 +217,13 @@ impl Learner {
 
     /// The leader's snapshot has arrived. It replaces this server's database, and is written to disk before anything is logged
     /// after it.
-    pub(super) fn take_database(&mut self, core: &mut Core, now: Now, load: DatabaseBuilder) -> Outcome {
+    pub(super) fn take_database(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        load: DatabaseBuilder,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
         let LearnerPhase::Synchronising(synchronisation) = &mut self.phase else {
             return Err(Leave::because("the leader sent an unexpected snapshot"));
         };
@@ -230,7 +237,7 @@ impl Learner {
         }
         synchronisation.record_leader(core);
         synchronisation.snapshot = Some(load.last_zxid());
-        core.take_over(now, load);
+        core.take_over(now, load, wake);
         tracing::info!(zxid = %core.log.last, "the leader's snapshot has arrived");
         Ok(())
     }
@@ -272,7 +279,7 @@ impl Learner {
             }
             Packet::UpToDate if synchronisation.has_joined() => {
                 let synchronisation = std::mem::take(synchronisation);
-                self.serve(core, now, synchronisation)
+                self.serve(core, now, synchronisation, wake)
             }
             // It is answered from UPTODATE on (zab.md 4.1).
             Packet::Ping(_) => Ok(()),
@@ -309,9 +316,9 @@ impl Learner {
     }
 
     /// UPTODATE: the history that the epoch began with is committed, and its members with it.
-    fn serve(&mut self, core: &mut Core, now: Now, synchronisation: Synchronisation) -> Outcome {
+    fn serve(&mut self, core: &mut Core, now: Now, synchronisation: Synchronisation, wake: &mut Vec<Waker>) -> Outcome {
         let epochs = synchronisation.epochs(core);
-        let Synchronisation { epoch, received, committed, designated, leader_members, .. } = synchronisation;
+        let Synchronisation { epoch, received, committed, designated, leader_members, snapshot, .. } = synchronisation;
         core.outbox.send_to_leader(&Packet::Ack(epoch.zxid()));
         tracing::info!(
             leader = self.leader.0,
@@ -329,7 +336,7 @@ impl Learner {
             leader_members.map_or_else(|| core.provenance.record.configurations.clone(), |members| vec![members]),
         );
         core.publish_members(now);
-        let mut serving = Serving::begin(core, now, epoch.number, !self.is_observer);
+        let mut serving = Serving::begin(core, now, epoch.number, !self.is_observer, epoch.has_heartbeats);
         for (zxid, txn) in received {
             serving.log(core, zxid, txn);
             // Members are active before the next ones are proposed.
@@ -347,7 +354,12 @@ impl Learner {
             ..RoleStatus::default()
         });
         if core.ensemble().observer_masters && !self.is_observer {
-            serving.observers = Some(Observers::begin(core, now, epoch.zxid()));
+            serving.observers = Some(Observers::begin(core, now, epoch.zxid(), epoch.has_heartbeats));
+        }
+        if !core.clients.held.is_empty() {
+            let upstream =
+                Upstream { is_leader: self.dialling.target() == self.leader, is_zkd: epoch.history.is_some() };
+            serving.begin_resumption(core, now, upstream, snapshot, wake);
         }
         self.phase = LearnerPhase::Serving(Box::new(serving));
         match designated {

@@ -1,22 +1,18 @@
 //! Broadcast (zab.md 7): proposals go to all followers, and what a quorum has synced is committed.
 
-use std::collections::{BTreeSet, VecDeque};
 use std::task::Waker;
 
 use bytes::Bytes;
 
 use super::establishment::NewEpoch;
-use super::silence::Silence;
 use super::{Leader, LeaderPhase};
 use crate::metrics::{AdvancedSummary, Counter};
 use crate::replication::peer::core::Core;
-use crate::replication::peer::learner_handler::{
-    LearnerHandler, LearnerStage, Successor, designated_leader, find_successor,
-};
+use crate::replication::peer::learner_handler::{LearnerStage, Successor, designated_leader, find_successor};
 use crate::replication::peer::learner_sync::{LearnersEpoch, sample_syncs, waits_for};
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::peer::write_coordinator::WriteCoordinator;
-use crate::replication::zab::{Oracle, Packet};
+use crate::replication::zab::Packet;
 use crate::wire::ids::{LinkId, Now, Sid, Zxid};
 
 /// A txn is applied as soon as it is committed, so both metrics get its age at that moment.
@@ -31,11 +27,8 @@ pub(super) struct Broadcast {
     pub(super) since_ms: u64,
     /// Proposals up to here have been sent to the followers.
     proposed: Zxid,
-    /// SYNC requests of learners, each with the last proposal before it. They are answered once that is committed.
-    syncs: VecDeque<(Zxid, LinkId)>,
     /// When this leader checks next whether a quorum follows it.
     check_at_ms: u64,
-    silence: Silence,
     /// Set once the learners know that this server stops, and which server leads then.
     has_handed_over: bool,
     /// Set once a reconfiguration transfers leadership to another server. From then on this leader commits nothing.
@@ -60,6 +53,8 @@ impl Broadcast {
         core.provenance.refusals = 0;
         let zxid = epoch.zxid();
         core.database.write().begin_epoch(zxid);
+        core.database.read().confirm(epoch.joined_ms);
+        core.log.in_flight.confirm(0);
         tracing::info!(epoch = epoch.number, "this server leads the ensemble");
         // This may complete a reconfiguration of the last leader, and the new members may not include this server as a voter.
         // The others see that at UPTODATE, and hold an election.
@@ -73,9 +68,7 @@ impl Broadcast {
             epoch,
             since_ms: now.steady_ms,
             proposed: zxid,
-            syncs: VecDeque::new(),
             check_at_ms: now.steady_ms + core.config.tick_ms,
-            silence: Silence::new(now),
             has_handed_over: false,
             replaced,
         })
@@ -98,7 +91,7 @@ impl Broadcast {
 
     pub(super) fn next_deadline(&self, core: &Core) -> u64 {
         let replaced_ms = self.replaced.map_or(u64::MAX, |replaced| replaced.until_ms);
-        let own_ms = self.check_at_ms.min(self.silence.next_deadline()).min(replaced_ms);
+        let own_ms = self.check_at_ms.min(replaced_ms);
         self.coordinator.next_deadline(core).map_or(own_ms, |at| at.min(own_ms))
     }
 }
@@ -224,10 +217,13 @@ impl Leader {
         commit: impl Fn(Zxid) -> Packet,
         inform: impl Fn(Zxid, Bytes) -> Packet,
     ) {
-        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
         let (committed, mut count) = (core.log.committed, 0);
         for (zxid, txn) in core.log.in_flight.txns().filter(|(zxid, _)| *zxid > committed && *zxid <= upto) {
             count += 1;
+            // A learner matches what comes back with its requests in order, so SYNC has its place between two txns.
+            while let Some(link) = self.confirmation.pop_sync_before(zxid) {
+                core.outbox.send_to_learner(link, &Packet::Sync);
+            }
             let commit = commit(zxid);
             for learner in self.learners.values_mut().filter(|learner| learner.is_forwarded_to()) {
                 if learner.is_observer() {
@@ -236,33 +232,8 @@ impl Leader {
                     learner.send_commit(&mut core.outbox, &commit);
                 }
             }
-            // A learner matches what comes back with its requests in order, so SYNC has its place between two txns.
-            while let Some((_, link)) = broadcast.syncs.pop_front_if(|(last, _)| *last <= zxid) {
-                core.outbox.send_to_learner(link, &Packet::Sync);
-            }
         }
         core.config.metrics.count(Counter::commit_count, count);
-    }
-
-    /// A learner's client wants to see everything that has been proposed so far. If all of it is committed, it is answered at
-    /// once.
-    pub(super) fn sync(&mut self, core: &mut Core, link: LinkId) {
-        match &mut self.phase {
-            LeaderPhase::Broadcast(broadcast) if core.log.last > core.log.committed => {
-                broadcast.syncs.push_back((core.log.last, link));
-            }
-            LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) | LeaderPhase::Broadcast(_) => {
-                core.outbox.send_to_learner(link, &Packet::Sync);
-            }
-        }
-    }
-
-    /// How many SYNC requests of learners wait.
-    pub(in crate::replication::peer) fn pending_syncs(&self) -> usize {
-        match &self.phase {
-            LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) => 0,
-            LeaderPhase::Broadcast(broadcast) => broadcast.syncs.len(),
-        }
     }
 
     /// Applies what is committed, and sends the responses to clients.
@@ -277,13 +248,13 @@ impl Leader {
 
     /// Transfers leadership because this server is shutting down. Once nothing is in flight, the learners that run zkd are told
     /// whom to follow now. Apache servers find out by an election.
-    pub(in crate::replication::peer) fn hand_over(&mut self, core: &mut Core) {
+    pub(in crate::replication::peer) fn hand_over(&mut self, core: &mut Core, now: Now) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
         if broadcast.has_handed_over || broadcast.is_replaced() || !core.log.in_flight.is_empty() {
             return;
         }
         let last = Some(core.log.last).filter(|last| last.epoch() == broadcast.epoch.number);
-        match find_successor(&self.learners, core, last) {
+        match find_successor(&self.learners, core, now, last) {
             Successor::Ready(successor) => {
                 tracing::info!(
                     successor = successor.0,
@@ -304,43 +275,6 @@ impl Leader {
             LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) => true,
             LeaderPhase::Broadcast(broadcast) => core.log.in_flight.is_empty() && broadcast.has_handed_over,
         }
-    }
-
-    /// This server has not read what the others have sent.
-    pub(in crate::replication::peer) fn peer_input_paused(&mut self, now: Now) {
-        if let LeaderPhase::Broadcast(broadcast) = &mut self.phase {
-            broadcast.silence.excuse(now);
-        }
-    }
-
-    /// Ends the role if a quorum is connected and none is heard. Such a leader can send and not receive; its followers would
-    /// keep it, and could commit nothing. Apache servers send packets only when they are pinged, and may collect garbage for
-    /// seconds: they have `syncLimit`. If the oracle allows it, the leader goes on without the silent follower instead.
-    pub(super) fn check_silence(&mut self, core: &mut Core, now: Now) -> Outcome {
-        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return Ok(()) };
-        if broadcast.is_replaced() {
-            return Ok(());
-        }
-        // A server that runs the first release of zkd sends packets only when it is pinged, every half tick.
-        let unasked_ms = (core.config.tick_ms / 2).saturating_sub(1000);
-        let (me, learners) = (core.me(), &self.learners);
-        let has_quorum = |is_heard: &dyn Fn(&LearnerHandler) -> bool| {
-            let counts = |learner: &&LearnerHandler| learner.stage >= LearnerStage::Synced && is_heard(learner);
-            let heard: BTreeSet<Sid> = learners.values().filter(counts).filter_map(LearnerHandler::follower).collect();
-            core.membership().quorums(Oracle::Absent).is_quorum(|sid| sid == me || heard.contains(&sid))
-        };
-        let is_silent = broadcast.silence.is_too_long(now, |since_ms| {
-            has_quorum(&|learner| learner.heard_ms + unasked_ms >= since_ms || !learner.is_zkd())
-                || !has_quorum(&|_| true)
-        });
-        if !is_silent {
-            return Ok(());
-        }
-        let (Oracle::Allows(_), Some(follower)) = (core.oracle(), self.other_voter(core)) else {
-            return Err(Leave::because("a quorum is connected, but this leader has heard nothing from it for 1.5 s"));
-        };
-        self.close(core, follower, "it is silent, and the oracle allows this leader to serve alone");
-        Ok(())
     }
 
     /// Ends the role if no quorum follows any more (EN-14). A leader that was replaced by a reconfiguration waits for that, and

@@ -16,8 +16,8 @@ use crate::replication::peer::leave::Outcome;
 use crate::replication::zab::{LearnerInfo, Packet};
 use crate::wire::ids::{LinkId, Now};
 
-/// How long the earlier connection may be silent before it is closed, ms. If a tick is longer, the tick applies instead: Apache
-/// servers send packets only when they are pinged.
+/// How long the earlier connection may be silent before it is closed, ms. If a tick is longer, the tick applies instead. A zkd
+/// server that serves has `peerTimeoutMs`.
 const SILENCE_MAX_MS: u64 = 1000;
 /// How many times the earlier connection must have sent something new before there are two servers. Once is not enough: packets
 /// may arrive long after the learner has given up the connection, and the end of the connection right after them.
@@ -65,7 +65,13 @@ impl Leader {
             let Some(later) = self.duplicates.get(&link).copied() else { continue };
             if let Some(earlier) = self.earlier(link, later.info) {
                 let heard_ms = self.learners.get(&earlier).map_or(0, |learner| learner.heard_ms);
-                if now.steady_ms.saturating_sub(later.since_ms.max(heard_ms)) <= timeout_ms {
+                let until_ms = match self.learners.get(&earlier) {
+                    Some(earlier) if earlier.is_zkd() && earlier.is_serving() => {
+                        heard_ms.max(core.pauses.listening_since_ms()) + core.peer_timeout_ms()
+                    }
+                    Some(_) | None => later.since_ms.max(heard_ms) + timeout_ms,
+                };
+                if now.steady_ms <= until_ms {
                     if heard_ms > later.heard_ms {
                         self.note_sign_of_life(core, link, earlier, Duplicate { heard_ms, ..later });
                     }

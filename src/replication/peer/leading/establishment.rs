@@ -1,6 +1,7 @@
 //! How a leader begins its epoch (zab.md 3, 4): a quorum agrees on the epoch, accepts it, and gets this leader's history.
 
 use std::collections::BTreeSet;
+use std::task::Waker;
 
 use super::broadcast::Broadcast;
 use super::{Leader, LeaderPhase};
@@ -34,6 +35,8 @@ pub(super) struct NewEpoch {
     pub(super) number: Epoch,
     /// The epochs of this leader's history, the new one included.
     pub(super) history: EpochHistory,
+    /// When this leader joined it. Its quorum acknowledges NEWLEADER after that.
+    pub(super) joined_ms: u64,
 }
 
 impl NewEpoch {
@@ -125,7 +128,7 @@ impl Leader {
         let Some(number) = discovery.agreement.agree(core.quorums()) else { return };
         let mut history = core.provenance.record.epochs.clone();
         history.begin(EpochStart::of_leader(number, core.last_zxid(), &mut core.random));
-        let epoch = NewEpoch { number, history };
+        let epoch = NewEpoch { number, history, joined_ms: 0 };
         name_first_configuration(core, epoch.zxid());
         core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
         let (own, until_ms) = (core.own_history().reported(), discovery.until_ms);
@@ -141,8 +144,14 @@ impl Leader {
         let (Some(epoch), Some(learner)) = (self.phase.epoch(), self.learners.get_mut(&link)) else { return };
         let epochs = learner.is_zkd().then(|| epoch.history.clone());
         let (zxid, configurations) = (epoch.zxid(), core.membership().configurations().cloned().collect());
-        let leader_info =
-            Packet::LeaderInfo { zxid, protocol: PROTOCOL_VERSION, epochs, knows_clickhouse: true, configurations };
+        let leader_info = Packet::LeaderInfo {
+            zxid,
+            protocol: PROTOCOL_VERSION,
+            epochs,
+            knows_clickhouse: true,
+            configurations,
+            answers_heartbeats: true,
+        };
         core.outbox.send_to_learner(link, &leader_info);
         learner.stage = LearnerStage::EpochSent;
     }
@@ -153,6 +162,7 @@ impl Leader {
         core: &mut Core,
         now: Now,
         file: EpochFile,
+        wake: &mut Vec<Waker>,
     ) -> Outcome {
         let LeaderPhase::Establishment(establishment) = &mut self.phase else { return Ok(()) };
         establishment.extend(core, now);
@@ -169,6 +179,8 @@ impl Leader {
             }
             EpochFile::Current => {
                 establishment.step = EstablishmentStep::Synchronising { synced: me };
+                establishment.epoch.joined_ms = now.steady_ms;
+                core.apply_log(now, wake);
                 self.synchronise_waiting(core);
                 self.try_begin(core, now)
             }
@@ -241,6 +253,8 @@ impl Leader {
         for learner in self.learners.values_mut().filter(|learner| learner.stage == LearnerStage::Synced) {
             learner.let_serve(&mut core.outbox, now);
         }
+        // The establishment may have taken longer than a lease lasts.
+        self.confirmation.request();
         self.report_status(core);
         self.synchronise_waiting(core);
         Ok(())

@@ -1,0 +1,81 @@
+//! A connection while its server has no leader: requests are read and wait, and nothing new is sent (rule C1 of
+//! docs/replication.md). Txns that the server applies meanwhile may still be lost, so their responses and events are withheld too.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
+
+use super::{ClientConnection, ConnectionState, answer_waiting};
+use crate::database::pipeline::Database;
+use crate::database::session::Heartbeat;
+use crate::wire::ids::Zxid;
+
+impl ConnectionState {
+    /// Withholds everything that is added to the output from now on.
+    pub fn hold(&mut self) {
+        self.queue.get_or_insert_default().out_before_hold = Some(std::mem::take(&mut self.out));
+    }
+
+    /// Returns the output from before the hold, if there was a hold.
+    pub(super) fn end_hold(&mut self) -> Option<Vec<u8>> {
+        self.queue.as_mut()?.out_before_hold.take()
+    }
+
+    /// Whether the output is withheld.
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        self.queue.as_ref().is_some_and(|queue| queue.out_before_hold.is_some())
+    }
+
+    /// The activity of the session.
+    #[must_use]
+    pub const fn heartbeat(&self) -> Option<&Arc<Heartbeat>> {
+        self.heartbeat.as_ref()
+    }
+
+    /// When the session's lease ends, monotonic clock, ms.
+    #[must_use]
+    pub fn lease_end_ms(&self, confirmed_ms: u64) -> u64 {
+        self.heartbeat.as_ref().map_or(u64::MAX, |heartbeat| heartbeat.lease_end_ms(confirmed_ms, self.timeout_ms))
+    }
+
+    /// Notes that the session's writes up to `zxid` come before this connection's next requests.
+    pub fn account_for(&self, zxid: Zxid) {
+        if let Some(heartbeat) = &self.heartbeat {
+            heartbeat.account_for(zxid);
+        }
+    }
+
+    /// Whether the session may have a write that this connection has not answered. Then the client has moved to another
+    /// connection, or the write was inside a snapshot.
+    #[must_use]
+    pub fn has_unknown_write(&self, database: &Database) -> bool {
+        database.last_writes().of(self.session) > self.heartbeat.as_ref().map(|heartbeat| heartbeat.accounted())
+    }
+}
+
+impl ClientConnection {
+    /// Whether the client accepts a read-only server.
+    #[must_use]
+    pub fn accepts_read_only(&self) -> bool {
+        self.accepts_read_only.load(Relaxed)
+    }
+
+    /// Notes what the client's connect request says about read-only servers.
+    pub fn set_accepts_read_only(&self, accepts: bool) {
+        self.accepts_read_only.store(accepts, Relaxed);
+    }
+
+    /// Sends what was withheld, and answers the reads that have waited for nothing else.
+    pub fn release(self: &Arc<Self>, database: &Database, now_ms: u64, wake: &mut Vec<Waker>) {
+        let mut state = self.lock();
+        let Some(before) = state.end_hold() else { return };
+        state.out.splice(..0, before);
+        let _reads = answer_waiting(database, self, &mut state, now_ms);
+        state.queue.take_if(|queue| queue.waiting.is_empty() && queue.audit_records.is_empty());
+        wake.extend(state.take_waker());
+        let unsent = state.unsent();
+        drop(state);
+        self.statistics.unread.raise(self, unsent, wake);
+    }
+}

@@ -1,0 +1,172 @@
+//! Handles a request of a connection that has a session.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+
+use super::{
+    ClientConnection, ConnectionPhase, ConnectionState, LargeRequest, QueuedRequest, ReadRequest, WaitingRead,
+    WriteRequest, authentication, end_of_lease,
+};
+use crate::database::pipeline::activity::is_sampled;
+use crate::database::pipeline::audit::{AuditRecord, logged_in};
+use crate::database::pipeline::early_refusal::{EarlyRefusalConfig, RefusalReason, refuse_early};
+use crate::database::pipeline::{Database, read};
+use crate::wire::proto::{ErrorCode, OpCode, OpKind, RequestHeader};
+
+/// The limit for large requests in flight (TH-07).
+#[derive(Clone, Copy, Debug)]
+pub struct LargeRequestConfig {
+    /// `zookeeper.largeRequestThreshold`: a request with more bytes is large. `None`: no request is.
+    pub threshold: Option<usize>,
+    /// `zookeeper.largeRequestMaxBytes`: if another large request exceeds this sum, its connection is closed.
+    pub bytes_max: usize,
+}
+
+/// The limits for incoming requests.
+#[derive(Clone, Copy, Debug)]
+pub struct ReceiveConfig {
+    /// How many bytes of large requests may be in flight.
+    pub large: LargeRequestConfig,
+    /// Which requests are refused at once.
+    pub early: EarlyRefusalConfig,
+}
+
+/// When a frame came in.
+#[derive(Clone, Copy, Debug)]
+pub struct FrameArrival {
+    /// When the frame is handled, monotonic clock, ms.
+    pub now_ms: u64,
+    /// The same time, ms since the Unix epoch. Kerberos tickets are validated against it.
+    pub wall_ms: i64,
+    /// How long the frame waited because too many requests were in flight, ms.
+    pub waited_ms: u64,
+}
+
+impl FrameArrival {
+    /// A frame that did not wait, while both clocks show the same time.
+    #[must_use]
+    pub const fn at(now_ms: u64) -> Self {
+        Self { now_ms, wall_ms: now_ms.cast_signed(), waited_ms: 0 }
+    }
+}
+
+/// What the caller of [`receive`] has to do.
+#[derive(Debug)]
+pub enum Received {
+    /// Nothing: the request is answered, or waits in the queue.
+    Done,
+    /// Pass this write to the event loop.
+    Write(WriteRequest),
+}
+
+/// Handles one request frame: answers it, puts it into the queue, or returns a write for the event loop.
+pub fn receive(
+    database: &Database,
+    connection: &Arc<ClientConnection>,
+    state: &mut ConnectionState,
+    frame: &[u8],
+    arrival: FrameArrival,
+    config: ReceiveConfig,
+) -> Received {
+    let now_ms = arrival.now_ms;
+    if state.phase != ConnectionPhase::Open {
+        return Received::Done;
+    }
+    state.statistics.received += 1;
+    let Some(size) = admit_size(connection, frame.len(), config.large) else {
+        state.cut();
+        return Received::Done;
+    };
+    let Ok((body, header)) = RequestHeader::decode(frame) else {
+        state.cut();
+        return Received::Done;
+    };
+    if is_sampled(state.statistics.received) {
+        connection.statistics.activity.count(header.op, body, now_ms);
+    }
+    if header.op.kind() == OpKind::Connection {
+        let known = state.identities.len();
+        authentication::authenticate(database, connection, state, header, body, arrival.wall_ms);
+        logged_in(connection.address(), database.auth(), state.identities.get(known..).unwrap_or_default());
+        return Received::Done;
+    }
+    if !database.auth().admits(&state.identities) {
+        let reply = authentication::connection_reply(header.xid, ErrorCode::SESSION_CLOSED_REQUIRE_AUTH);
+        state.push_reply(&connection.statistics, None, (header.op, now_ms, now_ms), reply, |_| ());
+        state.close();
+        return Received::Done;
+    }
+    if let Some(heartbeat) = &state.heartbeat
+        && !heartbeat.renew(now_ms, database.confirmed_ms(), state.timeout_ms)
+        && !state.is_held()
+    {
+        end_of_lease(connection, state);
+        return Received::Done;
+    }
+    let identities = Arc::clone(&state.identities);
+    let received_ms = now_ms.saturating_sub(arrival.waited_ms);
+    let refusal = refuse_early(database, &identities, (header.op, body), arrival.waited_ms, config.early);
+    if refusal == Some(RefusalReason::Throttled) {
+        connection.statistics.throttled_ops.fetch_add(1, Relaxed);
+    }
+    let asks_event_loop = header.op.kind() == OpKind::Write || header.op == OpCode::SYNC;
+    if asks_event_loop && refusal.is_none() {
+        let queue = state.queue.get_or_insert_default();
+        queue.waiting_bytes += body.len();
+        queue.waiting.push_back(QueuedRequest::Write { bytes: body.len(), size });
+        if database.audits() {
+            let asked = (header.op, header.xid, body);
+            queue.audit_records.extend(AuditRecord::new(
+                asked,
+                state.session,
+                connection.ip,
+                (database.auth(), &identities),
+            ));
+        }
+        connection.statistics.outstanding.fetch_add(1, Relaxed);
+        return Received::Write(WriteRequest {
+            connection: Arc::clone(connection),
+            session: state.session,
+            xid: header.xid,
+            op: header.op,
+            body: Bytes::copy_from_slice(body),
+            identities,
+            received_ms,
+        });
+    }
+    match state.queue.as_mut().filter(|queue| queue.out_before_hold.is_some() || !queue.waiting.is_empty()) {
+        Some(queue) => {
+            let body = Bytes::copy_from_slice(body);
+            queue.waiting_bytes += body.len();
+            let read = WaitingRead { header, body, identities, received_ms, refusal, _size: size };
+            queue.waiting.push_back(QueuedRequest::Read(Box::new(read)));
+        }
+        None => {
+            let request = ReadRequest { header, body, identities: &identities, received_ms, refusal };
+            read::answer(database, connection, state, &request, now_ms);
+        }
+    }
+    Received::Done
+}
+
+/// Counts a request if it is large. Returns `None` if too many bytes of large requests are in flight.
+fn admit_size(connection: &ClientConnection, bytes: usize, config: LargeRequestConfig) -> Option<LargeRequest> {
+    if config.threshold.is_none_or(|threshold| bytes <= threshold) {
+        return Some(LargeRequest::default());
+    }
+    let statistics = &connection.statistics;
+    let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
+    let in_flight = statistics.large_request_bytes.fetch_add(bytes, Relaxed).saturating_add(bytes);
+    let counted = LargeRequest(Some((Arc::clone(statistics), bytes)));
+    if usize::try_from(in_flight).is_ok_and(|in_flight| in_flight <= config.bytes_max) {
+        return Some(counted);
+    }
+    statistics.large_requests_rejected.fetch_add(1, Relaxed);
+    tracing::warn!(
+        client = %connection.address(), bytes, in_flight,
+        "large requests in flight exceed largeRequestMaxBytes; closing this connection"
+    );
+    None
+}

@@ -1,0 +1,234 @@
+//! The requests of a learner's clients that wait for the leader, and those that were in flight when a role ended.
+
+use std::collections::VecDeque;
+use std::task::Waker;
+
+use super::commit::{Origin, SyncRequest};
+use super::database::Database;
+use crate::wire::ids::{LinkId, Now, SessionId, Zxid};
+use crate::wire::jute::text;
+use crate::wire::proto::{ErrorCode, OpCode};
+use crate::wire::txn::{LogEntry, Txn, TxnHeader};
+
+/// The requests of this server's clients that were forwarded to the leader and have not come back, oldest first.
+///
+/// The leader turns each forwarded write into exactly one txn, in the order in which they were sent. So a txn answers the
+/// oldest write if session and cxid match (zab.md 7). A txn that was proposed before the write was sent belongs to an older
+/// request: some clients restart their cxids when they reconnect. Syncs come back in the same order, and responses that need no
+/// leader wait for their turn.
+#[derive(Debug, Default)]
+pub struct ForwardedRequests {
+    queue: VecDeque<ForwardedRequest>,
+    /// The requests that were in flight when the last role ended. The next leader's history may have txns for the first of them
+    /// (rule C2 of docs/replication.md).
+    interrupted: VecDeque<ForwardedRequest>,
+    /// Whether a snapshot has replaced part of that history, so that no txn can be matched with them any more.
+    has_skipped_txns: bool,
+}
+
+#[derive(Debug)]
+enum ForwardedRequest {
+    /// A write, which comes back as a txn.
+    Write {
+        session: SessionId,
+        cxid: i32,
+        /// The last proposal when the write was sent, or the beginning of the epoch. The txn is a later one of the same epoch.
+        sent_after: Zxid,
+        origin: Origin,
+    },
+    Sync(SyncRequest),
+    /// A sync of an observer that is connected to this server.
+    Relayed(LinkId),
+    /// A response that needs no leader.
+    Answer(ErrorCode, Origin),
+}
+
+impl ForwardedRequest {
+    fn is_answered_by(&self, txn: &TxnHeader) -> bool {
+        let Self::Write { session, cxid, sent_after, .. } = self else { return false };
+        (*session, *cxid) == (txn.session, txn.cxid) && txn.zxid > *sent_after && txn.zxid.epoch() == sent_after.epoch()
+    }
+
+    /// Whether this is a write to another znode than the txn's. Then the txn is from a later connection of the same client,
+    /// which numbers its requests from the beginning again.
+    fn is_for_other_znode(&self, txn: &Txn<'_>) -> bool {
+        let Self::Write { origin: Origin::Request { request, .. }, .. } = self else { return false };
+        let names_path = [OpCode::CREATE, OpCode::CREATE2, OpCode::DELETE, OpCode::SET_DATA].contains(&request.op);
+        match (txn.path(), text(&request.body)) {
+            (Some(changed), Ok((_, asked))) if names_path => !changed.starts_with(&*asked),
+            (_, _) => false,
+        }
+    }
+
+    fn into_origin(self) -> Origin {
+        match self {
+            Self::Write { origin, .. } | Self::Sync(SyncRequest { origin, .. }) | Self::Answer(_, origin) => origin,
+            Self::Relayed(_) => Origin::NoClientRecorded,
+        }
+    }
+
+    /// Answers a request that is not a write.
+    fn answer(self, database: &Database, now: Now, wake: &mut Vec<Waker>) {
+        match self {
+            Self::Sync(request) => request.answer(database, now, wake),
+            Self::Answer(error, origin) => origin.answer(error, database, now, wake),
+            Self::Write { .. } | Self::Relayed(_) => {}
+        }
+    }
+}
+
+/// What became of a sync that has come back from the leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SyncOutcome {
+    /// It was requested by a client of this server, and is answered.
+    Answered,
+    /// It was requested by an observer, which has to be told.
+    Relayed(LinkId),
+    /// No sync was expected: another request is older.
+    OutOfTurn,
+}
+
+impl ForwardedRequests {
+    /// Adds a write that was sent to the leader. `last` was the last proposal at that time, or the beginning of the epoch.
+    pub fn push(&mut self, session: SessionId, cxid: i32, last: Zxid, origin: Origin) {
+        self.queue.push_back(ForwardedRequest::Write { session, cxid, sent_after: last, origin });
+    }
+
+    /// Whether a write of this session has not come back.
+    #[must_use]
+    pub fn has_request_of(&self, session: SessionId) -> bool {
+        let mut requests = self.interrupted.iter().chain(&self.queue);
+        requests.any(|request| matches!(request, ForwardedRequest::Write { session: of, .. } if *of == session))
+    }
+
+    /// Adds a sync that was sent to the leader.
+    pub fn push_sync(&mut self, request: SyncRequest) {
+        self.queue.push_back(ForwardedRequest::Sync(request));
+    }
+
+    /// Adds a sync that was sent to the leader for an observer.
+    pub fn push_relayed(&mut self, link: LinkId) {
+        self.queue.push_back(ForwardedRequest::Relayed(link));
+    }
+
+    /// Answers a request without the leader, after everything that was sent before it.
+    pub fn answer(&mut self, error: ErrorCode, origin: Origin, database: &Database, now: Now, wake: &mut Vec<Waker>) {
+        self.push_answer(error, origin);
+        self.answer_first(database, now, wake);
+    }
+
+    /// Adds a response that needs no leader and waits for its turn.
+    pub fn push_answer(&mut self, error: ErrorCode, origin: Origin) {
+        self.queue.push_back(ForwardedRequest::Answer(error, origin));
+    }
+
+    /// Handles the return of the oldest sync.
+    pub fn synced(&mut self, database: &Database, now: Now, wake: &mut Vec<Waker>) -> SyncOutcome {
+        let synced = match self.queue.pop_front() {
+            Some(ForwardedRequest::Sync(request)) => {
+                request.answer(database, now, wake);
+                SyncOutcome::Answered
+            }
+            Some(ForwardedRequest::Relayed(link)) => SyncOutcome::Relayed(link),
+            Some(other) => {
+                self.queue.push_front(other);
+                return SyncOutcome::OutOfTurn;
+            }
+            None => return SyncOutcome::OutOfTurn,
+        };
+        self.answer_first(database, now, wake);
+        synced
+    }
+
+    /// Sends the responses at the front of the queue that need no leader.
+    pub fn answer_first(&mut self, database: &Database, now: Now, wake: &mut Vec<Waker>) {
+        while let Some(request) = self
+            .queue
+            .pop_front_if(|request| matches!(request, ForwardedRequest::Answer(..)) && self.interrupted.is_empty())
+        {
+            request.answer(database, now, wake);
+        }
+    }
+
+    /// Describes the oldest request, for messages about one that does not come back.
+    #[must_use]
+    pub fn oldest(&self) -> String {
+        match self.queue.front() {
+            None => "nothing".to_owned(),
+            Some(ForwardedRequest::Write { session, cxid, .. }) => format!("a txn of session {session}, number {cxid}"),
+            Some(ForwardedRequest::Sync(_)) => "a sync".to_owned(),
+            Some(ForwardedRequest::Relayed(_)) => "an observer's sync".to_owned(),
+            Some(ForwardedRequest::Answer(error, _)) => format!("a response {error:?}"),
+        }
+    }
+
+    /// The role has ended, so its leader will answer none of the requests. No earlier ones may be left.
+    pub fn interrupt(&mut self) {
+        assert!(self.interrupted.is_empty(), "requests of two roles are interrupted");
+        (self.interrupted, self.has_skipped_txns) = (std::mem::take(&mut self.queue), false);
+    }
+
+    /// Drops the requests of the present role: their clients are disconnected.
+    pub fn abandon(&mut self) {
+        self.queue.drain(..).for_each(|request| request.into_origin().abandon());
+    }
+
+    /// A snapshot replaces txns that may have answered the interrupted requests.
+    pub const fn skip_txns(&mut self) {
+        self.has_skipped_txns = true;
+    }
+
+    /// Whether a snapshot may contain interrupted writes.
+    #[must_use]
+    pub const fn has_skipped_txns(&self) -> bool {
+        self.has_skipped_txns
+    }
+
+    /// The clients of the interrupted writes that no txn has answered.
+    pub fn unanswered_writes(&self) -> impl Iterator<Item = &Origin> {
+        self.interrupted.iter().filter_map(|request| match request {
+            ForwardedRequest::Write { origin, .. } => Some(origin),
+            ForwardedRequest::Sync(_) | ForwardedRequest::Relayed(_) | ForwardedRequest::Answer(..) => None,
+        })
+    }
+
+    /// Takes the interrupted requests that are not answered, oldest first.
+    pub fn take_interrupted(&mut self) -> Vec<Origin> {
+        std::mem::take(&mut self.interrupted).into_iter().map(ForwardedRequest::into_origin).collect()
+    }
+
+    /// Takes the client that waits for a txn which is about to be applied.
+    pub(super) fn take(
+        &mut self,
+        entry: &LogEntry<'_>,
+        database: &Database,
+        now: Now,
+        wake: &mut Vec<Waker>,
+    ) -> Option<Origin> {
+        let txn = &entry.header;
+        let is_match =
+            |request: &ForwardedRequest| request.is_answered_by(txn) && !request.is_for_other_znode(&entry.txn);
+        let first = self.interrupted.iter().position(|request| matches!(request, ForwardedRequest::Write { .. }));
+        if let Some(at) = first.filter(|at| !self.has_skipped_txns && is_match(&self.interrupted[*at])) {
+            // A write that was sent after a sync is in the history. So is everything that the sync had to wait for.
+            self.interrupted.drain(..at).for_each(|request| request.answer(database, now, wake));
+            return self.interrupted.pop_front().map(ForwardedRequest::into_origin);
+        }
+        self.queue.pop_front_if(|request| request.is_answered_by(txn)).map(ForwardedRequest::into_origin)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The client library kazoo restarts its request numbers with each connection.
+    #[test]
+    fn a_txn_of_an_earlier_or_a_later_connection_does_not_answer_a_request() {
+        let (session, sent_after) = (SessionId(7), Zxid::new(1, 5));
+        let request = ForwardedRequest::Write { session, cxid: 1, sent_after, origin: Origin::NoClientRecorded };
+        let answers =
+            |zxid| request.is_answered_by(&TxnHeader { session, cxid: 1, zxid, time_ms: 0, op: OpCode::CREATE });
+        assert_eq!([Zxid::new(1, 5), Zxid::new(1, 6), Zxid::new(2, 1)].map(answers), [false, true, false]);
+    }
+}

@@ -1,0 +1,140 @@
+//! Confirms with a quorum that this server still leads, without a disk write (rules C4 and C6 of docs/replication.md).
+//!
+//! The leader sends PINGs in numbered rounds. A follower that answers one has promised no newer epoch. So once a quorum has
+//! answered, no other leader had committed anything when the round began.
+
+use std::collections::VecDeque;
+
+use super::{Leader, LeaderPhase};
+use crate::database::pipeline::SyncBarrier;
+use crate::database::session::NO_LEASES;
+use crate::replication::peer::core::Core;
+use crate::replication::peer::learner_handler::LearnerHandler;
+use crate::replication::zab::{Oracle, Packet};
+use crate::wire::ids::{LinkId, Now, Sid, Zxid};
+
+/// A round's number is at least this multiple of the time at which it began, ms. So the number tells that time.
+const ROUNDS_PER_MS: u64 = 1024;
+
+/// The rounds of a leader, and the responses to learners that wait for them.
+#[derive(Debug, Default)]
+pub(super) struct Confirmation {
+    /// The last round that has begun.
+    round: u64,
+    /// The last round that a quorum has answered.
+    confirmed: u64,
+    /// Whether a round is to begin at the end of this input.
+    is_wanted: bool,
+    /// Whether a quorum may have answered a later round than `confirmed`.
+    has_news: bool,
+    syncs: VecDeque<(SyncBarrier, LinkId)>,
+    /// Responses that grant leases. They do not wait for writes, except for those that expire sessions.
+    leases: VecDeque<(SyncBarrier, LinkId, Packet)>,
+}
+
+impl Confirmation {
+    /// Asks for a round that begins after now. Returns a number that only such a round reaches.
+    pub(super) const fn request(&mut self) -> u64 {
+        self.is_wanted = true;
+        self.round + 1
+    }
+
+    /// How many SYNC requests of learners wait.
+    pub(super) fn pending_syncs(&self) -> usize {
+        self.syncs.len()
+    }
+
+    /// Takes the learner of the oldest sync, if that arrived before this txn was proposed. The txn is about to be committed,
+    /// which confirms the leader as well as a round does.
+    pub(super) fn pop_sync_before(&mut self, zxid: Zxid) -> Option<LinkId> {
+        self.syncs.pop_front_if(|(barrier, _)| barrier.after < zxid).map(|(_, link)| link)
+    }
+}
+
+/// The zxid of a round's PINGs. No other PING has one below -1.
+const fn ping_zxid(round: u64) -> Zxid {
+    Zxid(!round.cast_signed())
+}
+
+impl Leader {
+    /// The round that a request which has just come from this learner needs. None if the learner and this leader are a quorum:
+    /// the request shows that the learner still followed when it was sent.
+    fn round_for(&mut self, core: &Core, link: LinkId) -> u64 {
+        let asker = self.learners.get(&link).and_then(LearnerHandler::follower);
+        let quorums = core.membership().quorums(self.oracle_for_commits(core));
+        if quorums.is_quorum(|sid| sid == core.me() || Some(sid) == asker) { 0 } else { self.confirmation.request() }
+    }
+
+    /// A learner's client wants to see everything that has been proposed so far.
+    pub(super) fn sync(&mut self, core: &Core, link: LinkId) {
+        let barrier = core.sync_barrier(self.round_for(core, link));
+        self.confirmation.syncs.push_back((barrier, link));
+    }
+
+    /// Sends a response that tells a learner that its sessions are alive. It follows the commits of the sessions that are not.
+    pub(super) fn send_confirmed(&mut self, core: &Core, link: LinkId, response: Packet) {
+        let after = self.coordinator().map_or(Zxid::ZERO, |coordinator| coordinator.last_expiry);
+        let barrier = SyncBarrier { after, round: self.round_for(core, link) };
+        self.confirmation.leases.push_back((barrier, link, response));
+    }
+
+    /// A learner has answered the PING with this zxid.
+    pub(super) fn ping_answered(&mut self, link: LinkId, zxid: Zxid) {
+        let round = u64::try_from(!zxid.0).ok().filter(|round| *round <= self.confirmation.round);
+        if let (Some(round), Some(learner)) = (round, self.learners.get_mut(&link)) {
+            learner.answered_round = learner.answered_round.max(round);
+            self.confirmation.has_news = true;
+        }
+    }
+
+    /// Begins a round if one is wanted, and sends the responses that no longer have to wait.
+    pub(in crate::replication::peer) fn confirm(&mut self, core: &mut Core, now: Now) {
+        if std::mem::take(&mut self.confirmation.is_wanted) {
+            self.confirmation.round = (self.confirmation.round + 1).max(now.steady_ms * ROUNDS_PER_MS);
+            self.confirmation.has_news = true;
+            let ping = Packet::Ping(ping_zxid(self.confirmation.round));
+            for follower in self.learners.values().filter(|learner| learner.is_forwarded_to() && !learner.is_observer())
+            {
+                core.outbox.send_to_learner(follower.link, &ping);
+            }
+        }
+        if std::mem::take(&mut self.confirmation.has_news) && matches!(self.phase, LeaderPhase::Broadcast(_)) {
+            self.count_answers(core);
+        }
+        let (committed, confirmed) = (core.log.committed, self.confirmation.confirmed);
+        while let Some((_, link)) =
+            self.confirmation.syncs.pop_front_if(|(barrier, _)| barrier.is_passed(committed, confirmed))
+        {
+            core.outbox.send_to_learner(link, &Packet::Sync);
+        }
+        while let Some((_, link, mut response)) = self
+            .confirmation
+            .leases
+            .pop_front_if(|(barrier, ..)| barrier.after <= committed && barrier.round <= confirmed)
+        {
+            if let Packet::Revalidated { session, valid } = &mut response {
+                // The session may have ended while the response waited.
+                *valid &= self.coordinator().is_some_and(|coordinator| coordinator.is_alive(*session));
+            }
+            core.outbox.send_to_learner(link, &response);
+        }
+    }
+
+    fn count_answers(&mut self, core: &mut Core) {
+        let me = core.me();
+        let answers = || {
+            let followers =
+                self.learners.values().filter_map(|learner| Some((learner.follower()?, learner.answered_round)));
+            followers.chain([(me, self.confirmation.round)])
+        };
+        let quorums = core.membership().quorums(self.oracle_for_commits(core));
+        let has_answered = |sid: Sid, round| answers().any(|(of, answered)| of == sid && answered >= round);
+        let newer = answers().map(|(_, round)| round).filter(|round| *round > self.confirmation.confirmed);
+        let newest = newer.filter(|round| quorums.is_quorum(|sid| has_answered(sid, *round))).max();
+        let Some(round) = newest else { return };
+        self.confirmation.confirmed = round;
+        core.log.in_flight.confirm(round);
+        let is_only_voter = core.membership().quorums(Oracle::Absent).is_quorum(|sid| sid == me);
+        core.database.read().confirm(if is_only_voter { NO_LEASES } else { round / ROUNDS_PER_MS });
+    }
+}
