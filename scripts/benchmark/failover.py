@@ -8,7 +8,7 @@ from support import ports
 from support.ensemble import zkd
 from faults import failover_time
 
-SIGNALS = {"leader-killed": signal.SIGKILL, "leader-stopped": signal.SIGTERM}
+SIGNALS = {"leader-killed": signal.SIGKILL, "leader-stopped": signal.SIGTERM, "leader-frozen": signal.SIGSTOP}
 
 
 def measure(bench, rows):

@@ -198,6 +198,8 @@ FAILOVER = [
         aims={"gap_ms": aims.most(300, "ms")}),
     Row("leader-stopped", "failover", "leader shut down under load", LEADER_FIGURES, floor=False,
         aims={"gap_ms": aims.most(50, "ms")}),
+    Row("leader-frozen", "failover", "leader frozen under load", LEADER_FIGURES, floor=False,
+        aims={"gap_ms": aims.most(2000, "ms")}),
 ]
 
 SLOW_FIGURES = (

@@ -80,7 +80,8 @@ impl Core {
     pub(crate) fn hold_clients(&mut self, now: Now, local: Option<LocalSessions>, wake: &mut Vec<Waker>) {
         let applied = self.apply(now, self.log.committed, &[], wake);
         self.log.in_flight.hand_clients_to(&mut self.clients.forwarded);
-        let keeps = self.config.ensemble.as_ref().is_some_and(|config| config.keeps_connections) && !self.stopping;
+        let may_serve_soon = !self.stopping && !self.disk_full;
+        let keeps = may_serve_soon && self.config.ensemble.as_ref().is_some_and(|config| config.keeps_connections);
         if keeps {
             self.clients.held.local = local.or(self.clients.held.local.take());
         }
