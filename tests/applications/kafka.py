@@ -69,9 +69,12 @@ class Kafka(Application):
 
     def kill_controller(self, run: Run) -> None:
         controller = json.loads(run.servers.data("/kafka/controller"))["brokerid"]
+        epoch = run.servers.data("/kafka/controller_epoch")
         with run.pause_of("topic", "the controlling broker is killed"):
             self.brokers[controller].kill()
-        self.brokers[controller] = self.start_broker(run, controller, {"broker.id": controller, **self.zookeeper})
+            run.wait_until(lambda: run.servers.data("/kafka/controller_epoch") != epoch, "no other broker has become the controller")
+            # The topic that was being created may have its only replica on this broker. It gets no leader until the broker is back.
+            self.brokers[controller] = self.start_broker(run, controller, {"broker.id": controller, **self.zookeeper})
         self.wait_for_brokers(run)
 
     def migrate(self, run: Run) -> None:
