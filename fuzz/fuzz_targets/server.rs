@@ -49,7 +49,7 @@ impl Server {
                 reconfig_enabled: true,
                 digest: true,
                 close_session_txn: true,
-                epoch_rolls_over: true,
+                epoch_txns_max: None,
                 record_bytes_max: RecoveryOptions::default().body_bytes_max,
             },
             snapshots: SnapshotConfig { txns: 100, bytes: 0 },

@@ -42,6 +42,7 @@ pub(crate) struct Settings {
     pub(crate) local_sessions: bool,
     pub(crate) read_only_mode: bool,
     pub(crate) keeps_connections: bool,
+    pub(crate) epoch_txns_max: u32,
     /// `observerMasterPort` is set on all servers.
     pub(crate) observer_masters: bool,
     /// `zookeeper.db.autocreate`.
@@ -68,6 +69,7 @@ impl Default for Settings {
             local_sessions: false,
             read_only_mode: false,
             keeps_connections: true,
+            epoch_txns_max: u32::MAX - 1,
             observer_masters: false,
             autocreate: true,
             standalone: false,
@@ -168,7 +170,7 @@ impl World {
                 digest: true,
                 close_session_txn: true,
                 record_bytes_max: RecoveryOptions::default().body_bytes_max,
-                epoch_rolls_over: settings.standalone,
+                epoch_txns_max: (!settings.standalone).then_some(settings.epoch_txns_max),
             },
             metrics: Arc::default(),
             snapshots: SnapshotConfig { txns: settings.snapshot_txns, bytes: 0 },

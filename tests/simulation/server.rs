@@ -129,7 +129,7 @@ fn rules(plan: &Plan, server: &Server, auth: &Arc<AuthConfig>, seed: u64) -> Pee
             digest: true,
             close_session_txn: true,
             record_bytes_max: RecoveryOptions::default().body_bytes_max,
-            epoch_rolls_over: server.is_standalone,
+            epoch_txns_max: (!server.is_standalone).then_some(u32::MAX - 1),
         },
         metrics: Arc::default(),
         snapshots: SnapshotConfig { txns: plan.snapshot_txns, bytes: 0 },

@@ -37,7 +37,7 @@ pub(crate) fn prepare_config(auth: Arc<AuthConfig>) -> PrepareConfig {
         digest: true,
         close_session_txn: true,
         record_bytes_max: RecoveryOptions::default().body_bytes_max,
-        epoch_rolls_over: true,
+        epoch_txns_max: None,
     }
 }
 

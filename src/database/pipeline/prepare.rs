@@ -47,9 +47,8 @@ pub struct PrepareConfig {
     pub close_session_txn: bool,
     /// The longest record that other servers accept, bytes: `jute.maxbuffer` and its extra size.
     pub record_bytes_max: usize,
-    /// Whether the next epoch begins when the zxids of this one are used up. Only a standalone server does that; an
-    /// ensemble needs an election.
-    pub epoch_rolls_over: bool,
+    /// How many txns a leader's epoch can have. `None` on a standalone server, whose counter rolls over into the next epoch.
+    pub epoch_txns_max: Option<u32>,
 }
 
 /// The result of preparing a request.
@@ -237,11 +236,12 @@ impl TxnPreparer {
         make: impl FnOnce(&mut Self, &TxnContext<'_>, &mut BytesMut) -> Result<Box<[OpCode]>, ErrorCode>,
     ) -> Prepared {
         let zxid = match self.last_zxid.next() {
-            // Apache's leaders step down before they use the last zxid (EN-17).
-            Some(zxid) if zxid.counter() == u32::MAX && !self.config.epoch_rolls_over => return Prepared::EpochFull,
+            Some(zxid) if self.config.epoch_txns_max.is_some_and(|max| zxid.counter() > max) => {
+                return Prepared::EpochFull;
+            }
             Some(zxid) => zxid,
             None => match self.last_zxid.epoch().checked_add(1) {
-                Some(epoch) if self.config.epoch_rolls_over => Zxid::new(epoch, 0),
+                Some(epoch) if self.config.epoch_txns_max.is_none() => Zxid::new(epoch, 0),
                 Some(_) | None => return Prepared::EpochFull,
             },
         };

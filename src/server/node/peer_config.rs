@@ -10,6 +10,8 @@ use crate::wire::ids::Sid;
 
 /// A standalone server issues session ids as server 1 (CL-08).
 const STANDALONE_SID: Sid = Sid(1);
+/// Apache's leaders step down before they use the last zxid of an epoch (EN-17).
+const EPOCH_TXNS_MAX: u32 = u32::MAX - 1;
 
 pub(super) fn peer_config(
     settings: &ServerSettings,
@@ -31,7 +33,7 @@ pub(super) fn peer_config(
             digest: settings.digest,
             close_session_txn: settings.close_session_txn,
             record_bytes_max: settings.recovery.body_bytes_max,
-            epoch_rolls_over: settings.ensemble.is_none(),
+            epoch_txns_max: settings.ensemble.as_ref().map(|_| EPOCH_TXNS_MAX),
         },
         metrics: Arc::clone(metrics),
         snapshots: settings.snapshots,

@@ -484,7 +484,7 @@ fn rules(id: u8, voters: &[u8], auth: Arc<AuthConfig>, seed: u64) -> PeerConfig 
         sid: Sid(id),
         tick_ms: 2000,
         session_timeouts: SessionTimeoutBounds { min_ms: 4000, max_ms: 40_000 },
-        prepare: PrepareConfig { epoch_rolls_over: false, ..prepare_config(auth) },
+        prepare: PrepareConfig { epoch_txns_max: Some(u32::MAX - 1), ..prepare_config(auth) },
         metrics: Arc::default(),
         snapshots: SnapshotConfig { txns: 100_000, bytes: 0 },
         reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },

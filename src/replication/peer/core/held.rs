@@ -83,7 +83,7 @@ impl Core {
         let may_serve_soon = !self.stopping && !self.disk_full;
         let keeps = may_serve_soon && self.config.ensemble.as_ref().is_some_and(|config| config.keeps_connections);
         if keeps {
-            self.clients.held.local = local.or(self.clients.held.local.take());
+            self.clients.held.local = local.or_else(|| self.clients.held.local.take());
         }
         // If clients of an earlier role are still held, the others have only just connected.
         if keeps && self.role_status.epoch > 0 && self.clients.held.is_empty() {
