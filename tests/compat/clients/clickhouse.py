@@ -148,6 +148,11 @@ def check_mixed(binary):
             assert enabled_features(clickhouse) == READS, enabled_features(clickhouse)
             apache.stop()
             ensemble.wait_for_roles()
+            use_tables(clickhouse, "during")
+            assert enabled_features(clickhouse) == READS, "ClickHouse has reconnected, although its server kept running"
+            ensemble[1].stop()
+            ensemble[1].launch()
+            ensemble.wait_for_roles()
             use_tables(clickhouse, "after")
             assert enabled_features(clickhouse) == READS | WRITES, enabled_features(clickhouse)
         apache.launch()
