@@ -17,7 +17,7 @@ use zkd::database::storage::epochs::Epochs;
 use zkd::database::storage::recovery::RecoveryOptions;
 use zkd::database::tree::{Tree, TreeOptions, TtlEncoding};
 use zkd::replication::peer::{
-    Input, Output, PeerConfig, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig, StateMachine,
+    Input, Output, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig, StateMachine,
 };
 use zkd::replication::zab::EnsembleRecord;
 use zkd::wire::ids::{ConnectionId, Now, Sid, Zxid};
@@ -54,6 +54,7 @@ impl Server {
             },
             snapshots: SnapshotConfig { txns: 100, bytes: 0 },
             reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
+            limits: PeerLimits::NONE,
             seed: 1,
             ensemble: None,
             metrics: Arc::default(),

@@ -4,8 +4,10 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
 
 use super::hash::algorithm;
+use super::memory::{data_limit, memory_limit};
 use super::prometheus::is_prometheus;
 use super::quorum::{COMMITTED_LOG_MIN, ELECTION_BIND_TRIES, LOG_SYNC_FACTOR};
+use super::rate_limit::{RateLimitRule, only_reports};
 use super::{Config, ConfigError, ConsoleAccess, DynamicConfig, NoteLevel, ServerRole, Setting, SnapshotCompression};
 
 /// Why a value is invalid: what was expected instead.
@@ -32,7 +34,14 @@ const KEYS: &[(&str, Apply)] = &[
     ("globalOutstandingLimit", |c, v| number(v, POSITIVE).map(|v| c.outstanding_max = v)),
     ("largeRequestMaxBytes", |c, v| number(v, POSITIVE).map(|v| c.large_request_bytes_max = v)),
     ("largeRequestThreshold", |c, v| limit(v, 1).map(|v| c.large_request_threshold = v.map(|v| v as usize))),
-    ("unreadAnswersMaxBytes", |c, v| number(v, 1..=i64::MAX).map(|v| c.unread_bytes_max = v)),
+    ("unreadAnswersMaxBytes", |c, v| number(v, 1..=i64::MAX).map(|v| c.memory.unread_bytes_max = Some(v))),
+    ("memoryMaxBytes", |c, v| memory_limit(v).map(|v| c.memory.memory_bytes_max = v)),
+    ("dataMaxBytes", |c, v| data_limit(v).map(|v| c.memory.data = v)),
+    ("maxWatchesPerSession", |c, v| positive(v).map(|v| c.memory.session_watches_max = v)),
+    ("maxEphemeralsPerSession", |c, v| positive(v).map(|v| c.memory.session_ephemerals_max = v)),
+    ("rateLimitMode", |c, v| only_reports(v).map(|v| c.rate_limits.only_reports = v)),
+    ("selfRepair", |c, v| flag(v).map(|v| c.self_repair = v)),
+    ("scrubInterval", |c, v| interval_ms(v).map(|v| c.scrub_interval_ms = v)),
     ("nio.numSelectorThreads", |c, v| number(v, 1..=1024).map(|v| c.client_threads = Some(v))),
     ("nio.sessionlessCnxnTimeout", |c, v| number(v, POSITIVE).map(|v| c.sessionless_ms = v)),
     ("netty.server.outstandingHandshake.limit", |c, v| limit(v, 1).map(|v| c.handshakes_max = v)),
@@ -71,7 +80,7 @@ const KEYS: &[(&str, Apply)] = &[
     ("digest.enabled", |c, v| flag(v).map(|v| c.digest = v)),
     ("serializeLastProcessedZxid.enabled", |c, v| flag(v).map(|v| c.snapshot_last_zxid = v)),
     ("autopurge.snapRetainCount", |c, v| number(v, ANY).map(|v: i64| c.purge_keep = v.max(3) as usize)),
-    ("autopurge.purgeInterval", |c, v| purge_interval_ms(v).map(|v| c.purge_interval_ms = v)),
+    ("autopurge.purgeInterval", |c, v| interval_ms(v).map(|v| c.purge_interval_ms = v)),
     ("extendedTypesEnabled", |c, v| flag(v).map(|v| c.extended_types = v)),
     ("emulate353TTLNodes", |c, v| flag(v).map(|v| c.emulate_353 = v)),
     ("enforceQuota", |c, v| flag(v).map(|v| c.enforce_quota = v)),
@@ -281,6 +290,10 @@ pub(super) fn apply(config: &mut Config, setting: &Setting) -> Result<(), Config
     if key.starts_with("authProvider.") {
         return auth_provider(config, setting).map_err(refuse);
     }
+    if let Some(name) = key.strip_prefix("rateLimit.") {
+        config.rate_limits.rules.insert(name.to_owned(), RateLimitRule::parse(value).map_err(refuse)?);
+        return Ok(());
+    }
     if let Some((_, right)) = MISSPELT.iter().find(|(name, _)| *name == key) {
         let text = format!("{}: {} has no effect; the right key is {right}", setting.place, setting.key);
         config.note(NoteLevel::Warning, text);
@@ -312,6 +325,7 @@ pub(super) fn is_known(setting: &Setting) -> bool {
         || WITHOUT_EFFECT.contains(&key)
         || DynamicConfig::has_key(key)
         || key.starts_with("authProvider.")
+        || key.starts_with("rateLimit.")
         || super::tls::apply(&mut scratch, setting).or_else(|| super::sasl::apply(&mut scratch, setting)).is_some()
 }
 
@@ -372,8 +386,8 @@ fn limit(text: &str, unit: u64) -> Result<Option<u64>, Expected> {
     Ok(u64::try_from(number).ok().filter(|number| *number > 0).map(|number| number * unit))
 }
 
-/// Parses `autopurge.purgeInterval` into ms: a number with a unit, or a number of hours. 0 and negative numbers mean never.
-fn purge_interval_ms(text: &str) -> Result<u64, Expected> {
+/// Parses an interval such as `autopurge.purgeInterval` into ms: a number with a unit, or a number of hours. 0 and negative numbers mean never.
+fn interval_ms(text: &str) -> Result<u64, Expected> {
     const HOUR_MS: i64 = 3_600_000;
     const UNITS_MS: [(&str, i64); 5] = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", HOUR_MS), ("d", 24 * HOUR_MS)];
     let with_unit = || {
@@ -540,6 +554,9 @@ pub fn key_of_variable(name: &str) -> Option<String> {
     if let Some(provider) = wanted.strip_prefix("authprovider").filter(|provider| !provider.is_empty()) {
         return Some(format!("authProvider.{provider}"));
     }
+    if let Some(rule) = name.to_ascii_lowercase().strip_prefix("ratelimit_").filter(|rule| *rule != "mode") {
+        return Some(format!("rateLimit.{rule}"));
+    }
     let others = READ_BY_NO_SERVER.iter().map(|(name, _)| *name).chain(WITHOUT_EFFECT.iter().copied());
     let own = KEYS.iter().map(|(name, _)| *name).chain(EXACT_WORDS.iter().map(|(name, ..)| *name)).chain(others);
     let mut all =
@@ -556,7 +573,7 @@ fn most_similar(key: &str) -> Option<String> {
     let known = known
         .chain(super::sasl::KEYS)
         .chain(super::kerberos::KEYS)
-        .chain(["authProvider.1"])
+        .chain(["authProvider.1", "rateLimit.NAME"])
         .map(str::to_owned)
         .chain(super::tls::keys());
     let differences_max = 2 + key.len() / 16;

@@ -13,11 +13,13 @@ mod identity;
 mod jaas;
 mod kerberos;
 mod keys;
+mod memory;
 mod name_rules;
 mod overrides;
 mod prometheus;
 mod properties;
 mod quorum;
+mod rate_limit;
 mod redaction;
 mod sasl;
 mod servers;
@@ -39,11 +41,13 @@ pub use hash::DigestAlgorithm;
 pub use identity::{MyIdError, parse_myid};
 pub use kerberos::{KerberosClient, KerberosConfig, KerberosService, TicketCache};
 pub use keys::key_of_variable;
+pub use memory::{DataLimitSetting, MemoryBudget, MemoryConfig};
 pub use name_rules::NameRules;
 pub use overrides::{jvm_properties, key_value};
 pub use prometheus::PrometheusConfig;
 pub use properties::parse_properties;
 pub use quorum::QuorumConfig;
+pub use rate_limit::{LimitedClients, RateLimitConfig, RateLimitRule};
 pub use sasl::{AcceptedLogins, Credentials, OwnLogin, QuorumSaslConfig, SaslConfig, UserPasswords};
 pub use servers::{ClientAddress, ServerAddress, ServerRole, ServerSpec};
 pub use setting_effects::SettingEffect;
@@ -104,8 +108,14 @@ pub struct Config {
     pub large_request_bytes_max: usize,
     /// `largeRequestThreshold`, bytes; `None` is off.
     pub large_request_threshold: Option<usize>,
-    /// `unreadAnswersMaxBytes`: the limit on the total size of responses that clients have not read yet.
-    pub unread_bytes_max: usize,
+    /// Limits on memory.
+    pub memory: MemoryConfig,
+    /// Limits on the rate of requests.
+    pub rate_limits: RateLimitConfig,
+    /// `selfRepair`.
+    pub self_repair: bool,
+    /// `scrubInterval`, ms; 0 is off.
+    pub scrub_interval_ms: u64,
     /// `nio.sessionlessCnxnTimeout`, ms.
     pub sessionless_ms: u64,
     /// `netty.server.outstandingHandshake.limit`; `None` is off.
@@ -465,7 +475,10 @@ impl Config {
             outstanding_max: 1000,
             large_request_bytes_max: 100 << 20,
             large_request_threshold: None,
-            unread_bytes_max: 1 << 30,
+            memory: MemoryConfig::default(),
+            rate_limits: RateLimitConfig::default(),
+            self_repair: true,
+            scrub_interval_ms: 3_600_000,
             sessionless_ms: 10_000,
             handshakes_max: None,
             client_keep_alive: false,

@@ -14,10 +14,13 @@
 //! Where zkd does two of Apache's steps in one, both metrics have the same samples. Where zkd has no such step, the metric
 //! stays at 0: dashboards expect its name.
 
+mod disk_space;
 mod learners;
 mod namespaces;
 mod number;
+mod overload;
 mod pulse;
+mod repair;
 mod sample_batch;
 mod summary;
 mod top_list;
@@ -25,10 +28,13 @@ mod top_list;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+pub use disk_space::DiskSpaceMetrics;
 pub use learners::{LearnerMetrics, LearnersMetrics, ObserverConnection};
 pub use namespaces::{CachedNamespace, Namespace, Namespaces, namespace_of};
 pub use number::{format_java_double, format_java_rounded, round_to_4_decimals};
+pub use overload::OverloadMetrics;
 pub use pulse::Pulse;
+pub use repair::RepairMetrics;
 pub use sample_batch::SampleBatch;
 pub use summary::Summary;
 pub use top_list::{Count, TopList};
@@ -119,6 +125,12 @@ pub struct Metrics {
     pub learners: LearnersMetrics,
     /// Whether the server makes progress.
     pub pulse: Pulse,
+    /// Memory, and the requests that limits have refused or delayed.
+    pub overload: Arc<OverloadMetrics>,
+    /// The space on the volumes.
+    pub disk_space: DiskSpaceMetrics,
+    /// Damaged files and their repair.
+    pub repair: RepairMetrics,
     /// How many committed txns were requested by clients of this server.
     pub own_commits: AtomicU64,
     /// How many txns that close a session were created.
@@ -136,6 +148,9 @@ impl Default for Metrics {
             namespaces: Arc::default(),
             learners: LearnersMetrics::default(),
             pulse: Pulse::default(),
+            overload: Arc::default(),
+            disk_space: DiskSpaceMetrics::default(),
+            repair: RepairMetrics::default(),
             own_commits: AtomicU64::new(0),
             session_ends: AtomicU64::new(0),
             logged_bytes: AtomicU64::new(0),
@@ -217,6 +232,18 @@ impl Metrics {
     #[must_use]
     pub const fn namespaces(&self) -> &Arc<Namespaces> {
         &self.namespaces
+    }
+
+    /// The metrics of limits, volumes and repairs, which Apache does not have.
+    #[must_use]
+    pub fn protection_gauges(&self) -> Vec<(&'static str, u64)> {
+        [self.overload.gauges(), self.disk_space.gauges(), self.repair.gauges()].concat()
+    }
+
+    /// What needs an operator's attention. Each text continues "Server 1".
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        [self.overload.warnings(), self.disk_space.warnings(), self.repair.warnings()].concat()
     }
 
     /// Sets all metrics to 0, for `srst`.

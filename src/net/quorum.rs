@@ -35,8 +35,12 @@ use crate::sockets::connect::connect;
 use crate::sockets::listen::keep_listening;
 use crate::wire::ids::{LinkId, Sid};
 
-/// If this many bytes are queued for one learner, its connection is closed: it reads too slowly to ever catch up.
-const UNSENT_BYTES_MAX: usize = 512 << 20;
+/// If memory allows, this many bytes may be queued for a learner, or twice the size of the tree. Beyond that a snapshot costs less
+/// than the queue.
+const QUEUE_BYTES: usize = 128 << 20;
+/// This many of the longest packets may be queued in any case, up to [`IN_FLIGHT_BYTES_MAX`]: they are the writes in flight.
+const IN_FLIGHT_PACKETS: usize = 4;
+const IN_FLIGHT_BYTES_MAX: usize = 512 << 20;
 /// How long connecting to a leader or observer master may take. It covers one lost packet.
 const CONNECT_MAX: Duration = Duration::from_millis(1200);
 
@@ -47,6 +51,8 @@ pub struct QuorumPortConfig {
     pub connect: Duration,
     /// `jute.maxbuffer` plus its extra size: the longest field of a packet, bytes.
     pub field_bytes_max: usize,
+    /// How many bytes may be queued for all learners together.
+    pub queued_bytes_max: usize,
     /// Options for a database that the leader sends.
     pub tree: TreeOptions,
     /// `zookeeper.tcpKeepAlive`.
@@ -160,21 +166,32 @@ impl QuorumPort {
         });
     }
 
-    /// Sends bytes to a learner. Closes the connection if its queue is already over the limit.
+    /// Sends bytes to a learner. Closes the connection instead if its queue is already too long.
     pub fn send_to_learner(&self, link: LinkId, bytes: Vec<u8>) {
         let mut links = self.learners.links.lock();
-        if let Some(learner) = links.get(&link)
-            && !learner.send(bytes)
-        {
-            tracing::warn!(
-                learner = learner.learner.map(tracing::field::display),
-                unsent_bytes_max = UNSENT_BYTES_MAX,
-                "closing a learner's connection: it is reading too slowly. It will reconnect. Check the network between the \
-                 two servers, and the learner's disk latency"
-            );
-            links.remove(&link);
-            self.inputs.send(Input::LearnerGone(link));
+        let Some(learner) = links.get(&link) else { return };
+        let unsent_bytes = learner.unsent.load(Relaxed);
+        if !self.is_too_long(unsent_bytes, &links) {
+            return learner.send(bytes);
         }
+        tracing::warn!(
+            learner = learner.learner.map(tracing::field::display),
+            unsent_bytes,
+            "closing a learner's connection: it is reading too slowly. It will reconnect. Check the network between the \
+             two servers, and the learner's disk latency"
+        );
+        links.remove(&link);
+        self.inputs.send(Input::LearnerGone(link));
+    }
+
+    /// Whether a learner with this many queued bytes is given up. If memory is short, that is the one with the most.
+    fn is_too_long(&self, unsent: usize, links: &BTreeMap<LinkId, Link>) -> bool {
+        if unsent <= self.config.field_bytes_max.saturating_mul(IN_FLIGHT_PACKETS).min(IN_FLIGHT_BYTES_MAX) {
+            return false;
+        }
+        let queues = || links.values().map(|link| link.unsent.load(Relaxed));
+        queues().sum::<usize>() > self.config.queued_bytes_max && queues().all(|other| other <= unsent)
+            || unsent > QUEUE_BYTES && unsent as u64 / 2 > self.database.read().tree().memory_bytes()
     }
 
     /// Sends the whole database to a learner.
@@ -273,13 +290,11 @@ impl QuorumPort {
 }
 
 impl Link {
-    /// Queues bytes; false if more than [`UNSENT_BYTES_MAX`] were waiting before.
-    fn send(&self, bytes: Vec<u8>) -> bool {
-        let unsent = self.unsent.fetch_add(bytes.len(), Relaxed);
+    fn send(&self, bytes: Vec<u8>) {
+        self.unsent.fetch_add(bytes.len(), Relaxed);
         if let Some(KnownLearner { observer: Some(observer), .. }) = self.known.get() {
             observer.packets_queued.fetch_add(scan_packets(&bytes).0, Relaxed);
         }
         let _closed = self.queue.send(Outgoing::Bytes(bytes, Instant::now()));
-        unsent <= UNSENT_BYTES_MAX
     }
 }

@@ -36,6 +36,7 @@ pub(crate) fn packet(packet: &Packet) -> String {
         Packet::HandOver(sid) => format!("HANDOVER to {}", sid.0),
         Packet::Ping(_) => "PING".to_owned(),
         Packet::Heartbeat(_) => "HEARTBEAT".to_owned(),
+        Packet::DataLimits(limits) => format!("DATALIMITS of {} servers", limits.len()),
         Packet::LastWrites(sessions) => format!("LASTWRITES of {} sessions", sessions.len()),
         Packet::Pong { sessions, .. } => format!("PING with {} sessions", sessions.len()),
         other => format!("{other:?}"),

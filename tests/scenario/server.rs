@@ -10,7 +10,8 @@ use zkd::database::pipeline::PrepareConfig;
 use zkd::database::session::SessionTimeoutBounds;
 use zkd::database::storage::recovery::RecoveryOptions;
 use zkd::replication::peer::{
-    EnsembleConfig, Input, Mode, PeerConfig, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig, StateMachine,
+    EnsembleConfig, Input, Mode, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig,
+    StateMachine,
 };
 use zkd::replication::zab::{ElectionConfig, Ensemble, Membership};
 use zkd::wire::ids::{Epoch, Sid, Zxid};
@@ -175,6 +176,7 @@ impl World {
             metrics: Arc::default(),
             snapshots: SnapshotConfig { txns: settings.snapshot_txns, bytes: 0 },
             reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
+            limits: PeerLimits::NONE,
             seed: node.into(),
             ensemble: (!settings.standalone).then(|| EnsembleConfig {
                 membership: self.members(node),

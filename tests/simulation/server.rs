@@ -10,8 +10,8 @@ use zkd::database::session::SessionTimeoutBounds;
 use zkd::database::storage::recovery::RecoveryOptions;
 use zkd::database::tree::{TreeOptions, TtlEncoding};
 use zkd::replication::peer::{
-    EnsembleConfig, Input, OracleAnswer, PeerConfig, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig,
-    StateMachine,
+    EnsembleConfig, Input, OracleAnswer, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState,
+    SnapshotConfig, StateMachine,
 };
 use zkd::replication::zab::Membership;
 use zkd::wire::ids::{Sid, Zxid};
@@ -134,6 +134,7 @@ fn rules(plan: &Plan, server: &Server, auth: &Arc<AuthConfig>, seed: u64) -> Pee
         metrics: Arc::default(),
         snapshots: SnapshotConfig { txns: plan.snapshot_txns, bytes: 0 },
         reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
+        limits: PeerLimits::NONE,
         seed,
         ensemble: (!server.is_standalone).then(|| EnsembleConfig {
             membership: server.members.clone(),

@@ -14,7 +14,7 @@ use zkd::database::session::SessionTimeoutBounds;
 use zkd::database::storage::recovery::RecoveryOptions;
 use zkd::database::tree::TreeOptions;
 use zkd::replication::peer::{
-    Input, Output, PeerConfig, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig, StateMachine,
+    Input, Output, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig, StateMachine,
 };
 use zkd::wire::ids::{ConnectionId, Now, SessionId, Sid};
 use zkd::wire::jute::JuteWrite;
@@ -120,6 +120,7 @@ impl Server {
             metrics: Arc::default(),
             snapshots: SnapshotConfig { txns: 100_000, bytes: 0 },
             reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
+            limits: PeerLimits::NONE,
             seed: 1,
             ensemble: None,
         };

@@ -85,6 +85,9 @@ pub struct MemberInfo {
     pub version: String,
     /// The reason, if the server hangs and should be restarted.
     pub hangs: Option<String>,
+    /// What needs an operator's attention. Each text continues the server's name.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// The members that this server knows.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<KnownMember>,

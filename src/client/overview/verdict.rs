@@ -94,6 +94,7 @@ fn problems(member: &Member) -> Vec<String> {
         "read-only" => say("has lost the quorum and is read-only".to_owned()),
         _ => {}
     }
+    info.warnings.iter().cloned().for_each(&mut say);
     if info.disk_full {
         say("has no space left on its disk".to_owned());
     }

@@ -52,14 +52,30 @@ pub struct Database {
     walk: u64,
     /// The snapshot that is being written to a file, and whether the next one waits for it.
     file_walk: Option<(u64, bool)>,
-    /// The maximum size of the results of a multiRead, bytes.
-    multi_read_bytes_max: usize,
-    /// The longest request that clients may send, bytes; 0 for any length.
-    request_bytes_max: usize,
+    limits: DatabaseLimits,
     /// See [`Database::leader_knows_clickhouse`].
     leader_knows_clickhouse: bool,
     /// See [`Database::stats`].
     stats: Vec<Option<Stat>>,
+}
+
+/// The limits that concern reads and snapshots.
+#[derive(Clone, Copy, Debug)]
+pub struct DatabaseLimits {
+    /// The longest request that clients may send, bytes; 0 for any length.
+    pub request_bytes_max: usize,
+    /// The memory for the tree, and again for the old versions of znodes that snapshots need, bytes.
+    pub data_bytes_max: u64,
+    /// The memory that watches have however large the tree is, bytes.
+    pub watch_bytes_max: u64,
+    /// `maxWatchesPerSession`.
+    pub session_watches_max: Option<usize>,
+}
+
+impl DatabaseLimits {
+    /// No limits.
+    pub const NONE: Self =
+        Self { request_bytes_max: 0, data_bytes_max: u64::MAX, watch_bytes_max: u64::MAX, session_watches_max: None };
 }
 
 /// An earlier tree digest, which the four-letter word `hash` prints.
@@ -132,8 +148,7 @@ impl Database {
             is_fuzzy: false,
             walk: 0,
             file_walk: None,
-            multi_read_bytes_max: MULTI_READ_BYTES,
-            request_bytes_max: 0,
+            limits: DatabaseLimits::NONE,
             leader_knows_clickhouse: false,
             stats: Vec::new(),
         }
@@ -226,21 +241,19 @@ impl Database {
         self.metrics.namespaces()
     }
 
-    /// The maximum size of the results of a multiRead, bytes.
     pub(super) const fn multi_read_bytes_max(&self) -> usize {
-        self.multi_read_bytes_max
+        MULTI_READ_BYTES
     }
 
-    /// Sets the largest frame that clients accept, bytes. If that exceeds the default limit for a multiRead, it raises the
-    /// limit.
-    pub fn expect_frames(&mut self, bytes: usize) {
-        self.multi_read_bytes_max = MULTI_READ_BYTES.max(bytes);
-        self.request_bytes_max = bytes;
+    /// Sets the limits.
+    pub const fn set_limits(&mut self, limits: DatabaseLimits) {
+        self.limits = limits;
     }
 
-    /// The longest request that clients may send, bytes; 0 for any length.
-    pub(super) const fn request_bytes_max(&self) -> usize {
-        self.request_bytes_max
+    /// The limits.
+    #[must_use]
+    pub const fn limits(&self) -> &DatabaseLimits {
+        &self.limits
     }
 
     /// Whether the current leader can prepare ClickHouse's additional writes. Apache servers and older zkd versions cannot.

@@ -42,7 +42,7 @@ pub use client_connection::{
     LargeRequestConfig, ReceiveConfig, Received, WriteRequest, disconnect, receive,
 };
 pub use commit::{Applied, InFlight, InFlightItem, Origin, SyncBarrier, SyncRequest};
-pub use database::{Database, DigestLog, DigestSample, SharedDatabase};
+pub use database::{Database, DatabaseLimits, DigestLog, DigestSample, SharedDatabase};
 pub use database_builder::DatabaseBuilder;
 pub use early_refusal::EarlyRefusalConfig;
 pub use forwarded::{ForwardedRequests, SyncOutcome};

@@ -38,13 +38,19 @@ pub(crate) struct AclTable {
     index: HashTable<u32>,
     hasher: FixedState,
     hash_seed: u64,
+    memory_bytes: u64,
+}
+
+/// An estimate of the memory of an ACL: its list, about as much for its summary, and its entry in the table.
+const fn memory_bytes(list: &[u8]) -> u64 {
+    (2 * list.len() + size_of::<CountedAcl>()) as u64
 }
 
 impl AclTable {
     pub(crate) fn new(hash_seed: u64) -> Self {
         let open = CountedAcl { bytes: OPEN_ACL.as_bytes().into(), references: 1, summary: AclSummary::OPEN };
         let hasher = FixedState::with_seed(hash_seed);
-        Self { acls: vec![open], free: Vec::new(), index: HashTable::new(), hasher, hash_seed }
+        Self { acls: vec![open], free: Vec::new(), index: HashTable::new(), hasher, hash_seed, memory_bytes: 0 }
     }
 
     /// Returns the number of an ACL and adds a reference to it. A null ACL is the open ACL.
@@ -59,6 +65,7 @@ impl AclTable {
             return AclId(id);
         }
         let acl = CountedAcl { bytes: bytes.into(), references: 1, summary: AclSummary::of(acl, self.hash_seed) };
+        self.memory_bytes += memory_bytes(bytes);
         let id = match self.free.pop() {
             Some(id) => {
                 self.acls[id as usize] = acl;
@@ -72,6 +79,11 @@ impl AclTable {
         let Self { index, acls, hasher, .. } = self;
         index.insert_unique(hash, id, |&id| self::hash(hasher, &acls[id as usize].bytes));
         AclId(id)
+    }
+
+    /// An estimate of the memory of all ACLs, bytes.
+    pub(crate) const fn memory_bytes(&self) -> u64 {
+        self.memory_bytes
     }
 
     /// Adds a reference to an ACL.
@@ -88,6 +100,7 @@ impl AclTable {
         acl.references -= 1;
         if acl.references == 0 {
             let hash = hash(&self.hasher, &acl.bytes);
+            self.memory_bytes -= memory_bytes(&acl.bytes);
             (acl.bytes, acl.summary) = (Box::default(), AclSummary::OPEN);
             if let Ok(entry) = self.index.find_entry(hash, |&other| other == id.0) {
                 entry.remove();

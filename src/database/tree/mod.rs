@@ -38,6 +38,9 @@ use snapshot_walk::Walk;
 pub use snapshot_walk::WalkProgress;
 use znode_table::{ROOT, Znode, ZnodeTable};
 
+/// What a znode counts towards [`Tree::memory_bytes`] beside its path and its data: its records, and its entries in indexes.
+pub const ZNODE_BYTES: u64 = 128;
+
 /// The settings of a tree.
 #[derive(Clone, Copy, Debug)]
 pub struct TreeOptions {

@@ -2,7 +2,7 @@
 
 use super::quota::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits, QuotaUsage, Quotas};
 use super::znode_table::ROOT;
-use super::{AclId, StoredStat, Tree, ZnodeId, ZnodeOwner, java_order};
+use super::{AclId, StoredStat, Tree, ZNODE_BYTES, ZnodeId, ZnodeOwner, java_order};
 use crate::wire::ids::SessionId;
 use crate::wire::path::QUOTA_ROOT;
 use crate::wire::proto::{AclBytes, Perms, Stat, StoredAcl};
@@ -162,6 +162,12 @@ impl Tree {
     #[must_use]
     pub const fn approximate_bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// An estimate of the memory that the znodes and their ACLs take, bytes. All servers compute the same number.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        self.bytes + self.len() as u64 * ZNODE_BYTES + self.acls.memory_bytes()
     }
 
     /// The ephemerals of a session, in the order in which Apache lists them.

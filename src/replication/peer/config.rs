@@ -25,10 +25,28 @@ pub struct PeerConfig {
     pub snapshots: SnapshotConfig,
     /// When it removes containers and TTL znodes.
     pub reaper: ReaperConfig,
+    /// What it limits to save memory.
+    pub limits: PeerLimits,
     /// The seed of its random numbers.
     pub seed: u64,
     /// The settings of a member of an ensemble; `None` for a standalone server.
     pub ensemble: Option<EnsembleConfig>,
+}
+
+/// What a server limits to save memory.
+#[derive(Clone, Copy, Debug)]
+pub struct PeerLimits {
+    /// The size of the tree that this server can hold, bytes. With `None` it tells no limit to other servers either.
+    pub data_bytes_max: Option<u64>,
+    /// `maxEphemeralsPerSession`.
+    pub session_ephemerals_max: Option<usize>,
+    /// The size of the txns that are kept in memory for learners, bytes.
+    pub history_bytes_max: usize,
+}
+
+impl PeerLimits {
+    /// No limits.
+    pub const NONE: Self = Self { data_bytes_max: None, session_ephemerals_max: None, history_bytes_max: usize::MAX };
 }
 
 /// The settings of a member of an ensemble.

@@ -1,6 +1,5 @@
 //! Loads the database from disk, and checks its digests.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,7 +12,7 @@ use crate::database::storage::recovery::RecoveryTarget;
 use crate::database::storage::snapshot::Trailer;
 use crate::database::storage::snapshot_body::SnapshotSink;
 use crate::database::tree::{StoredStat, TreeBuilder, TreeOptions};
-use crate::replication::zab::LoggedTxn;
+use crate::replication::zab::{History, LoggedTxn};
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::AclBytes;
 use crate::wire::txn::{LogEntry, TxnDigest};
@@ -33,7 +32,7 @@ pub struct DatabaseLoader {
     compared: u64,
     mismatches: u64,
     /// The last txns, for learners.
-    history: VecDeque<LoggedTxn>,
+    history: History,
     history_txns: usize,
 }
 
@@ -48,9 +47,15 @@ impl DatabaseLoader {
             snapshot_differs: false,
             compared: 0,
             mismatches: 0,
-            history: VecDeque::new(),
+            history: History::new(history_txns),
             history_txns,
         }
+    }
+
+    /// Limits the size of the txns that are kept for learners.
+    #[must_use]
+    pub fn keep_at_most(self, bytes: usize) -> Self {
+        Self { history: self.history.keep_at_most(bytes), ..self }
     }
 
     /// The tree of a snapshot that is not complete yet.
@@ -62,7 +67,7 @@ impl DatabaseLoader {
     #[must_use]
     pub fn finish(mut self, auth: Arc<AuthConfig>) -> (Database, Vec<LoggedTxn>) {
         self.conclude();
-        (self.database.finish(auth), self.history.into())
+        (self.database.finish(auth), self.history.into_txns())
     }
 
     /// How many digests on disk were compared with the tree's, and how many of them differ.
@@ -75,7 +80,7 @@ impl DatabaseLoader {
     #[must_use]
     pub fn into_reloaded(mut self, durable: Durable) -> ReloadedDatabase {
         self.conclude();
-        ReloadedDatabase { load: self.database, history: self.history.into(), durable }
+        ReloadedDatabase { load: self.database, history: self.history.into_txns(), durable }
     }
 
     fn conclude(&mut self) {
@@ -155,10 +160,7 @@ impl RecoveryTarget for DatabaseLoader {
         self.database.apply(entry);
         let zxid = entry.header.zxid;
         if self.history_txns > 0 {
-            if self.history.len() == self.history_txns {
-                self.history.pop_front();
-            }
-            self.history.push_back((zxid, Bytes::copy_from_slice(body)));
+            self.history.push(zxid, Bytes::copy_from_slice(body));
         }
         if let Some((at, tree)) = self.expected
             && zxid >= at

@@ -329,6 +329,7 @@ impl Leader {
             }
             Packet::Heartbeat(_) => self.send_confirmed(core, link, packet),
             Packet::LastWrites(asked) => core.outbox.send_to_learner(link, &last_writes(core, &asked)),
+            Packet::DataLimits(limits) => self.share_data_limits(core, link, &limits),
             Packet::Pong { zxid, sessions } => {
                 self.ping_answered(link, zxid);
                 if let Some(coordinator) = self.coordinator_mut() {
@@ -345,6 +346,17 @@ impl Leader {
             other => tracing::debug!(?link, ?other, "ignored"),
         }
         Ok(())
+    }
+
+    /// A learner has told the limits on the tree's size that it knows. It is the authority only for its own.
+    fn share_data_limits(&mut self, core: &mut Core, link: LinkId, limits: &[(Sid, u64)]) {
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        learner.has_data_limits = true;
+        core.learn_data_limits(limits, |sid| learner.sid == Some(sid));
+        let Some(all) = core.data_limits() else { return };
+        for learner in self.learners.values().filter(|learner| learner.has_data_limits) {
+            core.outbox.send_to_learner(learner.link, &all);
+        }
     }
 
     /// A learner has received more of its snapshot. If a quorum needs that learner, the quorum gets more time.

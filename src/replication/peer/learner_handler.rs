@@ -60,6 +60,8 @@ pub(super) struct LearnerHandler {
     missing_ack: Option<MissingAck>,
     /// The last round of PINGs that it has answered.
     pub(super) answered_round: u64,
+    /// Whether it has sent DATALIMITS, and so understands that packet.
+    pub(super) has_data_limits: bool,
     /// COMMITs that are sent after UPTODATE. If the learner does not come that far within initLimit, it is disconnected.
     held_commits: Vec<Packet>,
 }
@@ -83,6 +85,7 @@ impl LearnerHandler {
             synced_by: SyncMethod::Txns,
             missing_ack: None,
             answered_round: 0,
+            has_data_limits: false,
             held_commits: Vec::new(),
         }
     }

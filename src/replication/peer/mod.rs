@@ -45,7 +45,7 @@ use crate::wire::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
 
 pub use self::core::OracleAnswer;
 pub use backups::HistoryExtent;
-pub use config::{EnsembleConfig, PeerConfig, ReaperConfig, SnapshotConfig};
+pub use config::{EnsembleConfig, PeerConfig, PeerLimits, ReaperConfig, SnapshotConfig};
 pub use database_loader::DatabaseLoader;
 pub use role_status::{ExpirySets, LearnerStatus, Mode, PeerCounters, RoleStatus};
 pub use server::QuorumPeer;

@@ -95,6 +95,12 @@ impl QuorumPeer {
         }
     }
 
+    /// The size that the tree must not exceed, as far as this server knows, bytes.
+    #[must_use]
+    pub fn data_bytes_max(&self) -> u64 {
+        self.core.data_bytes_max()
+    }
+
     /// The numbers that reports show beside the [`RoleStatus`].
     #[must_use]
     pub fn report(&self) -> PeerCounters {

@@ -16,18 +16,30 @@ pub struct History {
     txns: VecDeque<LoggedTxn>,
     txns_max: usize,
     bytes: usize,
+    /// If the txns are larger than this, the oldest are dropped whatever `commitLogCount` says.
+    bytes_max: usize,
     /// For how many learners txns are being read from the log on disk. Until that is done, no txn here is dropped.
     holds: usize,
 }
-
-/// If the txns are larger than this, the oldest are dropped whatever `commitLogCount` says, bytes.
-const BYTES_MAX: usize = 64 << 20;
 
 impl History {
     /// An empty history that keeps `txns_max` txns (`zookeeper.commitLogCount`).
     #[must_use]
     pub fn new(txns_max: usize) -> Self {
-        Self { txns: VecDeque::new(), txns_max, bytes: 0, holds: 0 }
+        Self { txns: VecDeque::new(), txns_max, bytes: 0, bytes_max: 64 << 20, holds: 0 }
+    }
+
+    /// Sets the limit on the size of the txns.
+    #[must_use]
+    pub const fn keep_at_most(mut self, bytes: usize) -> Self {
+        self.bytes_max = bytes;
+        self
+    }
+
+    /// The txns, oldest first.
+    #[must_use]
+    pub fn into_txns(self) -> Vec<LoggedTxn> {
+        self.txns.into()
     }
 
     /// Adds the next txn.
@@ -38,7 +50,7 @@ impl History {
     }
 
     fn trim(&mut self) {
-        while self.bytes > BYTES_MAX || (self.holds == 0 && self.txns.len() > self.txns_max) {
+        while self.bytes > self.bytes_max || (self.holds == 0 && self.txns.len() > self.txns_max) {
             match self.txns.pop_front() {
                 Some((_, body)) => self.bytes -= body.len(),
                 None => return,

@@ -39,6 +39,7 @@ const REFUSE: i32 = 0x7a6b_6402;
 const DUPLICATE_MYID: i32 = 0x7a6b_6403;
 const HEARTBEAT: i32 = 0x7a6b_6404;
 const LAST_WRITES: i32 = 0x7a6b_6405;
+const DATA_LIMITS: i32 = 0x7a6b_6406;
 
 /// One packet. Leader and learner use some types with different fields; then there is a variant for each.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -159,6 +160,9 @@ pub enum Packet {
     Heartbeat(u64),
     /// Between zkd servers: for each session, a zxid after which it has no write. A learner asks with any zxids.
     LastWrites(Vec<(SessionId, Zxid)>),
+    /// Between zkd servers: for each server, the size of the tree that it can hold, bytes. A leader sends it only to learners that
+    /// have sent it.
+    DataLimits(Vec<(Sid, u64)>),
     /// A packet of an unknown type, which is ignored.
     Unknown(i32),
 }
@@ -329,6 +333,10 @@ impl Packet {
                 let numbers = sessions.iter().flat_map(|(session, zxid)| [session.0, zxid.0]);
                 put(out, LAST_WRITES, Zxid(-1), Some(&numbers.flat_map(i64::to_be_bytes).collect::<Vec<_>>()));
             }
+            Self::DataLimits(limits) => {
+                let numbers = limits.iter().flat_map(|(sid, bytes)| [sid.0.into(), *bytes]);
+                put(out, DATA_LIMITS, Zxid(-1), Some(&numbers.flat_map(u64::to_be_bytes).collect::<Vec<_>>()));
+            }
             Self::Unknown(kind) => put(out, *kind, Zxid::ZERO, None),
         }
     }
@@ -486,6 +494,10 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         (DUPLICATE_MYID, _) => Packet::DuplicateMyid,
         (HEARTBEAT, _) => Packet::Heartbeat(long(data)?.1.cast_unsigned()),
         (LAST_WRITES, _) => Packet::LastWrites(pairs(data, |data| long(data).map(|(rest, zxid)| (rest, Zxid(zxid))))?),
+        (DATA_LIMITS, _) => {
+            let limit = |(id, bytes): (SessionId, i64)| Some((Sid(id.0.try_into().ok()?), bytes.cast_unsigned()));
+            Packet::DataLimits(pairs(data, long)?.into_iter().filter_map(limit).collect())
+        }
         (unknown, _) => Packet::Unknown(unknown),
     })
 }
@@ -613,9 +625,11 @@ mod tests {
     }
 
     #[test]
-    fn heartbeats_and_last_writes_are_the_same_in_both_directions() {
+    fn packets_between_zkd_servers_are_the_same_in_both_directions() {
         let last_writes = Packet::LastWrites(vec![(SessionId(1), Zxid::new(2, 3)), (SessionId(-4), Zxid::ZERO)]);
-        for (length, packet) in [(28, Packet::Heartbeat(77)), (52, last_writes)] {
+        for (length, packet) in
+            [(28, Packet::Heartbeat(77)), (52, last_writes), (36, Packet::DataLimits(vec![(Sid(3), u64::MAX)]))]
+        {
             for reader in [Recipient::Leader, Recipient::Learner] {
                 assert_eq!(Packet::decode(&packet.to_bytes(), reader, MAX), Ok(Some((length, packet.clone()))));
             }

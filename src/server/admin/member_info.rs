@@ -57,6 +57,7 @@ pub(super) fn member_info(view: &ServerView) -> MemberInfo {
         uptime_seconds: now_ms.saturating_sub(view.info.started_ms) / 1000,
         version: concat!("zkd ", env!("CARGO_PKG_VERSION")).to_owned(),
         hangs: view.metrics.pulse.hangs(now_ms),
+        warnings: view.metrics.warnings(),
         members: ensemble.map(|ensemble| known_members(view, ensemble)).unwrap_or_default(),
         survives_failure: ensemble.is_some_and(survives),
         quorum,

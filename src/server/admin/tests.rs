@@ -209,7 +209,7 @@ fn mntr_has_all_of_apaches_metrics_in_the_same_form() {
     }
     // The recording is from Apache 3.9, which does not have these.
     let newer = ours.keys().filter(|name| name.starts_with("zk_op_count_") || name.starts_with("zk_ttl_node_")).count();
-    let own = zkd_metrics::NAMES.iter().filter(|name| ours.contains_key(&*format!("zk_{name}"))).count();
+    let own = zkd_metrics::names().iter().filter(|name| ours.contains_key(&*format!("zk_{name}"))).count();
     assert_eq!((names, newer, ours.len() - own), (494, 26, 520));
 }
 

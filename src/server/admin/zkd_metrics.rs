@@ -6,7 +6,13 @@ use super::view::ServerView;
 
 /// Their names, without `zk_`.
 #[cfg(test)]
-pub(super) const NAMES: [&str; 8] = [
+pub(super) fn names() -> Vec<&'static str> {
+    let of_protection = crate::metrics::Metrics::default().protection_gauges();
+    of_protection.into_iter().map(|(name, _)| name).chain(NAMES).collect()
+}
+
+#[cfg(test)]
+const NAMES: [&str; 8] = [
     "serving",
     "last_processed_zxid",
     "disk_full",
@@ -23,7 +29,7 @@ pub(super) fn zkd_gauges(view: &ServerView) -> Vec<(&'static str, Option<Json>)>
     let number = |flag: bool| Some(Json::from(i64::from(flag)));
     let wall_s = view.clock.now().wall_ms / 1000;
     let expiry_s = view.certificates.iter().filter_map(|tls| tls.expiry_s()).min();
-    vec![
+    let mut gauges = vec![
         ("serving", number(view.role_status.read().serves)),
         ("last_processed_zxid", Some(view.database.read().last_zxid().0.into())),
         ("disk_full", number(view.metrics.pulse.disk_is_full())),
@@ -32,5 +38,7 @@ pub(super) fn zkd_gauges(view: &ServerView) -> Vec<(&'static str, Option<Json>)>
         ("data_log_dir_free_bytes", log.map(|space| space.free_bytes.into())),
         ("data_log_dir_total_bytes", log.map(|space| space.total_bytes.into())),
         ("certificate_seconds_left", expiry_s.map(|expiry_s| (expiry_s - wall_s).into())),
-    ]
+    ];
+    gauges.extend(view.metrics.protection_gauges().into_iter().map(|(name, value)| (name, Some(value.into()))));
+    gauges
 }

@@ -4,17 +4,22 @@ use std::io;
 use std::sync::Arc;
 use std::thread;
 
+use super::event_loop::EventLoopHandle;
 use super::settings::ServerSettings;
+use super::snapshot_writer::SnapshotTask;
 use crate::database::storage::log_files::list_logs;
 use crate::database::storage::retention::{Purge, purge};
 use crate::database::storage::snapshot_files::{list_snapshots, looks_complete};
 use crate::database::storage::{Dir, Disk};
-use crate::disk::RealDisk;
 
 /// Starts the thread that removes old files, if the configuration asks for it. It lives as long as the process.
-pub(super) fn start_purging(settings: &ServerSettings, disk: &Arc<RealDisk>) -> io::Result<()> {
+pub(super) fn start_purging(
+    settings: &ServerSettings,
+    snapshots: &SnapshotTask,
+    _event_loop: &EventLoopHandle,
+) -> io::Result<()> {
     let Some(interval) = settings.purge_interval else { return Ok(()) };
-    let (disk, keep) = (Arc::clone(disk), settings.purge_keep);
+    let (disk, keep) = (Arc::clone(&snapshots.disk), settings.purge_keep);
     let work = move || {
         loop {
             if let Err(error) = remove_old_files(&*disk, keep) {

@@ -14,6 +14,7 @@ use super::event_loop::EventLoopHandle;
 use super::last_logged::LastLoggedFile;
 use super::server_data::ServerData;
 use super::settings::ServerSettings;
+use crate::config::MemoryBudget;
 use crate::database::storage::log_range::read_txns_between;
 use crate::database::storage::recovery::RecoveryOptions;
 use crate::database::storage::snapshot_files::list_snapshots;
@@ -28,10 +29,6 @@ use crate::wire::ids::{LinkId, Zxid};
 
 /// A flush that takes longer may be the reason why a request is slow.
 const SLOW_FLUSH: Duration = Duration::from_millis(100);
-/// If about this many bytes of txns wait for the disk, the server stops reading the packets of other servers. This bounds its
-/// memory. A follower with a slow disk then falls behind, until its leader closes the connection. A leader with a slow disk
-/// receives no more acknowledgements: its clients wait. If that disk makes no progress at all, the leader steps down.
-const BEHIND_BYTES: usize = 128 << 20;
 /// A learner can get at least this many bytes of txns from the log, even if the newest snapshot is small: reading them costs
 /// less than writing a snapshot.
 const SYNC_BYTES_MIN: u64 = 4 << 20;
@@ -52,6 +49,7 @@ pub(super) struct LogFiles {
     history_txns: usize,
     /// `snapshotSizeFactor`: a learner gets txns from the log up to this fraction of the newest snapshot's size.
     sync_factor: f64,
+    budget: MemoryBudget,
     reports: LogReports,
     /// `None` while the thread is stopped.
     writer: Option<LogWriter>,
@@ -71,6 +69,7 @@ impl LogFiles {
             tree: data.tree,
             history_txns: settings.history_txns(),
             sync_factor: settings.ensemble.as_ref().map_or(0.0, |ensemble| ensemble.log_sync_factor),
+            budget: settings.budget,
             reports,
             writer: None,
         };
@@ -107,9 +106,11 @@ impl LogFiles {
         self.writer.as_ref().map_or(0, LogWriter::waiting_bytes)
     }
 
-    /// Whether the backlog of the log is so large that the server should stop reading from other servers.
+    /// Whether the backlog of the log is so large that the server should stop reading from other servers. This bounds its
+    /// memory. A follower with a slow disk then falls behind, until its leader closes the connection. A leader with a slow disk
+    /// receives no more acknowledgements: its clients wait. If that disk makes no progress at all, the leader steps down.
     pub(super) fn is_behind(&self) -> bool {
-        self.writer.as_ref().is_some_and(|writer| writer.waiting_bytes() > BEHIND_BYTES)
+        self.writer.as_ref().is_some_and(|writer| writer.waiting_bytes() > self.budget.log_backlog)
     }
 
     /// Removes the log and the snapshots above `zxid`, after a snapshot of the leader has replaced the database there.
@@ -130,7 +131,7 @@ impl LogFiles {
     /// at `zxid`.
     pub(super) fn truncate(&mut self, zxid: Zxid) -> anyhow::Result<Option<ReloadedDatabase>> {
         self.truncate_and(zxid, |log| {
-            let mut loader = DatabaseLoader::new(log.tree, log.history_txns);
+            let mut loader = DatabaseLoader::new(log.tree, log.history_txns).keep_at_most(log.budget.history);
             let recovered = load_database(&*log.disk, &log.recovery, &mut loader)?;
             Ok((recovered.last_zxid, loader.into_reloaded(recovered.durable)))
         })
@@ -167,12 +168,13 @@ impl LogFiles {
     /// Reads the txns between two zxids for a learner, on another thread, and gives them to the event loop.
     pub(super) fn read_on_thread(&self, link: LinkId, from: Zxid, until: Zxid, event_loop: &EventLoopHandle) {
         let (disk, factor, body_bytes_max) = (Arc::clone(&self.disk), self.sync_factor, self.recovery.body_bytes_max);
-        let handle = event_loop.clone();
+        let (handle, affordable) = (event_loop.clone(), self.budget.learner_queues as u64 / 3);
         let work = move || {
             let txns = sync_bytes_max(&*disk, factor)
                 .map_err(|error| error.to_string())
                 .and_then(|max| {
-                    read_txns_between(&*disk, from, until, max, body_bytes_max).map_err(|error| error.to_string())
+                    read_txns_between(&*disk, from, until, max.min(affordable), body_bytes_max)
+                        .map_err(|error| error.to_string())
                 })
                 .unwrap_or_else(|error| {
                     tracing::warn!(error, "cannot read the log for a learner; sending it a snapshot instead");

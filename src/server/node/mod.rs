@@ -15,6 +15,8 @@ mod log_files;
 mod log_index;
 mod member_files;
 mod memory;
+mod memory_limit;
+mod memory_watch;
 mod oracle_file;
 mod output_executor;
 mod peer_config;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::settings::ServerSettings;
 use crate::database::pipeline::{PrepareConfig, SharedDatabase};
 use crate::metrics::Metrics;
-use crate::replication::peer::PeerConfig;
+use crate::replication::peer::{PeerConfig, PeerLimits};
 use crate::wire::ids::Sid;
 
 /// A standalone server issues session ids as server 1 (CL-08).
@@ -38,6 +38,11 @@ pub(super) fn peer_config(
         metrics: Arc::clone(metrics),
         snapshots: settings.snapshots,
         reaper: settings.reaper,
+        limits: PeerLimits {
+            data_bytes_max: Some(settings.budget.data),
+            session_ephemerals_max: settings.memory.session_ephemerals_max,
+            history_bytes_max: settings.budget.history,
+        },
         seed,
         ensemble: settings.ensemble.as_ref().map(|ensemble| ensemble.config.clone()),
     }

@@ -14,6 +14,7 @@ use super::ensemble_ports::EnsemblePorts;
 use super::event_loop::{EventLoop, EventLoopHandle};
 use super::http_ports::HttpPorts;
 use super::log_files::{LogFiles, log_reports};
+use super::memory_watch::watch_memory;
 use super::oracle_file::watch_oracle;
 use super::output_executor::OutputExecutor;
 use super::peer_config::peer_config;
@@ -95,7 +96,8 @@ impl Server {
         let task = EventLoop::new(peer, executor, data.committed_zxid, Arc::clone(&view.clock))?;
         view.metrics.pulse.beat(view.clock.now().steady_ms, 0, 0);
         let event_loop_task = threads.event_loop.spawn(task.run(inbox));
-        start_purging(settings, &data.disk)?;
+        start_purging(settings, &data.snapshots, &event_loop)?;
+        watch_memory(settings, &view, &event_loop)?;
         start_history(view.clone())?;
         http_ports.serve(view.clone(), backups)?;
         log_started(settings, listening, began.elapsed());

@@ -53,7 +53,7 @@ impl ServerData {
         let tree = TreeOptions { hash_seed, ttl_encoding: settings.ttl_encoding, digest: settings.digest };
         let (mut database, history, recovered) = load(settings, &disk, tree, metrics)?;
         database.set_metrics(metrics);
-        database.expect_frames(settings.limits.frame_bytes_max);
+        database.set_limits(settings.database_limits());
         if let Some(user) = &settings.audit {
             database.audit_as(user);
         }
@@ -132,7 +132,7 @@ fn load(
     metrics: &Metrics,
 ) -> Result<(Database, Vec<LoggedTxn>, Recovered), ServerError> {
     let began = Instant::now();
-    let mut loader = DatabaseLoader::new(options, settings.history_txns());
+    let mut loader = DatabaseLoader::new(options, settings.history_txns()).keep_at_most(settings.budget.history);
     let (recovered, snapshot_took) = load_database_timed(disk, &settings.recovery, &mut loader)
         .map_err(|error| ServerError::Recovery { advice: recovery_advice(&error, settings), error })?;
     for note in &recovered.notes {

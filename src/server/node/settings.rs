@@ -4,13 +4,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::kerberos_keys::{KerberosKeys, KerberosKeysError};
+use super::memory_limit::memory_limit;
 use crate::config::{
-    AcceptedLogins, ClientAddress, Config, OwnLogin, PrometheusConfig, ServerRole, ServerSpec, SnapshotCompression,
-    TlsConfig, TlsSettings,
+    AcceptedLogins, ClientAddress, Config, MemoryBudget, MemoryConfig, OwnLogin, PrometheusConfig, RateLimitConfig,
+    ServerRole, ServerSpec, SnapshotCompression, TlsConfig, TlsSettings,
 };
 use crate::database::auth::sasl::{ClientLoginConfig, NonceGenerator, SaslLogins, SaslMechanism};
 use crate::database::auth::{AuthConfig, EnsembleNames};
-use crate::database::pipeline::{EarlyRefusalConfig, LargeRequestConfig, ReceiveConfig};
+use crate::database::pipeline::{DatabaseLimits, EarlyRefusalConfig, LargeRequestConfig, ReceiveConfig};
 use crate::database::session::SessionTimeoutBounds;
 use crate::database::storage::compression::Compression;
 use crate::database::storage::recovery::RecoveryOptions;
@@ -51,6 +52,18 @@ pub struct ServerSettings {
     pub session_timeouts: SessionTimeoutBounds,
     /// Limits for connections and their requests.
     pub limits: ConnectionLimits,
+    /// The settings that limit memory.
+    pub memory: MemoryConfig,
+    /// The limits that follow from the memory.
+    pub budget: MemoryBudget,
+    /// What sets the limit on memory, for the log.
+    pub memory_source: &'static str,
+    /// `rateLimit.*`.
+    pub rate_limits: RateLimitConfig,
+    /// `selfRepair`.
+    pub self_repair: bool,
+    /// `scrubInterval`; `None` disables it.
+    pub scrub_interval: Option<Duration>,
     /// Limits the rate at which clients open sessions.
     pub connection_throttle: ConnectionThrottleConfig,
     /// How many requests may be in flight.
@@ -185,7 +198,9 @@ impl ServerSettings {
         let (min_ms, max_ms) = config.session_timeouts_ms();
         let mut kerberos = KerberosKeys::load(config)?;
         let auth = auth(config, &mut kerberos)?;
-        let ensemble = config.is_distributed().then(|| ensemble(config, &mut kerberos)).transpose()?;
+        let (available, memory_source) = memory_limit(&config.memory);
+        let budget = MemoryBudget::new(&config.memory, available);
+        let ensemble = config.is_distributed().then(|| ensemble(config, &budget, &mut kerberos)).transpose()?;
         Ok(Self {
             client_address,
             secure_address,
@@ -197,7 +212,13 @@ impl ServerSettings {
             autocreate: config.data_dir_autocreate,
             tick_ms: config.tick_ms,
             session_timeouts: SessionTimeoutBounds { min_ms, max_ms },
-            limits: limits(config),
+            limits: limits(config, &budget),
+            memory: config.memory,
+            budget,
+            memory_source,
+            rate_limits: config.rate_limits.clone(),
+            self_repair: config.self_repair,
+            scrub_interval: (config.scrub_interval_ms > 0).then(|| Duration::from_millis(config.scrub_interval_ms)),
             connection_throttle: connection_throttle(config),
             request_throttle: RequestThrottleConfig {
                 requests_max: config.throttle.requests_max,
@@ -269,6 +290,16 @@ impl ServerSettings {
         self.secure_address.as_ref().map(ClientAddress::listen)
     }
 
+    /// What the database limits by itself.
+    pub(super) const fn database_limits(&self) -> DatabaseLimits {
+        DatabaseLimits {
+            request_bytes_max: self.limits.frame_bytes_max,
+            data_bytes_max: self.budget.data,
+            watch_bytes_max: self.budget.watches,
+            session_watches_max: self.memory.session_watches_max,
+        }
+    }
+
     /// How many txns the server keeps in memory for learners.
     pub(super) fn history_txns(&self) -> usize {
         self.ensemble.as_ref().map_or(0, |ensemble| ensemble.config.history_txns)
@@ -315,7 +346,11 @@ fn host_port(host: Option<&String>, port: u16) -> String {
     ClientAddress { host, port }.listen()
 }
 
-fn ensemble(config: &Config, kerberos: &mut KerberosKeys) -> Result<EnsembleSettings, SettingsError> {
+fn ensemble(
+    config: &Config,
+    budget: &MemoryBudget,
+    kerberos: &mut KerberosKeys,
+) -> Result<EnsembleSettings, SettingsError> {
     let (quorum, ticks_ms) = (&config.quorum, |ticks: u32| config.tick_ms.saturating_mul(ticks.into()));
     let me = config.my_id.ok_or(SettingsError::NoMyId)?;
     let ensemble = Ensemble::from_config(config)?;
@@ -345,6 +380,7 @@ fn ensemble(config: &Config, kerberos: &mut KerberosKeys) -> Result<EnsembleSett
         quorum: QuorumPortConfig {
             connect: Duration::from_millis(ticks_ms(if connect_limit > 0 { connect_limit } else { init_limit })),
             field_bytes_max: body_bytes_max(config),
+            queued_bytes_max: budget.learner_queues,
             tree: TreeOptions::default(),
             keep_alive: quorum.keep_alive,
             quorum_tls: QuorumTls::default(),
@@ -396,7 +432,7 @@ fn body_bytes_max(config: &Config) -> usize {
     config.frame_bytes_max.saturating_add(config.frame_extra_bytes.unwrap_or(config.frame_bytes_max).max(1024))
 }
 
-fn limits(config: &Config) -> ConnectionLimits {
+fn limits(config: &Config, budget: &MemoryBudget) -> ConnectionLimits {
     ConnectionLimits {
         frame_bytes_max: config.frame_bytes_max,
         per_address_max: config.connections_per_address_max,
@@ -413,7 +449,7 @@ fn limits(config: &Config) -> ConnectionLimits {
                 check_acls: config.eager_acl_check && config.is_distributed(),
             },
         },
-        unread_bytes_max: config.unread_bytes_max,
+        unread_bytes_max: budget.unread,
         sessionless_ms: config.sessionless_ms,
         handshakes_max: config.handshakes_max.unwrap_or(u64::MAX),
         keep_alive: config.client_keep_alive,

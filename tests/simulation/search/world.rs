@@ -12,7 +12,7 @@ use zkd::database::session::SessionTimeoutBounds;
 use zkd::database::storage::recovery::RecoveryOptions;
 use zkd::database::tree::{TreeOptions, TtlEncoding};
 use zkd::replication::peer::{
-    EnsembleConfig, Input, LearnerPort, Mode, OracleAnswer, Output, PeerConfig, QuorumPeer, ReaperConfig,
+    EnsembleConfig, Input, LearnerPort, Mode, OracleAnswer, Output, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig,
     RecoveredState, SnapshotConfig, StateMachine,
 };
 use zkd::replication::zab::{ElectionConfig, Ensemble, Membership, Notification};
@@ -488,6 +488,7 @@ fn rules(id: u8, voters: &[u8], auth: Arc<AuthConfig>, seed: u64) -> PeerConfig 
         metrics: Arc::default(),
         snapshots: SnapshotConfig { txns: 100_000, bytes: 0 },
         reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
+        limits: PeerLimits::NONE,
         seed,
         ensemble: Some(EnsembleConfig {
             membership: Membership::settled(Ensemble::new(0, servers)),

@@ -78,7 +78,7 @@ impl<'a> ReadContext<'a> {
         let data = match path {
             FEATURE_FLAGS_PATH => feature_flags(self.features()).to_vec(),
             API_VERSION_PATH => API_VERSION.into(),
-            MAX_REQUEST_SIZE_PATH => self.database.request_bytes_max().to_string().into(),
+            MAX_REQUEST_SIZE_PATH => self.database.limits().request_bytes_max.to_string().into(),
             _ => return None,
         };
         state.is_clickhouse |= path != MAX_REQUEST_SIZE_PATH;

@@ -34,9 +34,8 @@ pub(crate) struct LogTail {
 }
 
 impl LogTail {
-    /// A log that ends with `txns`. At most `history_txns` applied ones are kept in memory.
-    pub(super) fn new(history_txns: usize, txns: impl IntoIterator<Item = LoggedTxn>, durable: Durable) -> Self {
-        let mut history = History::new(history_txns);
+    /// A log that ends with `txns`. `history` is empty.
+    pub(super) fn new(mut history: History, txns: impl IntoIterator<Item = LoggedTxn>, durable: Durable) -> Self {
         txns.into_iter().for_each(|(zxid, body)| history.push(zxid, body));
         let in_flight = InFlight::default();
         Self { history, in_flight, last: durable.zxid(), durable, committed: Zxid::ZERO, proposal_bytes: None }

@@ -21,11 +21,13 @@ pub(crate) struct Members {
     pub(crate) oracle_answer: Option<OracleAnswer>,
     /// For each other server, the voters of the static configuration in its last notification.
     voters_of: BTreeMap<Sid, BTreeSet<Sid>>,
+    /// For each other server, the size of the tree that it can hold, bytes.
+    pub(super) data_limits: BTreeMap<Sid, u64>,
 }
 
 impl Members {
     pub(super) const fn new(membership: Option<Membership>) -> Self {
-        Self { membership, oracle_answer: None, voters_of: BTreeMap::new() }
+        Self { membership, oracle_answer: None, voters_of: BTreeMap::new(), data_limits: BTreeMap::new() }
     }
 
     /// Whether `candidate` is not a voter in the static configuration of `server`, as far as this server has heard.

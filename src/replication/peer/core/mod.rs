@@ -1,6 +1,7 @@
 //! The state that a server keeps across roles. Each subject has a file here, with its state and the methods that change it.
 
 mod clients;
+mod data_limit;
 mod divergence;
 mod held;
 mod log;
@@ -31,6 +32,7 @@ use super::role_status::RoleStatus;
 use super::{Output, RecoveredState};
 use crate::database::pipeline::SharedDatabase;
 use crate::database::storage::epochs::{EpochFile, Epochs};
+use crate::replication::zab::History;
 use crate::wire::ids::{Epoch, LinkId, Now, SessionId, Sid};
 
 /// A leader that could not be joined is avoided for at least this multiple of the wait for a better vote.
@@ -70,8 +72,9 @@ impl Core {
         let RecoveredState { database, history, durable, replayed_txns, epochs, committed, record } = recovered_state;
         let ensemble = config.ensemble.as_ref();
         let origin = fastrand::Rng::with_seed(config.seed).u64(..);
+        let recent = History::new(ensemble.map_or(0, |ensemble| ensemble.history_txns));
         let mut core = Self {
-            log: LogTail::new(ensemble.map_or(0, |ensemble| ensemble.history_txns), history, durable),
+            log: LogTail::new(recent.keep_at_most(config.limits.history_bytes_max), history, durable),
             snapshots: Snapshots::new(SnapshotSchedule::new(config.snapshots, replayed_txns, config.seed)),
             clients: ConnectedClients::new(SessionId::first(config.sid, now.wall_ms.unsigned_abs(), origin)),
             members: Members::new(ensemble.map(|ensemble| ensemble.membership.clone())),

@@ -48,6 +48,9 @@ pub(super) struct Serving {
 impl Serving {
     pub(super) fn begin(core: &mut Core, now: Now, epoch: Epoch, acknowledges: bool, has_heartbeats: bool) -> Self {
         core.database.read().confirm(if has_heartbeats { 0 } else { NO_LEASES });
+        if let Some(limits) = core.data_limits().filter(|_| has_heartbeats) {
+            core.outbox.send_to_leader(&limits);
+        }
         Self {
             epoch,
             acknowledges,
@@ -293,6 +296,7 @@ impl Learner {
                 let txn = serving.copy(&txn);
                 serving.log(core, zxid, txn);
             }
+            Packet::DataLimits(limits) => core.learn_data_limits(&limits, |_| true),
             Packet::Commit(zxid) => {
                 received.commits += 1;
                 serving.commit(core, zxid)?;

@@ -153,7 +153,8 @@ mod tests {
                 let mut fields = report(&view);
                 // The recordings are from Apache 3.9, which does not have these.
                 fields.retain(|(name, _)| !name.starts_with("op_count_") && !name.starts_with("ttl_node_"));
-                fields.retain(|(name, _)| !super::super::super::zkd_metrics::NAMES.contains(&&**name));
+                let own = super::super::super::zkd_metrics::names();
+                fields.retain(|(name, _)| !own.contains(&&**name));
                 for (field, form) in &body {
                     let value = fields.iter().find(|(name, _)| name == field);
                     let (_, value) = value.unwrap_or_else(|| panic!("{name} of a {mode:?} lacks {field}"));

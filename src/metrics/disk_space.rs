@@ -1,0 +1,19 @@
+//! What a server reports about the space on its volumes.
+
+/// What a server reports about the space on its volumes.
+#[derive(Debug, Default)]
+pub struct DiskSpaceMetrics {}
+
+impl DiskSpaceMetrics {
+    /// The metrics, without the prefix `zk_`.
+    #[must_use]
+    pub fn gauges(&self) -> Vec<(&'static str, u64)> {
+        Vec::new()
+    }
+
+    /// What `zkd status` says about this server. Each text continues "Server 1".
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        Vec::new()
+    }
+}

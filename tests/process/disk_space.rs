@@ -1,0 +1,1 @@
+//! A server whose volume runs short of space.
