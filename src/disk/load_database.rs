@@ -31,8 +31,8 @@
 //! | a znode has no parent, or is there twice | [`TreeBuilder`]; the first thread learns it with one of the next batches, or at the end |
 //!
 //! In all these cases nothing of the snapshot is used. [`recover`] logs a warning and tries the next older snapshot, which needs
-//! more of the log. If the log does not have all txns after the older snapshot, or if no snapshot is good, the server refuses to
-//! start and leaves all files as they are.
+//! more of the log. If the log does not have all txns after the older snapshot, or if no snapshot is good, all files stay as they are:
+//! a member waits for a leader's database ([`recover_or_repair`]), and a standalone server refuses to start.
 //!
 //! If a snapshot is complete and only the digest of its tree is wrong, [`DatabaseLoader`] logs an error, and the server starts.
 
@@ -44,6 +44,7 @@ use std::time::{Duration, Instant};
 use crate::database::storage::Disk;
 use crate::database::storage::read_until::{ReadDatabase, read_until};
 use crate::database::storage::recovery::{Recovered, RecoveryError, RecoveryOptions, RecoveryTarget, recover};
+use crate::database::storage::repair::{Damage, recover_or_repair};
 use crate::database::storage::snapshot::Trailer;
 use crate::database::storage::snapshot_body::SnapshotSink;
 use crate::database::tree::{ParsedZnodes, SnapshotZnodeError, StoredStat, TreeBuilder};
@@ -66,21 +67,22 @@ pub fn load_database(
     options: &RecoveryOptions,
     loader: &mut DatabaseLoader,
 ) -> Result<Recovered, RecoveryError> {
-    load_database_timed(disk, options, loader).map(|(recovered, _)| recovered)
+    recover(disk, options, &mut TwoThreadLoader::new(loader))
 }
 
-/// As [`load_database`]. Also returns how long the snapshot took; the rest of the time went into the log.
+/// Fills `loader` when a server starts. Also returns how long the snapshot took; the rest of the time went into the log.
 ///
 /// # Errors
-/// As [`recover`].
+/// As [`recover_or_repair`].
 pub fn load_database_timed(
     disk: &dyn Disk,
     options: &RecoveryOptions,
+    may_repair: bool,
     loader: &mut DatabaseLoader,
-) -> Result<(Recovered, Duration), RecoveryError> {
+) -> Result<(Recovered, Option<Damage>, Duration), RecoveryError> {
     let mut target = TwoThreadLoader::new(loader);
-    let recovered = recover(disk, options, &mut target)?;
-    Ok((recovered, target.snapshot_took))
+    let (recovered, damage) = recover_or_repair(disk, options, may_repair, &mut target)?;
+    Ok((recovered, damage, target.snapshot_took))
 }
 
 /// Fills `loader` with the database as it was after `until`, or after the last txn if `until` is `None`. Changes nothing on disk.

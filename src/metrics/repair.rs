@@ -1,19 +1,80 @@
 //! What a server reports about damaged files and their repair.
 
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use parking_lot::Mutex;
+
 /// What a server reports about damaged files and their repair.
 #[derive(Debug, Default)]
-pub struct RepairMetrics {}
+pub struct RepairMetrics {
+    /// Why the last repair began.
+    reason: Mutex<String>,
+    is_repairing: AtomicBool,
+    /// Whether a repair has ended a short time ago.
+    pub is_just_repaired: AtomicBool,
+    /// How many repairs began in the last 24 hours, also before a restart.
+    pub repairs_in_last_day: AtomicU64,
+    /// Whether the tree has had other digests than the txns of the current leader.
+    pub digests_differ: AtomicBool,
+    /// Whether a quorum has another tree than this server.
+    pub is_outvoted: AtomicBool,
+    /// How often damage was found in a file, at the start or by a scrub.
+    pub damage_found: AtomicU64,
+    /// How many scrubs were completed.
+    pub scrubs: AtomicU64,
+    /// Damage that a scrub has found, until a scrub finds none.
+    scrub_finding: Mutex<Option<String>>,
+}
 
 impl RepairMetrics {
+    /// The server waits for a leader's database.
+    pub fn began(&self, reason: &str) {
+        reason.clone_into(&mut self.reason.lock());
+        self.is_repairing.store(true, Relaxed);
+    }
+
+    /// The server has a leader's database.
+    pub fn finished(&self) {
+        self.is_repairing.store(false, Relaxed);
+        self.is_outvoted.store(false, Relaxed);
+        self.set_scrub_finding(None);
+    }
+
+    /// Notes the damage that the files still have.
+    pub fn set_scrub_finding(&self, finding: Option<String>) {
+        *self.scrub_finding.lock() = finding;
+    }
+
     /// The metrics, without the prefix `zk_`.
     #[must_use]
     pub fn gauges(&self) -> Vec<(&'static str, u64)> {
-        Vec::new()
+        vec![
+            ("self_repair_in_progress", self.is_repairing.load(Relaxed).into()),
+            ("self_repairs_last_day", self.repairs_in_last_day.load(Relaxed)),
+            ("tree_digest_differs", (self.digests_differ.load(Relaxed) || self.is_outvoted.load(Relaxed)).into()),
+            ("file_damage_found", self.damage_found.load(Relaxed)),
+            ("file_damage_unrepaired", self.scrub_finding.lock().is_some().into()),
+            ("scrubs_completed", self.scrubs.load(Relaxed)),
+        ]
     }
 
     /// What `zkd status` says about this server. Each text continues "Server 1".
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        Vec::new()
+        let reason = self.reason.lock().clone();
+        let database = if self.is_repairing.load(Relaxed) {
+            Some(format!("has a damaged database ({reason}), and does not vote until a leader has replaced it"))
+        } else if self.is_outvoted.load(Relaxed) {
+            Some("has a tree that differs from that of a quorum, and does not repair itself".to_owned())
+        } else if self.digests_differ.load(Relaxed) {
+            Some("has a tree whose digest differs from the leader's".to_owned())
+        } else {
+            let is_recent = self.is_just_repaired.load(Relaxed);
+            is_recent.then(|| format!("has just replaced a damaged database by the leader's ({reason})"))
+        };
+        let finding = self.scrub_finding.lock().clone();
+        let files = finding.map(|finding| format!("has a damaged file that its next start would need ({finding})"));
+        database.into_iter().chain(files).collect()
     }
 }

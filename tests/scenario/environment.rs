@@ -145,6 +145,7 @@ fn describe(change: DiskChange) -> (&'static str, String) {
         DiskChange::Snapshot(zxid) => ("snapshot", format!("snapshot {zxid}")),
         DiskChange::Truncate(zxid) => ("truncate", format!("the log is cut behind {zxid}")),
         DiskChange::DiscardAbove(zxid) => ("forget", format!("what is above {zxid} is forgotten")),
+        DiskChange::SetAside => ("setAside", "the snapshots and logs are set aside".to_owned()),
     }
 }
 

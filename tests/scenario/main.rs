@@ -9,6 +9,7 @@
 
 mod client;
 mod connections;
+mod damage;
 mod environment;
 mod initial_files;
 mod packet_text;

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use zkd::replication::zab::{
-    LearnerInfo, LearnerRequest, Notification, PROTOCOL_VERSION, Packet, PeerState, SNAPSHOT_SIGNATURE, Vote,
+    DigestMessage, LearnerInfo, LearnerRequest, Notification, PROTOCOL_VERSION, Packet, PeerState, SNAPSHOT_SIGNATURE,
+    Vote,
 };
 use zkd::wire::ids::{SessionId, Zxid};
 use zkd::wire::txn::{LogEntry, Txn};
@@ -37,6 +38,7 @@ pub(crate) fn packet(packet: &Packet) -> String {
         Packet::Ping(_) => "PING".to_owned(),
         Packet::Heartbeat(_) => "HEARTBEAT".to_owned(),
         Packet::DataLimits(limits) => format!("DATALIMITS of {} servers", limits.len()),
+        Packet::Digest(DigestMessage::Answer(zxid, _)) => format!("DIGEST at {zxid}"),
         Packet::LastWrites(sessions) => format!("LASTWRITES of {} sessions", sessions.len()),
         Packet::Pong { sessions, .. } => format!("PING with {} sessions", sessions.len()),
         other => format!("{other:?}"),

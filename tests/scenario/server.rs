@@ -9,9 +9,10 @@ use zkd::database::auth::AuthConfig;
 use zkd::database::pipeline::PrepareConfig;
 use zkd::database::session::SessionTimeoutBounds;
 use zkd::database::storage::recovery::RecoveryOptions;
+use zkd::database::storage::repair::{RepairCause, RepairHistory};
 use zkd::replication::peer::{
-    EnsembleConfig, Input, Mode, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig,
-    StateMachine,
+    EnsembleConfig, Input, Mode, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState, RepairState,
+    SnapshotConfig, StateMachine, can_be_repaired,
 };
 use zkd::replication::zab::{ElectionConfig, Ensemble, Membership};
 use zkd::wire::ids::{Epoch, Sid, Zxid};
@@ -50,6 +51,7 @@ pub(crate) struct Settings {
     pub(crate) autocreate: bool,
     /// The server is standalone.
     pub(crate) standalone: bool,
+    pub(crate) self_repair: bool,
     pub(crate) reconfig_enabled: bool,
     pub(crate) standalone_enabled: bool,
     /// Servers that are not members at the beginning. Each knows the members and itself.
@@ -74,6 +76,7 @@ impl Default for Settings {
             observer_masters: false,
             autocreate: true,
             standalone: false,
+            self_repair: true,
             reconfig_enabled: false,
             standalone_enabled: true,
             outside: BTreeMap::new(),
@@ -231,7 +234,14 @@ impl World {
             history_txns: self.settings.history_txns,
             log_files: LogFiles::Exact,
         };
-        let (storage, recovered_state) = Storage::open(&disk, &options, Arc::clone(&auth))?;
+        let (is_enabled, now) = (self.settings.self_repair, self.clock());
+        let history = RepairHistory::load(&*disk).map_err(|error| error.to_string())?;
+        let may_repair = is_enabled
+            && history.allows(RepairCause::Files, now.wall_ms)
+            && can_be_repaired(Sid(node), self.members(node).committed(), false);
+        let (storage, recovered_state, damage) =
+            Storage::open_or_repair(&disk, &options, Arc::clone(&auth), may_repair)?;
+        let repair = RepairState { is_enabled, history, damage, committed: self.servers[&node].committed };
         let recovered_state = RecoveredState {
             // Scenarios begin with logs, and would all show the snapshot that follows a replay. `tests/peer.rs` tests
             // this snapshot.
@@ -239,7 +249,7 @@ impl World {
             committed: self.servers[&node].committed,
             ..recovered_state
         };
-        let peer = QuorumPeer::new(self.rules(node, &auth), recovered_state, self.clock());
+        let peer = QuorumPeer::new(self.rules(node, &auth), recovered_state, now).with_repair_state(now, repair);
         let server = self.servers.get_mut(&node).expect("a server of this scenario");
         server.boot += 1;
         server.process = Some(Process {

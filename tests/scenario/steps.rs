@@ -11,8 +11,11 @@
 //! set epochTxns 5 | keepClientConnections false | forceSnapshotSync | syncs 1
 //! times · watch N                      print the time of each line · print all that N sends, receives and writes
 //! start N.. · stop N · kill N · crash N          SIGTERM · SIGKILL · power cut, which loses unflushed data
-//! crash N before|behind W              a power cut right before or after W: flush, snapshot, acceptedEpoch, currentEpoch, truncate, forget, members
+//! crash N before|behind W              a power cut right before or after W: flush, snapshot, acceptedEpoch, currentEpoch, truncate, forget, setAside, members
 //! spoil snapshot.100000005 of N         the disk has damaged a file
+//! flip log.100000001 of N at 150 · at -5        a bit flips in this byte of a file, or in this one from its end
+//! scrub N · set selfRepair false       N checks its files, and replaces what is damaged · members do not repair themselves
+//! alter /a of N                         the data of a znode change in N's memory
 //! lose log.100000005 of N · lose logs of N       one log file · all files in dataLogDir are removed
 //! lose text files of N                  only Apache's files are left, as after a migration or in a copy
 //! lines of N 1 2 3                      the voters in N's static configuration from its next start on
@@ -164,6 +167,12 @@ impl World {
                 let dir = if file.starts_with("log") { Dir::Logs } else { Dir::Snapshots };
                 let at = if file == EnsembleRecord::FILE { 0 } else { 100 };
                 self.disk(node(id)?).write_at(dir, file, at, b"rubbish", false).map_err(|error| error.to_string())
+            }
+            ["flip", file, "of", id, "at", at] => self.flip(node(id)?, file, at),
+            ["scrub", id] => self.scrub(node(id)?),
+            ["alter", path, "of", id] => {
+                self.alter(node(id)?, path);
+                Ok(())
             }
             ["lose", "logs", "of", id] => {
                 remove_logs(&self.disk(node(id)?));
@@ -321,6 +330,7 @@ impl World {
             ["epochTxns", _] => {
                 settings.epoch_txns_max = u32::try_from(number()?).map_err(|error| error.to_string())?
             }
+            ["selfRepair", "false"] => settings.self_repair = false,
             ["readonlymode"] => settings.read_only_mode = true,
             ["autocreate", "no"] => settings.autocreate = false,
             ["alone"] => settings.standalone = true,

@@ -38,6 +38,8 @@ pub(crate) struct Options {
     threads: usize,
     /// Stop at the first failure.
     until_failure: bool,
+    /// `--bit-rot`: skip the seeds in which no bits flip.
+    only_bit_rot: bool,
 }
 
 impl Options {
@@ -52,6 +54,7 @@ impl Options {
             minutes: None,
             threads: std::thread::available_parallelism().map_or(1, usize::from),
             until_failure: false,
+            only_bit_rot: false,
         };
         while let Some(arg) = args.next() {
             let mut number = || {
@@ -75,6 +78,7 @@ impl Options {
                 }
                 "--trace" => options.trace = true,
                 "--until-failure" => options.until_failure = true,
+                "--bit-rot" => options.only_bit_rot = true,
                 "--list" => options.list = true,
                 // Options for test harnesses have no effect here.
                 _ => {}
@@ -94,6 +98,7 @@ pub(crate) struct Outcome {
     reads: u64,
     epochs: i32,
     kept: Kept,
+    repairs: u64,
 }
 
 thread_local! {
@@ -123,6 +128,7 @@ fn run(seed: u64, trace: bool) -> Outcome {
         reads: world.invariants.reads_answered,
         epochs: world.invariants.leaders.newest().map_or(0, |(epoch, _)| epoch),
         kept: world.kept,
+        repairs: world.repairs,
     }
 }
 
@@ -171,6 +177,7 @@ pub(crate) struct Campaign {
     epochs: AtomicU64,
     kept_connections: AtomicU64,
     kept_writes: AtomicU64,
+    repairs: AtomicU64,
     failures: Mutex<Vec<u64>>,
     said: Mutex<Instant>,
 }
@@ -189,6 +196,7 @@ impl Campaign {
             epochs: AtomicU64::new(0),
             kept_connections: AtomicU64::new(0),
             kept_writes: AtomicU64::new(0),
+            repairs: AtomicU64::new(0),
             failures: Mutex::default(),
             said: Mutex::new(Instant::now()),
         }
@@ -229,6 +237,9 @@ impl Campaign {
         if seeds.is_some_and(|seeds| seed >= self.options.from + seeds) {
             return false;
         }
+        if self.options.only_bit_rot && World::new(seed, false).plan.weights.bit_rot == 0 {
+            return true;
+        }
         self.count(seed, run(seed, false));
         if let Ok(mut said) = self.said.try_lock()
             && said.elapsed() > REPORT_EVERY
@@ -245,6 +256,7 @@ impl Campaign {
         self.events.fetch_add(outcome.events, Relaxed);
         self.writes.fetch_add(outcome.writes, Relaxed);
         self.reads.fetch_add(outcome.reads, Relaxed);
+        self.repairs.fetch_add(outcome.repairs, Relaxed);
         self.epochs.fetch_add(u64::try_from(outcome.epochs).unwrap_or(0), Relaxed);
         self.kept_connections.fetch_add(outcome.kept.connections, Relaxed);
         self.kept_writes.fetch_add(outcome.kept.writes, Relaxed);
@@ -284,7 +296,7 @@ impl Campaign {
         let mean = |sum: &AtomicU64| sum.load(Relaxed) as f64 / done.max(1) as f64;
         println!(
             "{done} seeds in {seconds:.0} s: {:.1} seeds/s, {:.0} simulated seconds per second, per seed {:.0} events, {:.0} \
-             writes, {:.0} reads, {:.1} epochs; in all, {} connections and {} writes in flight outlasted an epoch",
+             writes, {:.0} reads, {:.1} epochs; in all, {} connections and {} writes in flight outlasted an epoch, and {} repairs ended",
             done as f64 / seconds,
             self.simulated_us.load(Relaxed) as f64 / 1e6 / seconds,
             mean(&self.events),
@@ -292,7 +304,8 @@ impl Campaign {
             mean(&self.reads),
             mean(&self.epochs),
             self.kept_connections.load(Relaxed),
-            self.kept_writes.load(Relaxed)
+            self.kept_writes.load(Relaxed),
+            self.repairs.load(Relaxed)
         );
     }
 }

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use zkd::database::storage::Dir;
+use zkd::database::storage::repair::RepairStep;
 use zkd::replication::peer::{Input, LearnerPort, Mode, Output};
 use zkd::replication::zab::{Membership, Notification};
 use zkd::wire::ids::{LinkId, Sid, Zxid};
@@ -89,6 +90,7 @@ impl Environment for World {
                     self.process(node).installing = None;
                 }
             }
+            Output::Repair(RepairStep::Finish) => self.repairs += 1,
             Output::MembershipChanged(members) => self.invariants.members_stored(node, members.committed()),
             Output::ToLearner(link, bytes) => self.invariants.sent_to_learner(node, *link, bytes),
             Output::ToLeader(link, bytes) if self.quorum_port(node).leader_conn(*link).is_some() => {
@@ -105,13 +107,15 @@ impl Environment for World {
                 self.invariants.truncating(node, zxid);
                 true
             }
-            DiskChange::Epoch(..) | DiskChange::Snapshot(_) | DiskChange::DiscardAbove(_) => true,
+            DiskChange::Epoch(..) | DiskChange::Snapshot(_) | DiskChange::DiscardAbove(_) | DiskChange::SetAside => {
+                true
+            }
         }
     }
 
     fn after_change(&mut self, node: usize, change: DiskChange) -> bool {
         match change {
-            DiskChange::Flush => {}
+            DiskChange::Flush | DiskChange::SetAside => {}
             DiskChange::Epoch(file, epoch) => self.invariants.epoch_written(node, file, epoch),
             DiskChange::Snapshot(zxid) => self.invariants.snapshot_written(node, zxid),
             DiskChange::Truncate(zxid) => self.invariants.truncated(node, zxid),

@@ -29,6 +29,7 @@ enum Fault {
     AllDown,
     Disk,
     Depose,
+    BitRot,
 }
 
 impl World {
@@ -85,6 +86,10 @@ impl World {
                 let node = self.pick_server();
                 self.lose_files(node);
             }
+            Fault::BitRot => {
+                let node = self.pick_server();
+                self.flip_bit(node);
+            }
             Fault::AllDown => {
                 for node in 0..self.servers.len() {
                     if self.servers[node].process.is_some() {
@@ -115,6 +120,7 @@ impl World {
             (weights.all_down, Fault::AllDown),
             (weights.disk, Fault::Disk),
             (weights.depose, Fault::Depose),
+            (weights.bit_rot, Fault::BitRot),
         ];
         let total: u32 = table.iter().map(|(weight, _)| weight).sum();
         if total == 0 {

@@ -6,6 +6,7 @@
 //! acknowledged write. `cargo test` runs a fixed set of seeds; `scripts/simulate` runs campaigns and replays single seeds.
 #![allow(clippy::print_stdout, clippy::print_stderr, missing_docs, reason = "a program that prints its progress")]
 
+mod bit_rot;
 mod campaign;
 mod client;
 mod client_port;

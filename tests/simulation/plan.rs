@@ -29,6 +29,7 @@ pub(crate) struct FaultWeights {
     pub(crate) all_down: u32,
     pub(crate) disk: u32,
     pub(crate) depose: u32,
+    pub(crate) bit_rot: u32,
 }
 
 /// All timing settings of the servers.
@@ -209,8 +210,9 @@ impl Plan {
             all_down: weight(15, 1),
             disk: weight(40, 8),
             depose: if extra.u32(0..100) < 40 { extra.u32(1..=8) } else { 0 },
+            bit_rot: 0,
         };
-        Self {
+        let mut plan = Self {
             voters,
             observers,
             spares: if reconfigures { random.usize(0..=2) } else { change.map_or(0, |(_, added)| added) },
@@ -246,7 +248,9 @@ impl Plan {
             fault_lasts: ms(tick_ms * random.u64(2..15)),
             weights,
             aim_at_leader: *pick(random, &[20, 50, 80]),
-        }
+        };
+        plan.weights.bit_rot = if extra.u32(0..4) == 0 { extra.u32(4..=24) } else { 0 };
+        plan
     }
 
     pub(crate) const fn servers(&self) -> usize {
@@ -277,7 +281,7 @@ impl Plan {
     pub(crate) fn line(&self) -> String {
         format!(
             "{} voters, {} observers{}, {} outside{}, {} clients, tick {} ms, window {} txns, snapshot every {}, network {} us, flush {} us, \
-             {:?}, peer timeout {} ms, {:?}{}{}{}{}",
+             {:?}, peer timeout {} ms, {:?}{}{}{}{}{}",
             self.voters,
             self.observers,
             if self.observer_masters { " with masters" } else { "" },
@@ -296,6 +300,7 @@ impl Plan {
             if self.keeps_connections { "" } else { ", connections close with the role" },
             if self.has_proxies { ", proxies" } else { "" },
             if self.has_oracle { ", an oracle" } else { "" },
+            if self.weights.bit_rot > 0 { ", bit rot" } else { "" },
         )
     }
 }

@@ -58,6 +58,8 @@ pub(crate) enum Event {
     Oracle,
     /// A paused server continues.
     Resume { node: usize },
+    /// A server checks its files.
+    Scrub { node: usize },
     /// A fault ends.
     FaultEnds(FaultEnd),
     /// A fault begins.

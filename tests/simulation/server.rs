@@ -8,14 +8,16 @@ use zkd::database::auth::AuthConfig;
 use zkd::database::pipeline::PrepareConfig;
 use zkd::database::session::SessionTimeoutBounds;
 use zkd::database::storage::recovery::RecoveryOptions;
+use zkd::database::storage::repair::RepairHistory;
 use zkd::database::tree::{TreeOptions, TtlEncoding};
 use zkd::replication::peer::{
-    EnsembleConfig, Input, OracleAnswer, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState,
+    EnsembleConfig, Input, OracleAnswer, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState, RepairState,
     SnapshotConfig, StateMachine,
 };
 use zkd::replication::zab::Membership;
 use zkd::wire::ids::{Sid, Zxid};
 
+use super::bit_rot::Rot;
 use super::election::ElectionPeer;
 use super::plan::{Plan, sid};
 use super::schedule::{Event, ms};
@@ -42,6 +44,7 @@ pub(crate) struct Server {
     pub(crate) old_disk: Option<(SimDisk, Zxid)>,
     /// It has lost its data, or never had any, and knows that.
     pub(crate) is_lost: bool,
+    pub(crate) rot: Rot,
     /// A lower bound of the txns that the last process knew to be committed.
     pub(crate) committed: Zxid,
     pub(crate) process: Option<Box<Process>>,
@@ -99,6 +102,7 @@ impl Server {
             disk: Rc::default(),
             old_disk: None,
             is_lost: waits_for_data,
+            rot: Rot::Never,
             committed: Zxid::ZERO,
             process: None,
             boots: 0,
@@ -189,7 +193,9 @@ impl World {
             history_txns: self.plan.history_txns,
             log_files: if self.plan.padded { LogFiles::Padded } else { LogFiles::Exact },
         };
-        let (storage, recovered_state) = match Storage::open(&disk, &options, Arc::clone(&auth)) {
+        let has_rot = server.rot != Rot::Never;
+        let (storage, recovered_state, damage) = match Storage::open_or_repair(&disk, &options, Arc::clone(&auth), true)
+        {
             Ok(opened) => opened,
             Err(_) if disk.is_dead() => {
                 self.trace(|world| format!("{} dies while it starts", world.name(node)));
@@ -209,11 +215,18 @@ impl World {
         );
         let (last, epochs) = (recovered_state.durable.zxid(), recovered_state.epochs);
         self.trace(|world| format!("{} starts, last txn {last}, epochs {epochs:?}", world.name(node)));
-        self.servers[node].is_lost = last == Zxid(-1);
+        assert!(has_rot || damage.is_none(), "[recovery] {} takes a crash for damage: {damage:?}", self.name(node));
+        self.servers[node].is_lost = last == Zxid(-1) || recovered_state.record.is_none();
+        if has_rot && last == Zxid(-1) {
+            self.invariants.found_damage(node);
+        }
         self.invariants.started(node, last, epochs);
         let recovered_state = RecoveredState { committed: self.servers[node].committed, ..recovered_state };
         let now = self.clock(node);
-        let peer = QuorumPeer::new(rules(&self.plan, &self.servers[node], &auth, seed), recovered_state, now);
+        let history = RepairHistory::load(&*disk).expect("a disk that can be read");
+        let repair = RepairState { is_enabled: true, history, damage, committed: recovered_state.committed };
+        let peer = QuorumPeer::new(rules(&self.plan, &self.servers[node], &auth, seed), recovered_state, now)
+            .with_repair_state(now, repair);
         let client_port = ClientPort::new(Arc::clone(&storage.database));
         self.servers[node].process = Some(Box::new(Process {
             boot,

@@ -7,6 +7,7 @@ use zkd::replication::peer::Mode;
 use zkd::replication::zab::{Ensemble, EnsembleRecord};
 use zkd::wire::ids::Sid;
 
+use super::bit_rot::Rot;
 use super::network::{DIAL_TIMEOUT, TCP_TIMEOUT_MAX};
 use super::plan::{node as node_of, sid};
 use super::schedule::{Us, ms};
@@ -56,10 +57,11 @@ impl World {
         )
     }
 
-    /// Whether all servers together are no quorum: a reconfiguration has made one indispensable that has lost its data. Then zkd
-    /// waits for an operator.
+    /// Whether all servers together are no quorum: a reconfiguration has made one indispensable that has lost its data, or too
+    /// many are damaged. Then zkd waits for an operator.
     pub(crate) fn is_quorum_lost(&self) -> bool {
-        let is_hopeless = self.plan.reconfigures && self.servers.iter().any(|server| server.is_lost);
+        let has_rot = self.servers.iter().any(|server| server.rot != Rot::Never);
+        let is_hopeless = (self.plan.reconfigures || has_rot) && self.servers.iter().any(|server| server.is_lost);
         is_hopeless
             && !self.are_a_quorum(&(0..self.servers.len()).collect())
             && self.now - self.phase_since > self.survival_bound() / 2
@@ -124,7 +126,9 @@ impl World {
         let servers = nodes.map(|node| &self.servers[node]);
         let newest = servers.clone().map(|server| server.members.committed().version()).max().unwrap_or(0);
         let of_server = servers.flat_map(|server| {
-            let record = EnsembleRecord::load(&*server.disk).expect("a disk that can be read").expect("a valid record");
+            let record = EnsembleRecord::load(&*server.disk).expect("a disk that can be read");
+            assert!(record.is_ok() || server.rot != Rot::Never, "an invalid record: {record:?}");
+            let record = record.unwrap_or_default();
             server.members.configurations().cloned().chain(record.configurations).collect::<Vec<_>>()
         });
         of_server.filter(|members| members.version() >= newest).collect()

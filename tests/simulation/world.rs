@@ -44,6 +44,8 @@ pub(crate) struct World {
     pub(crate) clients: Vec<Client>,
     pub(crate) invariants: Invariants,
     pub(crate) kept: Kept,
+    /// How often a server has replaced its damaged database.
+    pub(crate) repairs: u64,
     pub(crate) oracle: Oracle,
     pub(crate) survival: Survival,
     /// The server whose files were lost or replaced last, until it serves again.
@@ -82,6 +84,7 @@ impl World {
             oracle: Oracle::default(),
             survival: Survival::default(),
             recovering: None,
+            repairs: 0,
             phase: Phase::Faults,
             phase_since: 0,
             events: 0,
@@ -148,6 +151,7 @@ impl World {
             Event::FaultEnds(FaultEnd::Slow) => self.network.speed_up(),
             Event::FaultEnds(FaultEnd::Stall(node)) => self.servers[node].stalled = false,
             Event::FaultEnds(FaultEnd::Full(node)) => self.servers[node].disk.set_full(false),
+            Event::Scrub { node } => self.scrub_rotten(node),
             Event::Oracle => self.oracle_acts(),
             Event::Fault => self.fault(),
             Event::Check => self.check(),

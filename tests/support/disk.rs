@@ -185,6 +185,23 @@ impl SimDisk {
         (state.dead, state.fuse) = (false, None);
     }
 
+    /// The length of the part of a file that is flushed, without padding.
+    pub(crate) fn flushed_length(&self, dir: Dir, name: &str) -> usize {
+        let state = self.state.borrow();
+        let inode = &state.inodes[state.inode(&(dir, name.to_owned())).expect("a file that exists")];
+        let same = inode.live.iter().zip(&inode.flushed).take_while(|(a, b)| a == b).count();
+        inode.flushed[..same].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
+    }
+
+    /// A bit flips in the flushed part of a file.
+    pub(crate) fn flip(&self, dir: Dir, name: &str, at: usize, bit: u32) {
+        let mut state = self.state.borrow_mut();
+        let inode = state.inode(&(dir, name.to_owned())).expect("a file that exists");
+        let inode = &mut state.inodes[inode];
+        inode.live[at] ^= 1 << bit;
+        inode.flushed[at] ^= 1 << bit;
+    }
+
     /// A flush has failed: the content of the file is undefined.
     pub(crate) fn spoil(&self, dir: Dir, name: &str, random: &mut fastrand::Rng) {
         let mut state = self.state.borrow_mut();

@@ -36,6 +36,8 @@ pub(crate) enum DiskChange {
     Truncate(Zxid),
     /// Files with anything after this zxid are removed: a snapshot from the leader has replaced them.
     DiscardAbove(Zxid),
+    /// A repair takes all snapshots and logs out of their directories.
+    SetAside,
 }
 
 /// The number of a connection in the simulated network.

@@ -2,16 +2,20 @@
 
 use std::fmt::Display;
 
-use zkd::database::storage::Durable;
 use zkd::database::storage::epochs::write_epoch;
 use zkd::database::storage::last_logged::write_last_logged;
 use zkd::database::storage::log_range::read_txns_between;
 use zkd::database::storage::recovery::{RecoveryOptions, recover};
+use zkd::database::storage::repair::RepairStep;
+use zkd::database::storage::scrub::{find_damage, has_epochs};
 use zkd::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
+use zkd::database::storage::{Disk, Durable};
 use zkd::database::tree::WalkProgress;
-use zkd::replication::peer::{DatabaseLoader, Input, Output, SnapshotStart};
+use zkd::replication::peer::{DatabaseLoader, ExpectedFiles, Input, Output, QuorumPeer, SnapshotStart};
+use zkd::replication::zab::EnsembleRecord;
 use zkd::wire::ids::{LinkId, Zxid};
 
+use super::disk::SimDisk;
 use super::environment::{DiskChange, Environment, Work};
 use super::log_writer::Started;
 use super::quorum_port::{Message, QuorumPortExecutor};
@@ -19,6 +23,42 @@ use super::storage::{SnapshotJob, Storage, write_snapshot_file};
 
 /// Txns from the log are sent to a learner up to this many bytes.
 const LOG_SYNC_BYTES_MAX: u64 = 20_000;
+
+/// What a scrub has found; see `node::scrubber`.
+#[derive(PartialEq, Eq, Debug)]
+pub(crate) enum Scrubbed {
+    Intact,
+    /// The snapshot or the log is damaged in this way.
+    Database(String),
+    /// An epoch file or `ensembleRecord` is damaged.
+    EpochFiles,
+}
+
+impl Scrubbed {
+    pub(crate) fn of(disk: &SimDisk, expected: &ExpectedFiles) -> Self {
+        let body_bytes_max = RecoveryOptions::default().body_bytes_max;
+        if let Some(damage) = find_damage(disk, expected.durable, body_bytes_max).expect("a disk that can be read") {
+            return Self::Database(damage);
+        }
+        let is_intact = expected.member.as_ref().is_none_or(|(epochs, record)| {
+            has_epochs(disk, *epochs).expect("a disk that can be read")
+                && EnsembleRecord::load(disk).expect("a disk that can be read").as_ref() == Ok(record)
+        });
+        if is_intact { Self::Intact } else { Self::EpochFiles }
+    }
+
+    /// Has the server replace what is damaged. Returns the output that the server itself does not give.
+    pub(crate) fn mend(&self, peer: &mut QuorumPeer) -> Option<Output> {
+        match self {
+            Self::Intact => None,
+            Self::Database(_) => peer.begin_snapshot().map(Output::WriteSnapshot),
+            Self::EpochFiles => {
+                peer.rewrite_epoch_files();
+                None
+            }
+        }
+    }
+}
 
 impl<E: Environment> OutputExecutor for E {}
 
@@ -42,6 +82,7 @@ pub(crate) trait OutputExecutor: Environment {
                 self.plan(node, Work::SnapshotStep(walk));
             }
             Output::DiscardAbove(zxid) => self.forget(node, zxid),
+            Output::Repair(step) => self.repair(node, &step),
             Output::WriteEpoch(file, epoch) => {
                 let change = DiskChange::Epoch(file, epoch);
                 if self.change_disk(node, change, |storage| write_epoch(&*storage.disk, file, epoch)).is_some() {
@@ -165,6 +206,18 @@ pub(crate) trait OutputExecutor: Environment {
                 self.disk_failed(node, &error.to_string());
                 false
             }
+        }
+    }
+
+    fn repair(&mut self, node: Self::Node, step: &RepairStep) {
+        let work =
+            |Storage { disk, .. }: &mut Storage| step.carry_out(&**disk, &mut |dir, name| disk.remove(dir, name));
+        if *step == RepairStep::SetAside {
+            if self.close_log(node) {
+                self.change_disk(node, DiskChange::SetAside, work);
+            }
+        } else if let Err(error) = work(self.storage(node)) {
+            self.disk_failed(node, &error.to_string());
         }
     }
 

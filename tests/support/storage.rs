@@ -10,7 +10,8 @@ use zkd::database::pipeline::{Database, SharedDatabase};
 use zkd::database::storage::compression::Compression;
 use zkd::database::storage::epochs::{open_epochs, standalone_epochs};
 use zkd::database::storage::last_logged::{remove_last_logged, write_last_logged};
-use zkd::database::storage::recovery::{DatabaseOrigin, RecoveryOptions, recover, remove_initialize_marker};
+use zkd::database::storage::recovery::{DatabaseOrigin, RecoveryOptions, remove_initialize_marker};
+use zkd::database::storage::repair::{Damage, recover_or_repair};
 use zkd::database::storage::snapshot::Trailer;
 use zkd::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
 use zkd::database::storage::{Dir, Disk};
@@ -71,8 +72,19 @@ impl Storage {
         options: &OpenOptions,
         auth: Arc<AuthConfig>,
     ) -> Result<(Self, RecoveredState), String> {
+        Self::open_or_repair(disk, options, auth, false).map(|(storage, state, _)| (storage, state))
+    }
+
+    /// As [`Storage::open`]. With `may_repair`, a member starts with damaged files too.
+    pub(crate) fn open_or_repair(
+        disk: &Rc<SimDisk>,
+        options: &OpenOptions,
+        auth: Arc<AuthConfig>,
+        may_repair: bool,
+    ) -> Result<(Self, RecoveredState, Option<Damage>), String> {
         let mut loading = DatabaseLoader::new(options.tree, options.history_txns);
-        let recovered = recover(&**disk, &options.recovery, &mut loading).map_err(|error| error.to_string())?;
+        let (recovered, damage) = recover_or_repair(&**disk, &options.recovery, may_repair, &mut loading)
+            .map_err(|error| error.to_string())?;
         let (mut database, history) = loading.finish(auth);
         if recovered.origin == DatabaseOrigin::New {
             let digest = database.snapshot_digest();
@@ -81,11 +93,16 @@ impl Storage {
             write_snapshot_file(disk, &start, &body).map_err(|error| error.to_string())?;
             remove_initialize_marker(&**disk).map_err(|error| error.to_string())?;
         }
-        // A server starts without this record if the disk is full.
-        let _full = write_last_logged(&**disk, recovered.last_zxid, "");
-        let epochs = match options.is_member {
-            true => open_epochs(&**disk, recovered.last_zxid).map_err(|error| error.to_string())?,
-            false => standalone_epochs(&**disk, recovered.last_zxid),
+        if damage.is_none() {
+            // A server starts without this record if the disk is full.
+            let _full = write_last_logged(&**disk, recovered.last_zxid, "");
+        }
+        let epochs = match &damage {
+            Some(damage) => damage.epochs,
+            None if options.is_member => {
+                open_epochs(&**disk, recovered.last_zxid).map_err(|error| error.to_string())?
+            }
+            None => standalone_epochs(&**disk, recovered.last_zxid),
         };
         let record = EnsembleRecord::load(&**disk).map_err(|error| error.to_string())?.ok();
         let database: SharedDatabase = Arc::new(RwLock::new(database));
@@ -98,7 +115,7 @@ impl Storage {
             committed: Zxid::ZERO,
             record,
         };
-        Ok((Self::new(Rc::clone(disk), database, options), recovered_state))
+        Ok((Self::new(Rc::clone(disk), database, options), recovered_state, damage))
     }
 }
 

@@ -56,6 +56,12 @@ impl LastLogged {
         format!("zxid={zxid}\nepoch={epoch}\ndataLogDir={data_log_dir}\n")
     }
 
+    /// The newest epoch that was accepted when the file was written, if it tells that.
+    #[must_use]
+    pub fn accepted_epoch(&self) -> Option<Epoch> {
+        (self.epoch != INCOMPLETE_DATABASE).then_some(self.epoch)
+    }
+
     /// Whether a later epoch was accepted without writing this file. Only an Apache server does that, and it can have
     /// truncated the log.
     ///

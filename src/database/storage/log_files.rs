@@ -2,11 +2,12 @@
 //!
 //! This module decides which damage is tolerated (storage.md 2.2). A crash damages only the end of the file that was being
 //! written. That file is the last one, unless the server has begun another file after the crash, with the very next txn. Any
-//! other missing or damaged txn has been acknowledged, so its loss is an error.
+//! other missing or damaged txn has been acknowledged, so its loss is an error, unless the snapshot has that txn.
 
 use std::io::{self, Read};
 use std::slice;
 
+use super::damage::{is_altered_record, is_intact_record};
 use super::disk::{Dir, Disk};
 use super::txn_log::{HEADER_LENGTH, LogError, LogFault, LogReader, LogStep, Rest};
 use crate::wire::ids::Zxid;
@@ -131,20 +132,37 @@ pub struct LogWalk<'d> {
     files: slice::Iter<'d, LogFile>,
     reader: Option<LogReader<Box<dyn Read + Send>>>,
     file: String,
+    /// The zxid in the name of that file.
+    first: Zxid,
     body_bytes_max: usize,
     /// All txns up to this one are skipped: it is the last txn of the snapshot, or the last one that was returned.
     done: Zxid,
     /// The highest zxid in all files so far.
     highest: Option<Zxid>,
     tail: Option<Tail>,
+    /// See [`LogWalk::altered_tail`].
+    is_tail_altered: bool,
+    /// See [`LogWalk::skipped_damage`].
+    skipped_damage: Option<u64>,
 }
 
 impl<'d> LogWalk<'d> {
     /// Begins after `done`. `files` come from [`files_to_replay`].
     #[must_use]
     pub fn new(disk: &'d dyn Disk, files: &'d [LogFile], done: Zxid, body_bytes_max: usize) -> Self {
-        let files = files.iter();
-        Self { disk, files, reader: None, file: String::new(), body_bytes_max, done, highest: None, tail: None }
+        Self {
+            disk,
+            files: files.iter(),
+            reader: None,
+            file: String::new(),
+            first: Zxid::ZERO,
+            body_bytes_max,
+            done,
+            highest: None,
+            tail: None,
+            is_tail_altered: false,
+            skipped_damage: None,
+        }
     }
 
     /// Goes to the next txn. Returns `None` at the end of the log. [`body`](Self::body) has the bytes of the txn.
@@ -192,34 +210,110 @@ impl<'d> LogWalk<'d> {
         self.tail
     }
 
+    /// After [`advance`](Self::advance) has returned `None`: the error, if the log ends with a txn that was written completely
+    /// and is damaged now. Unlike the trace of a crash, that txn may have been acknowledged.
+    #[must_use]
+    pub fn altered_tail(&self) -> Option<LogError> {
+        self.tail.as_ref().filter(|_| self.is_tail_altered).map(|tail| LogFault::Altered.at(&tail.file, tail.offset))
+    }
+
+    /// The start of the first damage that was skipped in the first file, in bytes.
+    #[must_use]
+    pub const fn skipped_damage(&self) -> Option<u64> {
+        self.skipped_damage
+    }
+
     fn open_next(&mut self) -> Result<bool, LogError> {
         let Some(file) = self.files.next() else { return Ok(false) };
-        let source = self.disk.open(Dir::Logs, &file.name, 0).map_err(|error| LogFault::Io(error).at(&file.name, 0))?;
-        self.reader = Some(LogReader::open(source, &file.name, self.body_bytes_max)?);
         self.file.clone_from(&file.name);
+        self.first = file.zxid;
+        let open =
+            |at| self.disk.open(Dir::Logs, &file.name, at).map_err(|error| LogFault::Io(error).at(&file.name, 0));
+        let reader = match LogReader::open(open(0)?, &file.name, self.body_bytes_max) {
+            Err(error @ LogError { fault: LogFault::Header { .. }, .. }) if self.is_in_skipped_part() => {
+                let offset = HEADER_LENGTH as u64;
+                if !is_intact_record(self.disk, &file.name, offset).unwrap_or(false) {
+                    return Err(error);
+                }
+                self.skipped_damage = Some(0);
+                LogReader::continue_at(open(offset)?, offset, &file.name, self.body_bytes_max)
+            }
+            reader => reader?,
+        };
+        self.reader = Some(reader);
         Ok(true)
+    }
+
+    /// Whether the next txn of the file is one that the caller has already.
+    fn is_in_skipped_part(&self) -> bool {
+        self.first <= self.done && self.highest.is_none_or(|highest| highest < self.done)
     }
 
     /// Returns `None` at the end of the file.
     fn next_in_file(&mut self) -> Result<Option<Zxid>, LogError> {
-        let Some(reader) = &mut self.reader else { return Ok(None) };
-        match next_record(reader, self.files.len() == 0)? {
-            Ok(zxid) => {
-                let is_again = self.highest == Some(zxid) && is_failure(reader.body());
-                if let Some(previous) = self.highest.filter(|previous| zxid <= *previous && !is_again) {
-                    return Err(reader.fault(LogFault::Order { previous, found: zxid }));
-                }
-                if zxid > self.done && !follows(self.done, zxid) {
-                    return Err(reader.fault(LogFault::Gap { previous: self.done, found: zxid }));
-                }
-                self.highest = Some(zxid);
-                Ok(Some(zxid))
-            }
-            Err((offset, kind)) => {
-                self.tail = Some(Tail { file: self.file.clone(), offset, kind });
-                Ok(None)
-            }
+        let Some(step) = self.reader.as_mut().map(LogReader::advance) else { return Ok(None) };
+        if !matches!(step, Ok(LogStep::Record)) && !self.skip_or_end(step)? {
+            return Ok(None);
         }
+        let Some(reader) = &self.reader else { return Ok(None) };
+        let zxid = reader.zxid()?;
+        let is_again = self.highest == Some(zxid) && is_failure(reader.body());
+        if let Some(previous) = self.highest.filter(|previous| zxid <= *previous && !is_again) {
+            return Err(reader.fault(LogFault::Order { previous, found: zxid }));
+        }
+        if zxid > self.done && !follows(self.done, zxid) {
+            return Err(reader.fault(LogFault::Gap { previous: self.done, found: zxid }));
+        }
+        self.highest = Some(zxid);
+        Ok(Some(zxid))
+    }
+
+    /// Handles a place without a good record. Returns true if the reader has skipped damage among txns that are not needed, and
+    /// false if the file ends here. A damaged record is the end only if no good record follows.
+    fn skip_or_end(&mut self, step: Result<LogStep, LogError>) -> Result<bool, LogError> {
+        let (is_last_file, is_skipped) = (self.files.len() == 0, self.is_in_skipped_part());
+        let Some(reader) = &mut self.reader else { return Ok(false) };
+        let offset = reader.offset();
+        let (kind, fault) = match step {
+            Ok(LogStep::Torn) => (TailKind::Torn, LogFault::Incomplete),
+            // The first txn of the next file shows whether a txn is missing.
+            Ok(_) if !is_last_file => return Ok(self.end_file(offset, TailKind::Clean, false)),
+            Ok(_) => (TailKind::Hole, LogFault::Hole),
+            Err(LogError { fault: fault @ (LogFault::Checksum { .. } | LogFault::Length { .. }), .. }) => {
+                (TailKind::BadRecord, fault)
+            }
+            Err(error) => return Err(error),
+        };
+        match (reader.rest()?, kind) {
+            (Rest::Records, _)
+                if is_skipped && reader.zxid().is_ok_and(|next| next.0 <= self.done.0.saturating_add(1)) =>
+            {
+                self.skipped_damage.get_or_insert(offset);
+                return Ok(true);
+            }
+            (Rest::Records, _) => return Err(fault.at(&self.file, offset)),
+            (Rest::Padding, TailKind::Hole) => return Ok(self.end_file(offset, TailKind::Clean, false)),
+            (Rest::Garbage, TailKind::Hole) => return Ok(self.end_file(offset, kind, false)),
+            (Rest::Padding | Rest::Garbage, _) => {}
+        }
+        let io = |error| LogFault::Io(error).at(&self.file, offset);
+        let is_too_long =
+            matches!(fault, LogFault::Length { .. }) && is_intact_record(self.disk, &self.file, offset).map_err(io)?;
+        let is_altered = is_altered_record(self.disk, &self.file, offset, self.body_bytes_max).map_err(io)?;
+        if is_too_long || !is_last_file && kind == TailKind::BadRecord && !(is_altered && is_skipped) {
+            return Err(fault.at(&self.file, offset));
+        }
+        // If the next file begins an epoch, its first zxid would not show that this txn is missing.
+        if !is_last_file && is_altered && !is_skipped {
+            return Err(LogFault::Altered.at(&self.file, offset));
+        }
+        Ok(self.end_file(offset, kind, is_altered && !is_skipped))
+    }
+
+    /// Notes how the current file ends. Returns false: there is no further record.
+    fn end_file(&mut self, offset: u64, kind: TailKind, is_altered: bool) -> bool {
+        (self.tail, self.is_tail_altered) = (Some(Tail { file: self.file.clone(), offset, kind }), is_altered);
+        false
     }
 }
 
@@ -227,36 +321,6 @@ impl<'d> LogWalk<'d> {
 /// zxid of the txn before.
 fn is_failure(txn: &[u8]) -> bool {
     TxnHeader::decode(txn).is_ok_and(|(_, header)| header.op == OpCode::ERROR)
-}
-
-type LogEnd = (u64, TailKind);
-
-/// Returns the zxid of the next record, or how the file ends. A damaged record counts as the end only if no good record
-/// follows.
-fn next_record<R: Read>(reader: &mut LogReader<R>, is_last_file: bool) -> Result<Result<Zxid, LogEnd>, LogError> {
-    let step = reader.advance();
-    let offset = reader.offset();
-    match step {
-        Ok(LogStep::Record) => reader.zxid().map(Ok),
-        // The first txn of the next file shows whether a txn is missing.
-        Ok(LogStep::End) if !is_last_file => Ok(Err((offset, TailKind::Clean))),
-        Ok(LogStep::End) => match reader.rest()? {
-            Rest::Padding => Ok(Err((offset, TailKind::Clean))),
-            Rest::Garbage => Ok(Err((offset, TailKind::Hole))),
-            Rest::Records => Err(LogFault::Hole.at(reader.file(), offset)),
-        },
-        Ok(LogStep::Torn) => match reader.rest()? {
-            Rest::Padding | Rest::Garbage => Ok(Err((offset, TailKind::Torn))),
-            Rest::Records => Err(LogFault::Incomplete.at(reader.file(), offset)),
-        },
-        Err(error @ LogError { fault: LogFault::Checksum { .. } | LogFault::Length { .. }, .. }) if is_last_file => {
-            match reader.rest()? {
-                Rest::Padding | Rest::Garbage => Ok(Err((offset, TailKind::BadRecord))),
-                Rest::Records => Err(error),
-            }
-        }
-        Err(error) => Err(error),
-    }
 }
 
 #[cfg(test)]

@@ -52,6 +52,9 @@ pub fn read_txns_between(
         }
         last = Some(zxid);
     }
+    if let Some(error) = walk.altered_tail() {
+        return Err(error);
+    }
     let end = last.unwrap_or(from);
     let reaches = follows(end, until) && leads(end, until) && (last.is_some() || from.counter() == 0);
     Ok(reaches.then_some(txns))

@@ -5,6 +5,7 @@
 //! steps. [`crate::disk`] has the real files, the log thread and the directory lock.
 
 pub mod compression;
+mod damage;
 pub mod disk;
 pub mod durable;
 pub mod epochs;
@@ -16,7 +17,10 @@ pub mod misnamed_files;
 mod read_buffer;
 pub mod read_until;
 pub mod recovery;
+pub mod remains;
+pub mod repair;
 pub mod retention;
+pub mod scrub;
 pub mod snapshot;
 pub mod snapshot_body;
 pub mod snapshot_files;

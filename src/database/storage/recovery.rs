@@ -2,12 +2,14 @@
 //!
 //! The disk changes only after everything was read and found good. Then traces of a crash are removed: an incomplete
 //! last record is cut off, a log file without content is deleted. Damage that a crash does not explain is an error: the
-//! server does not start, the files stay as they are, and the message tells the operator what to do.
+//! files stay as they are. A member may then [repair itself](super::repair). Otherwise the server does not start, and the
+//! message tells the operator what to do.
 
 use std::fmt;
 use std::io;
 
 use super::compression::Compression;
+use super::damage::is_altered_snapshot;
 use super::disk::{Dir, Disk};
 use super::durable::Durable;
 use super::last_logged::{LAST_LOGGED_FILE, LastLogged, read_last_logged, remove_last_logged, write_incomplete};
@@ -96,6 +98,8 @@ pub enum DatabaseOrigin {
 pub enum RecoveryNote {
     /// The last bytes of a snapshot are not those of a complete one.
     SnapshotIncomplete(String),
+    /// The bytes that show a snapshot to be complete are damaged.
+    SnapshotAltered(String),
     /// A snapshot is damaged, and an older one was loaded.
     SnapshotDamaged(SnapshotError),
     /// A log file without content was removed.
@@ -124,12 +128,19 @@ impl RecoveryNote {
     pub const fn is_warning(&self) -> bool {
         !matches!(self, RecoveryNote::MarkerFound)
     }
+
+    /// Whether it tells of a damaged file.
+    #[must_use]
+    pub const fn is_damage(&self) -> bool {
+        matches!(self, Self::SnapshotAltered(_) | Self::SnapshotDamaged(_) | Self::LastLoggedDamaged)
+    }
 }
 
 impl fmt::Display for RecoveryNote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             RecoveryNote::SnapshotIncomplete(name) => write!(f, "skipped {name}: it is not complete"),
+            RecoveryNote::SnapshotAltered(name) => write!(f, "skipped a damaged snapshot: {name}"),
             RecoveryNote::SnapshotDamaged(error) => write!(f, "skipped a damaged snapshot: {error}"),
             RecoveryNote::BlankLogRemoved(name) => write!(f, "removed {name}: it contains no transaction"),
             RecoveryNote::TailCut(Tail { file, offset, kind: TailKind::BadRecord }) => {
@@ -231,6 +242,9 @@ pub enum RecoveryError {
         /// Each snapshot with its damage.
         tried: Vec<RecoveryNote>,
     },
+    /// A standalone server has the files of a member that was repairing itself.
+    #[error("these directories belong to a member of an ensemble that had not finished replacing its damaged database")]
+    RepairUnfinished,
 }
 
 struct Joined<'a>(&'a [RecoveryNote]);
@@ -273,6 +287,10 @@ pub fn recover(
         DatabaseOrigin::New => Replayed::nothing(Zxid::ZERO),
         DatabaseOrigin::Lost => Replayed::nothing(Zxid(-1)),
     };
+    // Without a txn that it may have acknowledged, a member must not vote. A standalone server has no other copy to wait for.
+    if let Some(error) = log.altered_tail.take().filter(|_| options.is_ensemble_member && !marker) {
+        return Err(error.into());
+    }
     if has_lost_txns(disk, options, marker, log.last, &mut notes)? {
         target.reset();
         (origin, log.last, log.count) = (DatabaseOrigin::Lost, Zxid(-1), 0);
@@ -332,7 +350,7 @@ fn has_lost_txns(
     Ok(true)
 }
 
-fn has_marker(disk: &dyn Disk) -> io::Result<bool> {
+pub(super) fn has_marker(disk: &dyn Disk) -> io::Result<bool> {
     for dir in MARKER_DIRS {
         if disk.names(dir)?.iter().any(|name| name == MARKER) {
             return Ok(true);
@@ -373,6 +391,11 @@ pub(super) fn load_snapshot(
             break;
         }
         if !looks_complete(disk, &file)? {
+            if is_altered_snapshot(disk, &file)? {
+                damaged.push(file.zxid);
+                skipped.push(RecoveryNote::SnapshotAltered(file.name));
+                continue;
+            }
             unfinished = unfinished.max(file.zxid);
             skipped.push(RecoveryNote::SnapshotIncomplete(file.name));
             continue;
@@ -423,6 +446,8 @@ pub(super) struct Replayed {
     blank: Vec<LogFile>,
     /// How the last file ends.
     tail: Option<Tail>,
+    /// See [`LogWalk::altered_tail`].
+    altered_tail: Option<LogError>,
     /// The last txn that was replayed, or that of the snapshot if there was none.
     pub(super) last: Zxid,
     /// How many txns were replayed.
@@ -431,7 +456,7 @@ pub(super) struct Replayed {
 
 impl Replayed {
     const fn nothing(last: Zxid) -> Self {
-        Self { files: Vec::new(), blank: Vec::new(), tail: None, last, count: 0 }
+        Self { files: Vec::new(), blank: Vec::new(), tail: None, altered_tail: None, last, count: 0 }
     }
 
     /// Removes the traces of a crash. Returns the files that are still there.
@@ -479,15 +504,15 @@ pub(super) fn replay(
     while let Some(zxid) = walk.advance()? {
         refuse_gap(last, Some(zxid))?;
         if zxid > until {
-            return Ok(Replayed { files, blank, tail: None, last, count });
+            return Ok(Replayed { files, blank, tail: None, altered_tail: None, last, count });
         }
         apply(&walk, zxid, target)?;
         last = zxid;
         count += 1;
     }
     refuse_gap(last, None)?;
-    let tail = walk.into_tail();
-    Ok(Replayed { files, blank, tail, last, count })
+    let (altered_tail, tail) = (walk.altered_tail(), walk.into_tail());
+    Ok(Replayed { files, blank, tail, altered_tail, last, count })
 }
 
 fn apply(walk: &LogWalk<'_>, zxid: Zxid, target: &mut impl RecoveryTarget) -> Result<(), RecoveryError> {

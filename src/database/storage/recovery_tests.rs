@@ -4,6 +4,8 @@ use super::*;
 use crate::database::storage::MemoryDisk;
 use crate::database::storage::compression::Compression;
 use crate::database::storage::last_logged::{LAST_LOGGED_FILE, write_last_logged};
+use crate::database::storage::repair::{RepairCause, RepairHistory, recover_or_repair};
+use crate::database::storage::scrub::find_damage;
 use crate::database::storage::snapshot_body::{put_count, put_terminator, put_znode};
 use crate::database::storage::snapshot_files::write_snapshot;
 use crate::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot};
@@ -452,4 +454,69 @@ fn txns_above_a_snapshot_from_the_leader_are_removed_also_after_a_gap_or_damage(
     assert_eq!(plan(&disk, 7), (vec![], vec![name], None), "a good txn after the damage can be above the target");
     let newest = log(&disk, &[9]);
     assert_eq!(plan(&disk, 8).1[0], newest);
+}
+
+fn member() -> RecoveryOptions {
+    RecoveryOptions { is_ensemble_member: true, ..RecoveryOptions::default() }
+}
+
+/// Every flipped bit in a member's files leaves all its txns, or makes it wait for a leader with its files unchanged. A scrub
+/// finds the second kind. Zxids cannot show what is missing at the end of an epoch, or of the log.
+#[test]
+fn no_flipped_bit_removes_a_txn_unnoticed() {
+    let (second, third) = (2 << 32, 3 << 32);
+    let intact = MemoryDisk::new();
+    snapshot(&intact, 0);
+    log(&intact, &[1]);
+    let files = [
+        (Dir::Snapshots, snapshot(&intact, second + 3)),
+        (Dir::Logs, log(&intact, &[second + 2, second + 3, second + 4, second + 5])),
+        (Dir::Logs, log(&intact, &[third + 1, third + 2])),
+    ];
+    let (mut started, mut waited) = (0, 0);
+    for (dir, name) in &files {
+        for at in 0..intact.get(*dir, name).expect("a file").len() {
+            let disk = intact.clone();
+            disk.edit(*dir, name, |bytes| bytes[at] ^= 1 << (at % 8)).expect("a file");
+            let (before, mut told) = (format!("{disk:?}"), Told::default());
+            let found = find_damage(&disk, Zxid(third + 2), member().body_bytes_max).expect("memory");
+            let (recovered, damage) = recover_or_repair(&disk, &member(), true, &mut told).expect("a member starts");
+            assert_eq!(found.is_some(), damage.is_some(), "{name}, byte {at}: {found:?}, {damage:?}");
+            if let Some(damage) = damage {
+                assert_eq!((recovered.last_zxid, format!("{disk:?}")), (Zxid(-1), before), "{name}, byte {at}");
+                assert!(damage.remains.last >= Zxid(third + 1), "{name}, byte {at}");
+                waited += 1;
+            } else {
+                assert_eq!(told.applied, [second + 4, second + 5, third + 1, third + 2], "{name}, byte {at}");
+                started += 1;
+            }
+        }
+    }
+    assert!(started > 2 * record(1).len() && waited > 4 * record(1).len(), "{started}, {waited}");
+}
+
+#[test]
+fn errors_that_are_not_damage_are_not_repaired() {
+    let is_refused =
+        |disk: &MemoryDisk, options| recover_or_repair(disk, &options, true, &mut Told::default()).is_err();
+    let disk = MemoryDisk::new();
+    let name = log(&disk, &[1]);
+    assert!(is_refused(&disk, member()), "logs without a snapshot");
+    snapshot(&disk, 0);
+    assert!(!is_refused(&disk, member()));
+    assert!(is_refused(&disk, RecoveryOptions { body_bytes_max: 10, ..member() }), "a lowered jute.maxbuffer");
+    disk.edit(Dir::Logs, &name, |bytes| bytes.extend(record_of(2, OpCode(99), Txn::CreateSession(1)))).expect("a log");
+    assert!(is_refused(&disk, member()), "a txn of a newer version");
+}
+
+#[test]
+fn a_member_may_repair_its_files_once_a_minute_for_half_an_hour_and_then_waits_for_a_day() {
+    let (mut history, minute_ms) = (RepairHistory::default(), 60_000);
+    for minute in 0..30 {
+        assert!(history.allows(RepairCause::Files, minute * minute_ms), "{minute}");
+        history.note(RepairCause::Files, minute * minute_ms);
+    }
+    assert!(!history.allows(RepairCause::Files, 23 * 60 * minute_ms));
+    assert!(!history.allows(RepairCause::Files, -60 * minute_ms), "the clock was set back");
+    assert!(history.allows(RepairCause::Files, 24 * 60 * minute_ms));
 }

@@ -79,7 +79,7 @@ pub fn plan_cleanup_after_snapshot(disk: &dyn Disk, target: Zxid, body_bytes_max
         let mut walk = LogWalk::new(disk, &files, target, body_bytes_max);
         match walk.advance() {
             Ok(None) => {}
-            Ok(Some(_)) => plan.end_at(walk.file().to_owned(), walk.offset()),
+            Ok(Some(_)) => plan.end_at(walk.file().to_owned(), walk.skipped_damage().unwrap_or(walk.offset())),
             Err(LogError { fault: LogFault::Io(error), .. }) => return Err(error),
             // A gap before the first txn above the target, or damage. All that comes before the target is in the
             // snapshot.
@@ -114,6 +114,8 @@ pub fn carry_out(disk: &dyn Disk, plan: &Truncation) -> io::Result<()> {
 
 /// Finds the newest good snapshot without effects of txns above `target`. Returns its zxid and the names of the
 /// snapshots that have such effects. Snapshots older than that one were finished before it began, and are not read.
+///
+/// Returns `None` if a damaged snapshot comes first: it may be one from a leader, and hide a gap in the log.
 fn split_snapshots(disk: &dyn Disk, target: Zxid) -> io::Result<Option<(Zxid, Vec<String>)>> {
     let mut too_new = Vec::new();
     for file in list_snapshots(disk)? {
@@ -124,7 +126,7 @@ fn split_snapshots(disk: &dyn Disk, target: Zxid) -> io::Result<Option<(Zxid, Ve
         match read_trailer(disk, &file)? {
             Some(trailer) if trailer.end_zxid().is_some_and(|end| end > target) => too_new.push(file.name),
             Some(_) => return Ok(Some((file.zxid, too_new))),
-            None => {}
+            None => break,
         }
     }
     Ok(None)
@@ -150,7 +152,7 @@ fn find_end(disk: &dyn Disk, base: Zxid, target: Zxid, body_bytes_max: usize) ->
     let mut last = base;
     let end = loop {
         match walk.advance() {
-            Ok(None) => break None,
+            Ok(None) => break walk.altered_tail().map(|error| (error.file, error.offset)),
             Ok(Some(zxid)) if zxid > target => break Some((walk.file().to_owned(), walk.offset())),
             Ok(Some(zxid)) => last = zxid,
             Err(LogError { fault: LogFault::Io(error), .. }) => return Err(error),
@@ -162,7 +164,7 @@ fn find_end(disk: &dyn Disk, base: Zxid, target: Zxid, body_bytes_max: usize) ->
 }
 
 /// Discards all content: the snapshot is read only for its checksums and its trailer.
-struct Discard;
+pub(super) struct Discard;
 
 impl SnapshotSink for Discard {
     fn session(&mut self, _: SessionId, _: i32) {}

@@ -78,6 +78,9 @@ pub enum LogFault {
         /// The checksum in the record.
         expected: u64,
     },
+    /// The last record of a file was written completely, and has changed since.
+    #[error("the last txn of the file is complete, but damaged")]
+    Altered,
     /// A record has no end byte, or its length is wrong, and good records follow.
     #[error("an incomplete txn is followed by valid ones")]
     Incomplete,
@@ -298,8 +301,8 @@ const ZEROS: usize = 64;
 const MAGIC: &[u8; 4] = b"ZKLG";
 const VERSION: i32 = 2;
 const DBID: i64 = 0;
-const END: u8 = b'B';
-const PREFIX_LENGTH: usize = 12;
+pub(super) const END: u8 = b'B';
+pub(super) const PREFIX_LENGTH: usize = 12;
 /// Position in the txn: after session and cxid, see [`TxnHeader`](crate::wire::txn::TxnHeader).
 const ZXID_AT: usize = 12;
 

@@ -8,6 +8,7 @@
 //! ```
 
 mod dialling;
+mod digest_doubt;
 mod observers;
 mod resumption;
 mod serving;
@@ -220,7 +221,7 @@ impl Learner {
         if !is_zkd {
             return Err(core.refuse_leader(self.leader));
         }
-        core.outbox.send_to_leader(&Packet::Refuse(core.log.last));
+        core.outbox.send_to_leader(&Packet::Refuse(core.last_in_files()));
         self.phase = LearnerPhase::Refused;
         Ok(())
     }
@@ -297,6 +298,7 @@ impl Learner {
                 if core.has_diverged_from(epochs.as_ref()) {
                     return self.diverged(core, epochs.is_some());
                 }
+                core.begin_repair(now);
                 core.database.write().follow(knows_clickhouse);
                 self.accept_epoch(
                     core,
@@ -315,6 +317,7 @@ impl Learner {
             )),
             (LearnerPhase::AwaitingSync(_), Packet::Diff(_) | Packet::Trunc(_))
                 if self.has_asked_for_snapshot
+                    || core.is_repairing()
                     || core.provenance.state != HistoryState::Known && core.last_zxid() > Zxid::ZERO =>
             {
                 Err(Leave::avoiding(
@@ -381,6 +384,7 @@ impl Learner {
             (LearnerPhase::Synchronising(synchronisation), EpochFile::Current) => {
                 if synchronisation.epoch_joined(core, epoch) {
                     self.heard_ms = now.steady_ms;
+                    core.finish_repair(now);
                 }
             }
             (_, _) => {}

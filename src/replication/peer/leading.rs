@@ -11,6 +11,7 @@
 mod alone;
 mod broadcast;
 mod confirmation;
+mod digest_poll;
 mod duplicate_myid;
 mod establishment;
 mod health;
@@ -22,6 +23,7 @@ use std::task::Waker;
 
 use self::broadcast::Broadcast;
 use self::confirmation::Confirmation;
+use self::digest_poll::DigestPolls;
 use self::duplicate_myid::Duplicates;
 use self::establishment::{Discovery, Establishment, NewEpoch};
 use self::health::DiskStall;
@@ -52,6 +54,7 @@ pub(super) struct Leader {
     /// When learners are pinged next.
     ping_at_ms: u64,
     disk_stall: DiskStall,
+    digests: DigestPolls,
     /// Until when supporters that have not connected are expected.
     expects_until_ms: u64,
     /// Set once this leader begins to step down for a member that has data. From then on it commits nothing.
@@ -108,6 +111,7 @@ impl Leader {
             confirmation: Confirmation::default(),
             ping_at_ms: now.steady_ms + core.heartbeat_ms(),
             disk_stall: None,
+            digests: DigestPolls::new(core),
             expects_until_ms: now.steady_ms + timeout_ms,
             giving_way: None,
         };
@@ -330,6 +334,7 @@ impl Leader {
             Packet::Heartbeat(_) => self.send_confirmed(core, link, packet),
             Packet::LastWrites(asked) => core.outbox.send_to_learner(link, &last_writes(core, &asked)),
             Packet::DataLimits(limits) => self.share_data_limits(core, link, &limits),
+            Packet::Digest(message) => self.digest_message(core, now, link, message)?,
             Packet::Pong { zxid, sessions } => {
                 self.ping_answered(link, zxid);
                 if let Some(coordinator) = self.coordinator_mut() {
@@ -427,6 +432,7 @@ impl Leader {
             self.ping_at_ms = now.steady_ms + core.heartbeat_ms();
             self.check_disk(core, now)?;
             self.ping(core, now);
+            self.digests.check_own(core);
             self.check_silence(core, now)?;
             core.cut_unleased(now, wake);
         }

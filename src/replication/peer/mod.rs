@@ -26,6 +26,7 @@ mod local_sessions;
 mod no_service;
 mod outbox;
 mod read_only;
+mod repair;
 mod role_change;
 mod role_status;
 mod server;
@@ -39,14 +40,16 @@ use bytes::Bytes;
 use crate::database::pipeline::{ClientConnection, DatabaseBuilder, SessionRequest, SharedDatabase, WriteRequest};
 use crate::database::storage::Durable;
 use crate::database::storage::epochs::{EpochFile, Epochs};
+use crate::database::storage::repair::RepairStep;
 use crate::database::storage::snapshot::SnapshotDigest;
 use crate::replication::zab::{EnsembleRecord, LeaderMessage, LoggedTxn, Membership, Notification, Packet};
 use crate::wire::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
 
-pub use self::core::OracleAnswer;
+pub use self::core::{OracleAnswer, RepairState};
 pub use backups::HistoryExtent;
 pub use config::{EnsembleConfig, PeerConfig, PeerLimits, ReaperConfig, SnapshotConfig};
 pub use database_loader::DatabaseLoader;
+pub use repair::{ExpectedFiles, can_be_repaired};
 pub use role_status::{ExpirySets, LearnerStatus, Mode, PeerCounters, RoleStatus};
 pub use server::QuorumPeer;
 
@@ -122,6 +125,8 @@ pub enum Output {
     /// Remove all txns and snapshots above this zxid, except the snapshot that was just written: it holds the leader's
     /// database, which has replaced them. This has to be done before anything else is appended.
     DiscardAbove(Zxid),
+    /// Change files for a repair, before the next output is carried out.
+    Repair(RepairStep),
     /// Write an epoch file. Completion is reported with [`Input::EpochWritten`].
     WriteEpoch(EpochFile, Epoch),
     /// Write the file `ensembleRecord`, before the next output is carried out.

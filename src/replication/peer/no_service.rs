@@ -87,6 +87,11 @@ impl QuorumPeer {
 
 fn why_no_leader(core: &Core, election: &Election) -> String {
     match core.provenance.state {
+        HistoryState::Lost if core.is_repairing() => {
+            return "the database here is damaged, so this server does not vote until a leader has sent it a new one; that needs \
+                    a quorum of other members with intact files"
+                .to_owned();
+        }
         HistoryState::Lost if core.log.last == Zxid(-1) => {
             return "logged transactions are missing here, so this server does not vote until a leader has sent it the database; \
                     if the other members cannot elect a leader, restore the files, or accept the loss by creating an empty \

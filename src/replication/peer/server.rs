@@ -368,6 +368,7 @@ impl QuorumPeer {
 
     fn tick(&mut self, now: Now, wake: &mut Vec<Waker>) -> Outcome {
         self.log_no_service(now);
+        self.core.report_repairs(now);
         self.core.expire_held(now, wake);
         match &mut self.role {
             Role::Standalone(standalone) => standalone.coordinator.tick(&mut self.core, now, wake),

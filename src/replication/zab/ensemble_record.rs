@@ -8,7 +8,6 @@ use std::fmt::{self, Write as _};
 use std::io;
 
 use super::{Ensemble, EpochHistory, EpochStart};
-use crate::config::decode;
 use crate::database::storage::disk::read_if_exists;
 use crate::database::storage::{Dir, Disk};
 use crate::wire::ids::Zxid;
@@ -32,6 +31,12 @@ impl EnsembleRecord {
     /// # Errors
     /// The invalid line, or what is wrong with the members.
     pub fn parse(text: &str) -> Result<Self, String> {
+        // Earlier releases write no checksum, and take it for a comment.
+        if let Some((checksum, rest)) = text.strip_prefix(CHECKSUM).and_then(|text| text.split_once('\n'))
+            && u32::from_str_radix(checksum, 16) != Ok(crc32fast::hash(rest.as_bytes()))
+        {
+            return Err("it does not match its checksum".to_owned());
+        }
         let mut record = Self::default();
         let mut members: Option<String> = None;
         for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
@@ -58,7 +63,7 @@ impl EnsembleRecord {
     /// The outer one if the disk fails, the inner one if the text is invalid.
     pub fn load(disk: &dyn Disk) -> io::Result<Result<Self, String>> {
         let bytes = read_if_exists(disk, Dir::Snapshots, Self::FILE)?;
-        Ok(bytes.map_or_else(|| Ok(Self::default()), |bytes| Self::parse(&decode(&bytes))))
+        Ok(bytes.map_or_else(|| Ok(Self::default()), |bytes| Self::parse(&String::from_utf8_lossy(&bytes))))
     }
 
     /// Writes the file. It is synced when this returns.
@@ -80,6 +85,8 @@ impl EnsembleRecord {
     }
 }
 
+/// Begins the first line, which has the CRC-32 of all other lines.
+const CHECKSUM: &str = "# CRC-32 ";
 /// The line before each configuration.
 const MEMBERS: &str = "members";
 
@@ -93,7 +100,9 @@ fn epoch(line: &str) -> Option<EpochStart> {
 
 /// The file's text.
 impl fmt::Display for EnsembleRecord {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut text = String::new();
+        let f = &mut text;
         writeln!(f, "# The epochs of this server's history, and the members that a quorum needs a majority of.")?;
         writeln!(f, "# Written by zkd; Apache ZooKeeper ignores this file.")?;
         for EpochStart { epoch, after, mark } in self.epochs.starts() {
@@ -102,7 +111,8 @@ impl fmt::Display for EnsembleRecord {
         for members in &self.configurations {
             writeln!(f, "{MEMBERS}\n{members}")?;
         }
-        f.write_char('\n')
+        f.push('\n');
+        write!(out, "{CHECKSUM}{:08x}\n{text}", crc32fast::hash(text.as_bytes()))
     }
 }
 
@@ -121,6 +131,23 @@ mod tests {
         record.epochs.begin(EpochStart { epoch: 2, after: Zxid::new(1, 17), mark: 0 });
         assert_eq!(EnsembleRecord::parse(&record.to_string()), Ok(record));
         assert_eq!(EnsembleRecord::parse(&EnsembleRecord::default().to_string()), Ok(EnsembleRecord::default()));
+    }
+
+    #[test]
+    fn no_flipped_bit_yields_another_record() {
+        let mut record = EnsembleRecord::default();
+        record.epochs.begin(EpochStart { epoch: 2, after: Zxid::new(1, 17), mark: 0x1234 });
+        let text = record.to_string();
+        for (at, bit) in (0..text.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+            let mut bytes = text.clone().into_bytes();
+            bytes[at] ^= 1 << bit;
+            assert!(
+                EnsembleRecord::parse(&String::from_utf8_lossy(&bytes)).ok().is_none_or(|read| read == record),
+                "byte {at}, bit {bit}"
+            );
+        }
+        let (_, without_checksum) = text.split_once('\n').expect("several lines");
+        assert_eq!(EnsembleRecord::parse(without_checksum), Ok(record));
     }
 
     #[test]

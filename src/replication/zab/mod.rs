@@ -5,6 +5,7 @@
 
 mod acks;
 mod auth_packet;
+mod digest_message;
 mod discovery;
 mod election;
 mod ensemble;
@@ -21,6 +22,7 @@ mod reconfig;
 
 pub use acks::Acks;
 pub use auth_packet::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
+pub use digest_message::DigestMessage;
 pub use discovery::EpochAgreement;
 pub use election::{Election, ElectionConfig};
 pub use ensemble::{Ensemble, EnsembleError};

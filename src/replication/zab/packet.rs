@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes};
 
-use super::{Ensemble, EpochHistory};
+use super::{DigestMessage, Ensemble, EpochHistory};
 use crate::database::auth::Identity;
 use crate::wire::ids::{Epoch, SessionId, Sid, Zxid};
 use crate::wire::jute::{JuteError, JuteWrite, Parsed, boolean, buffer, fail, int, long, text, vector};
@@ -40,6 +40,7 @@ const DUPLICATE_MYID: i32 = 0x7a6b_6403;
 const HEARTBEAT: i32 = 0x7a6b_6404;
 const LAST_WRITES: i32 = 0x7a6b_6405;
 const DATA_LIMITS: i32 = 0x7a6b_6406;
+const DIGEST: i32 = 0x7a6b_6410;
 
 /// One packet. Leader and learner use some types with different fields; then there is a variant for each.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -163,6 +164,8 @@ pub enum Packet {
     /// Between zkd servers: for each server, the size of the tree that it can hold, bytes. A leader sends it only to learners that
     /// have sent it.
     DataLimits(Vec<(Sid, u64)>),
+    /// Between zkd servers: a comparison of their trees.
+    Digest(DigestMessage),
     /// A packet of an unknown type, which is ignored.
     Unknown(i32),
 }
@@ -337,6 +340,10 @@ impl Packet {
                 let numbers = limits.iter().flat_map(|(sid, bytes)| [sid.0.into(), *bytes]);
                 put(out, DATA_LIMITS, Zxid(-1), Some(&numbers.flat_map(u64::to_be_bytes).collect::<Vec<_>>()));
             }
+            Self::Digest(message) => {
+                let (zxid, numbers) = message.to_fields();
+                put(out, DIGEST, zxid, Some(numbers.map(u64::to_be_bytes).as_flattened()));
+            }
             Self::Unknown(kind) => put(out, *kind, Zxid::ZERO, None),
         }
     }
@@ -497,6 +504,11 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         (DATA_LIMITS, _) => {
             let limit = |(id, bytes): (SessionId, i64)| Some((Sid(id.0.try_into().ok()?), bytes.cast_unsigned()));
             Packet::DataLimits(pairs(data, long)?.into_iter().filter_map(limit).collect())
+        }
+        (DIGEST, _) => {
+            let (rest, kind) = long(data)?;
+            let numbers = [kind, long(rest)?.1].map(i64::cast_unsigned);
+            DigestMessage::from_fields(zxid, numbers).map_or(Packet::Unknown(DIGEST), Packet::Digest)
         }
         (unknown, _) => Packet::Unknown(unknown),
     })

@@ -1,6 +1,7 @@
 //! Keeps the file `lastLoggedZxid` up to date. It tells the next start how far this server has logged, so that the start
 //! notices missing logs. The log thread never waits for it.
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -8,7 +9,9 @@ use std::thread;
 
 use parking_lot::Mutex;
 
-use crate::database::storage::last_logged::{LAST_LOGGED_FILE, write_last_logged};
+use crate::database::storage::last_logged::{
+    LAST_LOGGED_FILE, read_last_logged, remove_last_logged, write_last_logged,
+};
 use crate::disk::RealDisk;
 use crate::wire::ids::Zxid;
 
@@ -51,6 +54,18 @@ impl LastLoggedFile {
                 "cannot write {LAST_LOGGED_FILE}: {error}; until it is written, a start may not notice that logs are missing"
             );
         }
+    }
+
+    /// Writes the file again if it cannot be parsed, or names a txn that was not logged. Returns whether it was damaged.
+    pub(super) fn rewrite_if_damaged(&self) -> io::Result<bool> {
+        let _one_at_a_time = self.writing.lock();
+        let (files, durable) = (read_last_logged(&*self.disk)?, Zxid(self.durable.load(Relaxed)));
+        let is_damaged = files.damaged || durable > Zxid::ZERO && files.last.is_some_and(|last| last.zxid > durable);
+        if is_damaged {
+            remove_last_logged(&*self.disk)?;
+            write_last_logged(&*self.disk, durable, &self.data_log_dir)?;
+        }
+        Ok(is_damaged)
     }
 
     /// Writes the file on a dedicated thread.

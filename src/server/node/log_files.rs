@@ -10,13 +10,16 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::clock::millis;
+use super::damaged_files::carry_out_repair;
 use super::event_loop::EventLoopHandle;
 use super::last_logged::LastLoggedFile;
+use super::scrubber::ScrubTrigger;
 use super::server_data::ServerData;
 use super::settings::ServerSettings;
 use crate::config::MemoryBudget;
 use crate::database::storage::log_range::read_txns_between;
 use crate::database::storage::recovery::RecoveryOptions;
+use crate::database::storage::repair::RepairStep;
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
 use crate::database::storage::{Dir, Disk, Durable};
@@ -51,6 +54,7 @@ pub(super) struct LogFiles {
     sync_factor: f64,
     budget: MemoryBudget,
     reports: LogReports,
+    scrub: ScrubTrigger,
     /// `None` while the thread is stopped.
     writer: Option<LogWriter>,
 }
@@ -60,7 +64,12 @@ impl LogFiles {
     ///
     /// # Errors
     /// If the system is out of threads or file descriptors.
-    pub(super) fn open(settings: &ServerSettings, data: &ServerData, reports: LogReports) -> io::Result<Self> {
+    pub(super) fn open(
+        settings: &ServerSettings,
+        data: &ServerData,
+        reports: LogReports,
+        scrub: ScrubTrigger,
+    ) -> io::Result<Self> {
         let mut log = Self {
             disk: Arc::clone(&data.disk),
             last_logged: Arc::clone(&data.last_logged),
@@ -71,6 +80,7 @@ impl LogFiles {
             sync_factor: settings.ensemble.as_ref().map_or(0.0, |ensemble| ensemble.log_sync_factor),
             budget: settings.budget,
             reports,
+            scrub,
             writer: None,
         };
         log.start_writer()?;
@@ -127,6 +137,16 @@ impl LogFiles {
         self.start_writer()
     }
 
+    /// Changes files for a repair.
+    pub(super) fn repair(&mut self, step: &RepairStep) -> io::Result<()> {
+        if *step != RepairStep::SetAside {
+            return carry_out_repair(&self.disk, step);
+        }
+        self.stop_writer();
+        self.last_logged.while_truncating(|| carry_out_repair(&self.disk, step))?;
+        self.start_writer()
+    }
+
     /// Removes the txns after `zxid` and loads the remaining database. Returns `None` if the files cannot restore the database
     /// at `zxid`.
     pub(super) fn truncate(&mut self, zxid: Zxid) -> anyhow::Result<Option<ReloadedDatabase>> {
@@ -169,6 +189,7 @@ impl LogFiles {
     pub(super) fn read_on_thread(&self, link: LinkId, from: Zxid, until: Zxid, event_loop: &EventLoopHandle) {
         let (disk, factor, body_bytes_max) = (Arc::clone(&self.disk), self.sync_factor, self.recovery.body_bytes_max);
         let (handle, affordable) = (event_loop.clone(), self.budget.learner_queues as u64 / 3);
+        let scrub = self.scrub.clone();
         let work = move || {
             let txns = sync_bytes_max(&*disk, factor)
                 .map_err(|error| error.to_string())
@@ -178,6 +199,7 @@ impl LogFiles {
                 })
                 .unwrap_or_else(|error| {
                     tracing::warn!(error, "cannot read the log for a learner; sending it a snapshot instead");
+                    scrub.scrub_soon();
                     None
                 });
             handle.send(Input::LogRead(link, txns));

@@ -6,6 +6,7 @@
 mod autopurge;
 mod backups;
 mod clock;
+mod damaged_files;
 mod ensemble_ports;
 mod event_loop;
 mod http_ports;
@@ -23,6 +24,7 @@ mod peer_config;
 mod recovery_advice;
 mod restart_files;
 mod role_times;
+mod scrubber;
 mod server;
 mod server_data;
 mod server_error;

@@ -56,6 +56,10 @@ impl OutputExecutor {
                 let discarded = self.log.discard_above(zxid);
                 self.stop_if_failed(discarded);
             }
+            Output::Repair(step) => {
+                let done = self.log.repair(&step).map_err(|error| format!("cannot replace the damaged files: {error}"));
+                self.stop_if_failed(done);
+            }
             Output::WriteEpoch(file, epoch) => self.write_epoch(file, epoch),
             Output::WriteEnsembleRecord(record) => self.write_ensemble_record(record),
             Output::Truncate(zxid) => {

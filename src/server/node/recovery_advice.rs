@@ -28,12 +28,18 @@ pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> Stri
             }
             LogFault::Header { .. }
             | LogFault::Checksum { .. }
+            | LogFault::Altered
             | LogFault::Incomplete
             | LogFault::Hole
             | LogFault::Record(_)
             | LogFault::Order { .. } => dirs.repair(is_member, file, *offset),
         },
         RecoveryError::Apply { file, offset, .. } => dirs.repair(is_member, file, *offset),
+        RecoveryError::RepairUnfinished => format!(
+            "add the server.N entries again, so that a leader can send the database; or restore the files from a backup, and \
+             create an empty file {}",
+            dirs.marker()
+        ),
         RecoveryError::Missing(_) => format!(
             "check that the right directories are mounted, and that dataDir and dataLogDir point to them: they are set to \
              {} and {}; or restore the missing files from a backup. To continue and lose these transactions permanently, \

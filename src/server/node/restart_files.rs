@@ -11,19 +11,21 @@ use std::thread::{self, JoinHandle};
 use crate::database::storage::disk::read_if_exists;
 use crate::database::storage::{Dir, Disk};
 use crate::replication::zab::EnsembleRecord;
-use crate::wire::ids::Zxid;
+use crate::wire::ids::{Epoch, Zxid};
 
 const COMMITTED_FILE: &str = "committedZxid";
 /// `committedZxid` is written at most this often, ms. It is only a lower bound, so it may be a little old.
 const WRITE_EVERY_MS: u64 = 100;
 
 /// Reads the committed zxid and the ensemble record. A damaged zxid is ignored: it is only a lower bound. A damaged record is
-/// `None`: it may have named voters without which this server must not form a quorum.
+/// `None`: it may have named voters without which this server must not form a quorum. No txn is from a later epoch than
+/// `accepted`.
 ///
 /// # Errors
 /// If a file exists and cannot be read.
-pub(super) fn read_restart_files(disk: &dyn Disk) -> io::Result<(Zxid, Option<EnsembleRecord>)> {
-    let committed = read_committed(disk)?.unwrap_or_else(|| {
+pub(super) fn read_restart_files(disk: &dyn Disk, accepted: Epoch) -> io::Result<(Zxid, Option<EnsembleRecord>)> {
+    let is_possible = |zxid: &Zxid| (0..=accepted.max(0)).contains(&zxid.epoch());
+    let committed = read_committed(disk)?.filter(is_possible).unwrap_or_else(|| {
         tracing::warn!("committedZxid in the version-2 directory of dataDir is damaged, and is ignored");
         Zxid::ZERO
     });
@@ -152,14 +154,14 @@ mod tests {
     #[test]
     fn files_are_read_again_and_a_damaged_record_is_not_taken_for_an_empty_one() {
         let disk = MemoryDisk::new();
-        assert_eq!(read_restart_files(&disk).expect("reads"), (Zxid::ZERO, Some(EnsembleRecord::default())));
+        assert_eq!(read_restart_files(&disk, 1).expect("reads"), (Zxid::ZERO, Some(EnsembleRecord::default())));
         disk.put(Dir::Snapshots, COMMITTED_FILE, "0x000000010000000a\n");
         let mut record = EnsembleRecord::default();
         record.epochs.begin(crate::replication::zab::EpochStart { epoch: 1, after: Zxid::ZERO, mark: 3 });
         record.save(&disk).expect("writes");
-        assert_eq!(read_restart_files(&disk).expect("reads"), (Zxid::new(1, 10), Some(record)));
+        assert_eq!(read_restart_files(&disk, 1).expect("reads"), (Zxid::new(1, 10), Some(record)));
         disk.put(Dir::Snapshots, COMMITTED_FILE, "ten");
         disk.put(Dir::Snapshots, EnsembleRecord::FILE, "\u{fffd}");
-        assert_eq!(read_restart_files(&disk).expect("reads"), (Zxid::ZERO, None));
+        assert_eq!(read_restart_files(&disk, 1).expect("reads"), (Zxid::ZERO, None));
     }
 }

@@ -19,6 +19,7 @@ use super::oracle_file::watch_oracle;
 use super::output_executor::OutputExecutor;
 use super::peer_config::peer_config;
 use super::role_times::RoleTimes;
+use super::scrubber::start_scrubbing;
 use super::server_data::ServerData;
 use super::server_error::ServerError;
 use super::server_view::{client_context, server_view};
@@ -64,8 +65,9 @@ impl Server {
         let disk = lock_data_directories(settings)?;
         let threads = Threads::start(settings.client_threads)?;
         check_client_ports_free(settings, &threads)?;
-        let (data, recovered) = ServerData::recover(settings, disk, &metrics, random_seed(&*clock))?;
-        let peer = new_peer(settings, &data, recovered, &metrics, &*clock);
+        let (data, recovered, repair) =
+            ServerData::recover(settings, disk, &metrics, random_seed(&*clock), clock.now())?;
+        let peer = new_peer(settings, &data, recovered, &metrics, &*clock).with_repair_state(clock.now(), repair);
 
         // From here on, requests and packets may come in. They wait in `inbox` until the event loop runs.
         let (event_loop, inbox) = EventLoopHandle::new();
@@ -74,7 +76,8 @@ impl Server {
         let view = server_view(settings, started_ms, &data.database, metrics, clock, &event_loop, tls_keys.all());
         watch_oracle(settings, &view.clock, &event_loop)?;
         let log_reports = log_reports(settings, &view, &data, &event_loop, &failure_sender);
-        let log = LogFiles::open(settings, &data, log_reports)?;
+        let scrub = start_scrubbing(settings, &data.snapshots, &event_loop)?;
+        let log = LogFiles::open(settings, &data, log_reports, scrub)?;
         let clients = client_context(settings, &view, &event_loop);
         let (client_port, listening) = listen_for_clients(settings, &tls_keys, &clients, &threads)?;
         tls_keys.reload_on_change(&settings.tls)?;

@@ -1,6 +1,7 @@
 //! Recovers a server's database from disk at startup.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use parking_lot::RwLock;
@@ -17,12 +18,13 @@ use crate::database::pipeline::{Database, SharedDatabase};
 use crate::database::storage::epochs::{Epochs, is_epoch_of_restore, open_epochs, standalone_epochs};
 use crate::database::storage::misnamed_files::{describe, misnamed_files};
 use crate::database::storage::recovery::{DatabaseOrigin, Recovered, remove_initialize_marker};
+use crate::database::storage::repair::{Damage, RepairCause, RepairHistory};
 use crate::database::tree::TreeOptions;
 use crate::disk::{RealDisk, load_database_timed};
 use crate::metrics::{BasicSummary, Metrics};
-use crate::replication::peer::{DatabaseLoader, RecoveredState};
+use crate::replication::peer::{DatabaseLoader, RecoveredState, RepairState, can_be_repaired};
 use crate::replication::zab::{EnsembleRecord, LoggedTxn};
-use crate::wire::ids::Zxid;
+use crate::wire::ids::{Now, Zxid};
 
 /// How many files with a wrong name are logged at most.
 const MISNAMED_FILES_MAX: usize = 10;
@@ -47,11 +49,14 @@ impl ServerData {
         disk: Arc<RealDisk>,
         metrics: &Arc<Metrics>,
         hash_seed: u64,
-    ) -> Result<(Self, RecoveredState), ServerError> {
+        now: Now,
+    ) -> Result<(Self, RecoveredState, RepairState), ServerError> {
         disk.remove_unfinished_files()?;
         warn_of_misnamed_files(&disk);
         let tree = TreeOptions { hash_seed, ttl_encoding: settings.ttl_encoding, digest: settings.digest };
-        let (mut database, history, recovered) = load(settings, &disk, tree, metrics)?;
+        let repairs = RepairHistory::load(&*disk).map_err(ServerError::Snapshot)?;
+        let may_repair = may_repair(settings, &repairs, now);
+        let (mut database, history, recovered, damage) = load(settings, &disk, tree, metrics, may_repair)?;
         database.set_metrics(metrics);
         database.set_limits(settings.database_limits());
         if let Some(user) = &settings.audit {
@@ -78,13 +83,17 @@ impl ServerData {
             }
             DatabaseOrigin::Snapshot(..) | DatabaseOrigin::Lost => {}
         }
-        last_logged.note_durable(recovered.last_zxid);
-        last_logged.write();
-        let epochs = match &settings.ensemble {
-            Some(_) => open_epochs(&*disk, recovered.last_zxid)?,
-            None => standalone_epochs(&*disk, recovered.last_zxid),
+        if damage.is_none() {
+            last_logged.note_durable(recovered.last_zxid);
+            last_logged.write();
+        }
+        let epochs = match (&damage, &settings.ensemble) {
+            (Some(damage), _) => damage.epochs,
+            (None, Some(_)) => open_epochs(&*disk, recovered.last_zxid)?,
+            (None, None) => standalone_epochs(&*disk, recovered.last_zxid),
         };
-        let (committed, record) = read_restart_files(&*disk).map_err(ServerError::Snapshot)?;
+        let (committed, record) = read_restart_files(&*disk, epochs.accepted).map_err(ServerError::Snapshot)?;
+        metrics.repair.damage_found.fetch_add(record.is_none().into(), Relaxed);
         if settings.ensemble.is_none() {
             warn_of_member_data(epochs, recovered.last_zxid, record.as_ref());
         }
@@ -97,9 +106,32 @@ impl ServerData {
             committed,
             record,
         };
-        let committed_zxid = CommittedZxidFile::start(disk.snapshot_dir().to_owned(), committed)?;
-        Ok((Self { disk, tree, database, snapshots, last_logged, log_index: Arc::default(), committed_zxid }, state))
+        // A zxid that damage has raised must not keep the file from being written.
+        let committed_zxid = CommittedZxidFile::start(
+            disk.snapshot_dir().to_owned(),
+            committed.min(recovered.last_zxid).max(Zxid::ZERO),
+        )?;
+        let repair = RepairState { is_enabled: settings.self_repair, history: repairs, damage, committed };
+        Ok((
+            Self { disk, tree, database, snapshots, last_logged, log_index: Arc::default(), committed_zxid },
+            state,
+            repair,
+        ))
     }
+}
+
+/// Whether a server with damaged files may wait for a leader's database: only if the others can elect a leader without it.
+fn may_repair(settings: &ServerSettings, repairs: &RepairHistory, now: Now) -> bool {
+    let Some(ensemble) = settings.ensemble.as_ref().filter(|_| settings.self_repair) else { return false };
+    if !repairs.allows(RepairCause::Files, now.wall_ms) {
+        tracing::warn!(
+            in_last_day = repairs.in_last_day(now.wall_ms),
+            "this server has repaired itself too often, and does not do so again for now; check its disk. To lift the limit, \
+             remove the file repairHistory from the version-2 directory of dataDir"
+        );
+        return false;
+    }
+    can_be_repaired(ensemble.me, ensemble.config.membership.committed(), ensemble.oracle.is_some())
 }
 
 /// Warns if a standalone server starts on data that a member of an ensemble has used last. That may be intended, with a copy.
@@ -130,14 +162,17 @@ fn load(
     disk: &RealDisk,
     options: TreeOptions,
     metrics: &Metrics,
-) -> Result<(Database, Vec<LoggedTxn>, Recovered), ServerError> {
+    may_repair: bool,
+) -> Result<(Database, Vec<LoggedTxn>, Recovered, Option<Damage>), ServerError> {
     let began = Instant::now();
     let mut loader = DatabaseLoader::new(options, settings.history_txns()).keep_at_most(settings.budget.history);
-    let (recovered, snapshot_took) = load_database_timed(disk, &settings.recovery, &mut loader)
+    let (recovered, damage, snapshot_took) = load_database_timed(disk, &settings.recovery, may_repair, &mut loader)
         .map_err(|error| ServerError::Recovery { advice: recovery_advice(&error, settings), error })?;
     for note in &recovered.notes {
         if note.is_warning() { tracing::warn!("{note}") } else { tracing::info!("{note}") }
     }
+    let damaged = recovered.notes.iter().filter(|note| note.is_damage()).count() + usize::from(damage.is_some());
+    metrics.repair.damage_found.fetch_add(damaged as u64, Relaxed);
     let (took_ms, snapshot_ms) = (millis(began.elapsed()), millis(snapshot_took));
     metrics.sample(BasicSummary::dbinittime, took_ms);
     metrics.sample(BasicSummary::startup_snap_load_time, snapshot_ms);
@@ -152,5 +187,5 @@ fn load(
         ms = took_ms,
         "database loaded"
     );
-    Ok((database, history, recovered))
+    Ok((database, history, recovered, damage))
 }

@@ -143,6 +143,13 @@ impl Invariants {
         }
     }
 
+    /// A server starts without its database, because a file is damaged or a repair was interrupted.
+    pub(crate) fn found_damage(&mut self, node: usize) {
+        if self.durability.flushed_on(node) > Zxid::ZERO {
+            self.durability.lose(node);
+        }
+    }
+
     pub(crate) fn appended(&mut self, node: usize, txns: &[LoggedTxn]) {
         for (zxid, body) in txns {
             let last = self.durability.logged[node];

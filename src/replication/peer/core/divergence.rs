@@ -117,9 +117,15 @@ impl Core {
     pub(crate) fn has_diverged_from(&self, epochs: Option<&EpochHistory>) -> bool {
         let (own, none) = (&self.provenance.record.epochs, EpochHistory::default());
         let leader = epochs.unwrap_or(&none);
+        let last = self.last_in_files();
         self.has_history()
             && (self.provenance.known_committed > Zxid::ZERO && leader.lacks(self.provenance.known_committed, own)
-                || self.log.last.counter() != 0 && leader.differs_in(self.log.last.epoch(), own))
+                || last.counter() != 0 && leader.differs_in(last.epoch(), own))
+    }
+
+    /// The last txn in the log, also if that is damaged and not loaded.
+    pub(crate) fn last_in_files(&self) -> Zxid {
+        self.repairs.remains.as_ref().map_or(self.log.last, |remains| remains.last)
     }
 
     /// Whether a committed txn comes after `upto`.
@@ -157,12 +163,17 @@ impl Core {
         let mut committed = newest.filter_map(|(_, txn)| LogEntry::decode(txn).ok());
         self.has_committed_after(load.last_zxid())
             || !committed.all(|entry| shows(tree, entry.header.zxid, &entry.txn))
-            || self.doubts_origin(epochs) && has_nothing_in_common(self.database.read().tree(), tree)
+            || self.doubts_origin(epochs)
+                && match &self.repairs.remains {
+                    Some(remains) => remains.is_unrelated_to(tree),
+                    None => has_nothing_in_common(self.database.read().tree(), tree),
+                }
     }
 
     /// Whether this server has a history that a leader has to continue. The beginning of an epoch stands for all txns before it.
     fn has_history(&self) -> bool {
         self.last_zxid() > Zxid::ZERO && self.provenance.state != HistoryState::Replaceable
+            || self.repairs.remains.is_some()
     }
 
     /// Whether no client has ever written to this server's database.
@@ -189,7 +200,7 @@ impl Core {
         tracing::error!(
             leader = leader.0,
             committed = %self.provenance.known_committed,
-            last = %self.log.last,
+            last = %self.last_in_files(),
             "server {} was elected, and its database lacks committed transactions that this server has. The histories \
              have diverged (split brain). This server keeps its files and does not follow. To keep this server's data, stop \
              the other servers, move their version-2 directories away, and start them again; they will copy this server's \

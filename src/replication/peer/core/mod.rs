@@ -8,6 +8,7 @@ mod log;
 mod members;
 mod oracle;
 mod pauses;
+mod repair;
 mod snapshot_schedule;
 mod snapshots;
 
@@ -17,12 +18,14 @@ pub(super) use self::clients::{drop_request, refuse_all};
 pub(super) use self::held::{Fenced, ResumedSession};
 pub(super) use self::log::age_ms;
 pub use self::oracle::OracleAnswer;
+pub use self::repair::RepairState;
 
 use self::clients::ConnectedClients;
 use self::divergence::Provenance;
 use self::log::LogTail;
 use self::members::Members;
 use self::pauses::Pauses;
+use self::repair::Repairs;
 use self::snapshot_schedule::SnapshotSchedule;
 use self::snapshots::Snapshots;
 use super::config::{EnsembleConfig, PeerConfig};
@@ -52,6 +55,7 @@ pub(super) struct Core {
     pub(super) clients: ConnectedClients,
     pub(super) members: Members,
     pub(super) provenance: Provenance,
+    repairs: Repairs,
     pub(super) pauses: Pauses,
     pub(super) epochs: Epochs,
     /// The newest epoch that a voter had accepted while this server led with an older one.
@@ -80,6 +84,7 @@ impl Core {
             members: Members::new(ensemble.map(|ensemble| ensemble.membership.clone())),
             provenance: Provenance::new(durable.zxid(), record),
             random: fastrand::Rng::with_seed(config.seed),
+            repairs: Repairs::default(),
             pauses: Pauses::default(),
             config,
             database,

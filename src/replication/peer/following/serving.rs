@@ -7,6 +7,7 @@ use std::task::Waker;
 
 use bytes::{Bytes, BytesMut};
 
+use super::digest_doubt::{DigestDoubt, digest_message};
 use super::observers::Observers;
 use super::resumption::Resumption;
 use super::synchronisation::check_txn;
@@ -39,6 +40,7 @@ pub(super) struct Serving {
     pub(super) has_heartbeats: bool,
     /// Until the held clients are served again.
     pub(super) resumption: Option<Resumption>,
+    pub(super) digest_doubt: DigestDoubt,
     /// When this server tells the leader next that it is there, even while its disk is behind and it reads no pings.
     speak_at_ms: u64,
     /// The rest of the buffer that the last txn was copied to.
@@ -59,6 +61,7 @@ impl Serving {
             observers: None,
             has_heartbeats,
             resumption: None,
+            digest_doubt: DigestDoubt::new(core, has_heartbeats),
             speak_at_ms: now.steady_ms + core.heartbeat_ms(),
             arena: BytesMut::new(),
         }
@@ -153,6 +156,7 @@ impl Serving {
     /// Tells the leader that this server is there, and which sessions it has heard of.
     fn send_pong(&mut self, core: &mut Core, now: Now, zxid: Zxid, wake: &mut Vec<Waker>) {
         self.speak_at_ms = now.steady_ms + core.heartbeat_ms();
+        self.digest_doubt.tick(core, now);
         let mut sessions = self.clients.heard(core, now, wake);
         sessions.extend(self.observers.iter_mut().flat_map(Observers::heard));
         core.outbox.report_sessions(zxid, sessions);
@@ -332,6 +336,10 @@ impl Learner {
                 // The client that asked has to see everything that was committed before.
                 serving.apply(core, now, wake);
                 serving.synced(core, now, wake)?;
+            }
+            Packet::Digest(message) => {
+                serving.apply(core, now, wake);
+                digest_message(core, now, message)?;
             }
             Packet::Revalidated { session, valid } => serving.revalidated(core, now, session, valid, wake),
             Packet::HandOver(next) => {

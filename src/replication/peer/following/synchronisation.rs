@@ -235,6 +235,7 @@ impl Learner {
             let is_zkd = epochs.is_some();
             return self.diverged(core, is_zkd);
         }
+        core.set_damaged_files_aside();
         synchronisation.record_leader(core);
         synchronisation.snapshot = Some(load.last_zxid());
         core.take_over(now, load, wake);
@@ -337,6 +338,7 @@ impl Learner {
         );
         core.publish_members(now);
         let mut serving = Serving::begin(core, now, epoch.number, !self.is_observer, epoch.has_heartbeats);
+        serving.digest_doubt.can_ask &= self.dialling.target() == self.leader;
         for (zxid, txn) in received {
             serving.log(core, zxid, txn);
             // Members are active before the next ones are proposed.

@@ -244,6 +244,7 @@ impl Leader {
         if waits_for(&self.learners, last, epoch) {
             self.synchronise_waiting(core);
         }
+        self.poll_digests(core, now);
     }
 
     /// Transfers leadership because this server is shutting down. Once nothing is in flight, the learners that run zkd are told

@@ -1,0 +1,123 @@
+//! What can still be read in a damaged database. A member compares it with a leader's history before it gives its files up
+//! (rule R3 of docs/replication.md).
+
+use std::collections::BTreeSet;
+use std::io;
+
+use super::disk::{Dir, Disk};
+use super::log_files::{LogFile, files_from, list_logs};
+use super::snapshot::read_snapshot;
+use super::snapshot_body::SnapshotSink;
+use super::snapshot_files::list_snapshots;
+use super::txn_log::{HEADER_LENGTH, LogReader, LogStep, Rest};
+use crate::database::tree::{StoredStat, Tree};
+use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::proto::AclBytes;
+use crate::wire::txn::{CreateKind, LogEntry, Txn, TxnHeader};
+
+/// How many snapshots are read at most, until one is intact.
+const SNAPSHOTS_READ_MAX: usize = 3;
+/// How many children of the root are kept.
+const TOP_ZNODES_MAX: usize = 1000;
+
+/// What the intact parts of the snapshots and logs show.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Remains {
+    /// The last txn in the log or in a snapshot.
+    pub last: Zxid,
+    /// The last txn in the log that a later epoch follows, which shows that it is committed.
+    pub before_last_epoch: Zxid,
+    /// Persistent children of the root: the path, and the zxid and the time of the creation.
+    top_znodes: BTreeSet<(String, i64, i64)>,
+}
+
+impl Remains {
+    /// Reads the newest snapshots and the log after them. What cannot be read is skipped.
+    ///
+    /// # Errors
+    /// If a directory cannot be listed.
+    pub fn read(disk: &dyn Disk, body_bytes_max: usize) -> io::Result<Self> {
+        let snapshots = list_snapshots(disk)?;
+        let newest = snapshots.first().map_or(Zxid::ZERO, |file| file.zxid);
+        let (mut remains, mut from) = (Self { last: newest, ..Self::default() }, Zxid::ZERO);
+        for file in snapshots.iter().take(SNAPSHOTS_READ_MAX) {
+            from = file.zxid;
+            let Ok(source) = disk.open(Dir::Snapshots, &file.name, 0) else { continue };
+            if read_snapshot(source, file.compression, &file.name, &mut remains).is_ok() {
+                break;
+            }
+        }
+        for file in files_from(&list_logs(disk)?, from) {
+            each_intact_txn(disk, file, body_bytes_max, |LogEntry { header, txn, .. }| {
+                if header.zxid > from {
+                    remains.note_txn(header, txn);
+                }
+                // Below a snapshot, the log may have txns that were never committed.
+                if remains.last > newest && header.zxid.epoch() > remains.last.epoch() {
+                    remains.before_last_epoch = remains.last;
+                }
+                remains.last = remains.last.max(header.zxid);
+            });
+        }
+        Ok(remains)
+    }
+
+    /// Whether clients have created znodes in this database, and `tree` has none of them.
+    #[must_use]
+    pub fn is_unrelated_to(&self, tree: &Tree) -> bool {
+        let is_in_tree = |(path, czxid, ctime): &(String, i64, i64)| {
+            tree.find(path)
+                .map(|znode| znode.stored_stat())
+                .is_some_and(|stat| (stat.czxid, stat.ctime) == (*czxid, *ctime))
+        };
+        !self.top_znodes.is_empty() && !self.top_znodes.iter().any(is_in_tree)
+    }
+
+    fn note_txn(&mut self, header: &TxnHeader, txn: &Txn<'_>) {
+        match txn {
+            Txn::Create(create) if matches!(create.kind, CreateKind::Persistent) => {
+                self.note_znode(&create.path, header.zxid.0, header.time_ms);
+            }
+            Txn::Delete(path) if is_top_znode(path) => self.top_znodes.retain(|(known, ..)| known != path),
+            Txn::Multi(txns) if !txns.iter().any(|(_, txn)| matches!(txn, Txn::Error(_))) => {
+                txns.iter().for_each(|(_, txn)| self.note_txn(header, txn));
+            }
+            _ => {}
+        }
+    }
+
+    fn note_znode(&mut self, path: &str, czxid: i64, ctime: i64) {
+        // The built-in znodes were created by no txn.
+        if czxid > 0 && self.top_znodes.len() < TOP_ZNODES_MAX && is_top_znode(path) {
+            self.top_znodes.insert((path.to_owned(), czxid, ctime));
+        }
+    }
+}
+
+fn is_top_znode(path: &str) -> bool {
+    path.rfind('/') == Some(0)
+}
+
+impl SnapshotSink for Remains {
+    fn session(&mut self, _: SessionId, _: i32) {}
+
+    fn acl(&mut self, _: i64, _: AclBytes<'_>) {}
+
+    fn znode(&mut self, path: &str, _: Option<&[u8]>, _: i64, stat: &StoredStat) -> Result<(), String> {
+        if stat.owner == 0 {
+            self.note_znode(path, stat.czxid, stat.ctime);
+        }
+        Ok(())
+    }
+}
+
+fn each_intact_txn(disk: &dyn Disk, file: &LogFile, body_bytes_max: usize, mut each: impl FnMut(&LogEntry<'_>)) {
+    let offset = HEADER_LENGTH as u64;
+    let Ok(source) = disk.open(Dir::Logs, &file.name, offset) else { return };
+    let mut reader = LogReader::continue_at(source, offset, &file.name, body_bytes_max);
+    while matches!(reader.advance(), Ok(LogStep::Record)) || matches!(reader.rest(), Ok(Rest::Records)) {
+        if let Ok(entry) = LogEntry::decode(reader.body()) {
+            each(&entry);
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! The files' side of self-repair: a member whose database is damaged starts without it, and later exchanges it for a leader's
+//! (rules R1 to R6 of docs/replication.md).
+//!
+//! While [`REPAIR_MARKER`] exists, the other files may be in any state, and no server takes them for a database.
+
+use std::fmt::Write as _;
+use std::io;
+
+use super::damage::is_damage;
+use super::disk::{Dir, Disk, read_if_exists, temporary_name};
+use super::durable::Durable;
+use super::epochs::{EpochError, EpochFile, Epochs, open_epochs, read_epoch};
+use super::last_logged::{read_last_logged, remove_last_logged};
+use super::log_files::list_logs;
+use super::memory_disk::MemoryDisk;
+use super::recovery::{DatabaseOrigin, Recovered, RecoveryError, RecoveryOptions, RecoveryTarget, has_marker, recover};
+use super::remains::Remains;
+use super::snapshot_files::list_snapshots;
+use crate::wire::ids::{Epoch, Zxid};
+
+/// The file that exists from the first change that a repair makes until the member has joined a leader's epoch.
+pub const REPAIR_MARKER: &str = "repairInProgress";
+/// The file with the times of recent repairs.
+const HISTORY_FILE: &str = "repairHistory";
+
+const MINUTE_MS: u64 = 60_000;
+const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
+/// At most this many repairs begin within this time, ms.
+const REPAIRS_MAX: [(usize, u64); 2] = [(5, 2 * MINUTE_MS), (30, DAY_MS)];
+/// At most this many trees are replaced in a day. A tree that differs again and again shows a bug or defective memory.
+const DIGEST_REPAIRS_MAX: usize = 2;
+
+/// Why a member needs a leader's database.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RepairCause {
+    /// Its files are damaged.
+    Files,
+    /// The digest of its tree differs from that of a quorum.
+    Digest,
+}
+
+impl RepairCause {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Files => "files",
+            Self::Digest => "digest",
+        }
+    }
+}
+
+/// When recent repairs began (wall clock, ms), and why.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RepairHistory(Vec<(i64, RepairCause)>);
+
+impl RepairHistory {
+    /// Reads the file. Lines that cannot be parsed are ignored.
+    ///
+    /// # Errors
+    /// Disk errors.
+    pub fn load(disk: &dyn Disk) -> io::Result<Self> {
+        let bytes = read_if_exists(disk, Dir::Snapshots, HISTORY_FILE)?.unwrap_or_default();
+        let entry = |line: &str| {
+            let (at_ms, name) = line.split_once(' ')?;
+            let cause = [RepairCause::Files, RepairCause::Digest].into_iter().find(|cause| cause.name() == name)?;
+            Some((at_ms.parse().ok()?, cause))
+        };
+        Ok(Self(String::from_utf8_lossy(&bytes).lines().filter_map(entry).collect()))
+    }
+
+    fn text(&self) -> String {
+        self.0.iter().fold(String::new(), |mut text, (at_ms, cause)| {
+            let _always_fits = writeln!(text, "{at_ms} {}", cause.name());
+            text
+        })
+    }
+
+    /// The clock may have been set back since, so later times are recent too.
+    fn within(&self, span_ms: u64, wall_ms: i64) -> impl Iterator<Item = (i64, RepairCause)> {
+        self.0.iter().copied().filter(move |(at_ms, _)| at_ms.abs_diff(wall_ms) < span_ms)
+    }
+
+    /// How many repairs began in the 24 hours before `wall_ms`.
+    #[must_use]
+    pub fn in_last_day(&self, wall_ms: i64) -> usize {
+        self.within(DAY_MS, wall_ms).count()
+    }
+
+    /// R6: whether another repair may begin.
+    #[must_use]
+    pub fn allows(&self, cause: RepairCause, wall_ms: i64) -> bool {
+        let digests = self.within(DAY_MS, wall_ms).filter(|(_, cause)| *cause == RepairCause::Digest).count();
+        REPAIRS_MAX.iter().all(|(most, span_ms)| self.within(*span_ms, wall_ms).count() < *most)
+            && (cause != RepairCause::Digest || digests < DIGEST_REPAIRS_MAX)
+    }
+
+    /// Adds a repair, and forgets those that no limit concerns any more.
+    pub fn note(&mut self, cause: RepairCause, wall_ms: i64) {
+        self.0 = self.within(DAY_MS, wall_ms).chain([(wall_ms, cause)]).collect();
+    }
+}
+
+/// The damage with which a member has started.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Damage {
+    /// What is wrong, for the operator.
+    pub reason: String,
+    /// Whether an earlier process has begun this repair, so that it is in the [`RepairHistory`] already.
+    pub is_resumed: bool,
+    /// The epochs with which the member starts. It must not read or write the epoch files for that.
+    pub epochs: Epochs,
+    /// What the files still show.
+    pub remains: Remains,
+}
+
+/// As [`recover`]. But if files are damaged and `may_repair` is true, or if a repair is unfinished, a member starts with a lost
+/// database. Its files stay as they are.
+///
+/// # Errors
+/// As [`recover`].
+pub fn recover_or_repair(
+    disk: &dyn Disk,
+    options: &RecoveryOptions,
+    may_repair: bool,
+    target: &mut impl RecoveryTarget,
+) -> Result<(Recovered, Option<Damage>), RecoveryError> {
+    // With the marker `initialize` the operator has decided that this server goes on with what it has.
+    let is_overruled = has_marker(disk)?;
+    let may_repair = may_repair && options.is_ensemble_member && !is_overruled;
+    let is_resumed = disk.names(Dir::Snapshots)?.iter().any(|name| name == REPAIR_MARKER);
+    let reason = if is_resumed && !is_overruled {
+        if !options.is_ensemble_member {
+            return Err(RecoveryError::RepairUnfinished);
+        }
+        "an earlier repair was interrupted".to_owned()
+    } else {
+        match recover(disk, options, target) {
+            Ok(recovered) if may_repair => match epoch_damage(disk, recovered.last_zxid)? {
+                Some(reason) => reason.to_owned(),
+                None => return Ok((recovered, None)),
+            },
+            Ok(recovered) => {
+                remove_marker(disk)?;
+                return Ok((recovered, None));
+            }
+            Err(error) if may_repair && is_damage(disk, &error) => error.to_string(),
+            Err(error) => return Err(error),
+        }
+    };
+    target.reset();
+    let remains = Remains::read(disk, options.body_bytes_max)?;
+    let epochs = Epochs { current: -1, accepted: promised_epoch(disk, remains.last)? };
+    disk.sync_dir(Dir::Snapshots)?;
+    disk.sync_dir(Dir::Logs)?;
+    let (last_zxid, origin) = (Zxid(-1), DatabaseOrigin::Lost);
+    let recovered =
+        Recovered { last_zxid, durable: Durable::after_flush(last_zxid), origin, replayed: 0, notes: Vec::new() };
+    Ok((recovered, Some(Damage { reason, is_resumed, epochs, remains })))
+}
+
+/// Why [`open_epochs`] would refuse the content of the epoch files. It works on copies, so that nothing changes.
+fn epoch_damage(disk: &dyn Disk, last_zxid: Zxid) -> io::Result<Option<&'static str>> {
+    let copies = MemoryDisk::new();
+    let current = EpochFile::Current.name();
+    for name in [current, EpochFile::Accepted.name(), &temporary_name(current)] {
+        if let Some(bytes) = read_if_exists(disk, Dir::Snapshots, name)? {
+            copies.put(Dir::Snapshots, name, bytes);
+        }
+    }
+    Ok(match open_epochs(&copies, last_zxid) {
+        Ok(_) | Err(EpochError::Io { .. }) => None,
+        Err(EpochError::NotANumber { .. }) => Some("currentEpoch or acceptedEpoch does not contain a number"),
+        Err(EpochError::CurrentBehindLog { .. }) => Some("currentEpoch and acceptedEpoch are older than the log"),
+        Err(EpochError::AcceptedBehindCurrent { .. }) => Some("acceptedEpoch is below currentEpoch"),
+    })
+}
+
+/// The newest epoch that a server is known to have accepted. Its epoch files may be the damaged ones.
+fn promised_epoch(disk: &dyn Disk, last: Zxid) -> io::Result<Epoch> {
+    let read = |file| match read_epoch(disk, file) {
+        Err(EpochError::Io { source, .. }) => Err(source),
+        read => Ok(read.ok().flatten()),
+    };
+    let in_file = read(EpochFile::Accepted)?.or(read(EpochFile::Current)?);
+    let noted = read_last_logged(disk)?.last.and_then(|last| last.accepted_epoch());
+    Ok(in_file.max(noted).unwrap_or(0).max(last.epoch()))
+}
+
+/// A change of files during a repair, in the order in which they come.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum RepairStep {
+    /// A leader was found. Writes the marker, the history, and this accepted epoch.
+    Begin(RepairHistory, Epoch),
+    /// The leader's database has arrived. Moves all snapshots and logs out of the way.
+    SetAside,
+    /// The leader's history and epoch are on disk. Removes the marker.
+    Finish,
+}
+
+impl RepairStep {
+    /// Changes the files. `set_aside` takes one file out of its directory.
+    ///
+    /// # Errors
+    /// Disk errors, and errors from `set_aside`.
+    pub fn carry_out(&self, disk: &dyn Disk, set_aside: &mut dyn FnMut(Dir, &str) -> io::Result<()>) -> io::Result<()> {
+        let write =
+            |name, text: &str| disk.replace(Dir::Snapshots, name, &mut |out| out.write_all(text.as_bytes())).map(drop);
+        match self {
+            Self::Begin(history, accepted) => {
+                write(REPAIR_MARKER, "This server is getting its database from a leader. Its files are incomplete.\n")?;
+                write(HISTORY_FILE, &history.text())?;
+                write(EpochFile::Accepted.name(), &accepted.to_string())
+            }
+            Self::SetAside => {
+                remove_last_logged(disk)?;
+                list_logs(disk)?.iter().try_for_each(|file| set_aside(Dir::Logs, &file.name))?;
+                list_snapshots(disk)?.iter().try_for_each(|file| set_aside(Dir::Snapshots, &file.name))?;
+                disk.sync_dir(Dir::Logs)?;
+                disk.sync_dir(Dir::Snapshots)
+            }
+            Self::Finish => remove_marker(disk),
+        }
+    }
+}
+
+fn remove_marker(disk: &dyn Disk) -> io::Result<()> {
+    match disk.remove(Dir::Snapshots, REPAIR_MARKER) {
+        Ok(()) => disk.sync_dir(Dir::Snapshots),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,81 @@
+//! Checks the files that the next start would need, while the server runs. It keeps none of their content in memory.
+
+use std::io::{self, Read};
+
+use super::damage::{is_log_damage, is_media_error};
+use super::disk::{Dir, Disk};
+use super::epochs::{EpochError, EpochFile, Epochs, read_epoch};
+use super::log_files::{LogWalk, files_to_replay};
+use super::snapshot::{CHECKSUM_LENGTH, FILE_END};
+use super::snapshot_files::{SnapshotFile, list_snapshots};
+use super::txn_log::{LogError, LogFault};
+use crate::wire::ids::Zxid;
+
+/// Bytes of a snapshot that are read at once.
+const PIECE_BYTES: u64 = 64 << 10;
+
+/// Checks that the newest snapshot is intact, and that the log leads from there to `durable`. Later txns may be in the middle of
+/// being written, and are not looked at. Returns what is damaged.
+///
+/// # Errors
+/// Disk errors that do not show damage. Files can be purged meanwhile, which gives `NotFound`.
+pub fn find_damage(disk: &dyn Disk, durable: Zxid, body_bytes_max: usize) -> io::Result<Option<String>> {
+    let snapshots = list_snapshots(disk)?;
+    let Some(newest) = snapshots.first() else { return Ok(Some("there is no snapshot".to_owned())) };
+    // There are several if the compression was changed.
+    for file in snapshots.iter().take_while(|file| file.zxid == newest.zxid) {
+        if is_intact(disk, file)? {
+            return find_log_damage(disk, newest.zxid, durable, body_bytes_max);
+        }
+    }
+    Ok(Some(format!("{} does not match its checksum", newest.name)))
+}
+
+/// The last checksum of a snapshot covers all bytes before it, so the records need not be parsed.
+fn is_intact(disk: &dyn Disk, file: &SnapshotFile) -> io::Result<bool> {
+    let mut source = file.compression.reader(disk.open(Dir::Snapshots, &file.name, 0)?);
+    let (mut sum, mut unsummed) = (simd_adler32::Adler32::new(), Vec::new());
+    loop {
+        match source.by_ref().take(PIECE_BYTES).read_to_end(&mut unsummed) {
+            Ok(0) => return Ok(unsummed == [&u64::from(sum.finish()).to_be_bytes()[..], FILE_END].concat()),
+            Ok(_) => {}
+            Err(error) if error.raw_os_error().is_some() && !is_media_error(&error) => return Err(error),
+            Err(_) => return Ok(false),
+        }
+        let summed = unsummed.len().saturating_sub(CHECKSUM_LENGTH);
+        sum.write(&unsummed[..summed]);
+        unsummed.drain(..summed);
+    }
+}
+
+fn find_log_damage(
+    disk: &dyn Disk,
+    snapshot: Zxid,
+    durable: Zxid,
+    body_bytes_max: usize,
+) -> io::Result<Option<String>> {
+    let (files, _) = files_to_replay(disk, snapshot)?;
+    let (mut walk, mut last) = (LogWalk::new(disk, &files, snapshot, body_bytes_max), snapshot);
+    while last < durable {
+        match walk.advance() {
+            Ok(Some(zxid)) => last = zxid,
+            Ok(None) => return Ok(Some(format!("the log ends at {last}, but was written up to {durable}"))),
+            Err(error) if is_log_damage(disk, &error) => return Ok(Some(error.to_string())),
+            Err(LogError { fault: LogFault::Io(error), .. }) => return Err(error),
+            Err(error) => return Err(io::Error::other(error)),
+        }
+    }
+    Ok(None)
+}
+
+/// Whether the epoch files contain these epochs.
+///
+/// # Errors
+/// Disk errors.
+pub fn has_epochs(disk: &dyn Disk, epochs: Epochs) -> io::Result<bool> {
+    let has = |file, epoch| match read_epoch(disk, file) {
+        Err(EpochError::Io { source, .. }) if !is_media_error(&source) => Err(source),
+        read => Ok(read.is_ok_and(|read| read == Some(epoch))),
+    };
+    Ok(has(EpochFile::Current, epochs.current)? && has(EpochFile::Accepted, epochs.accepted)?)
+}

@@ -1,0 +1,65 @@
+//! A learner whose tree does not have the digests in the txns asks its leader to find out who is wrong (rule R5 of
+//! docs/replication.md).
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::replication::peer::core::Core;
+use crate::replication::peer::leave::Outcome;
+use crate::replication::zab::{DigestMessage, Packet};
+use crate::wire::ids::{Now, Zxid};
+
+/// How often a learner repeats its doubt while digests differ, ms.
+const REPEAT_MS: u64 = 5000;
+
+/// Watches the digests of a learner that serves.
+#[derive(Debug)]
+pub(super) struct DigestDoubt {
+    /// Whether this server is connected to the leader itself, and that is a zkd server.
+    pub(super) can_ask: bool,
+    /// The number of mismatches, and the last txn, when they were last checked.
+    mismatches: u64,
+    checked: Zxid,
+    not_before_ms: u64,
+}
+
+impl DigestDoubt {
+    pub(super) fn new(core: &Core, can_ask: bool) -> Self {
+        core.config.metrics.repair.digests_differ.store(false, Relaxed);
+        let database = core.database.read();
+        Self { can_ask, mismatches: database.digests().mismatches, checked: database.last_zxid(), not_before_ms: 0 }
+    }
+
+    /// Tells the leader if digests have differed since the last time.
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now) {
+        let database = core.database.read();
+        if now.steady_ms < self.not_before_ms || database.last_zxid() == self.checked {
+            return;
+        }
+        self.checked = database.last_zxid();
+        let mismatches = database.digests().mismatches;
+        let differs = std::mem::replace(&mut self.mismatches, mismatches) != mismatches;
+        // A snapshot is compared only from the first equal digest on. That of a zkd leader is exact, so the first must be equal.
+        let has_never_matched =
+            database.is_fuzzy() && database.tree().options().digest && database.last_zxid() > core.role_status.since;
+        drop(database);
+        core.config.metrics.repair.digests_differ.store(differs, Relaxed);
+        if self.can_ask && (differs || has_never_matched) {
+            self.not_before_ms = now.steady_ms + REPEAT_MS;
+            core.outbox.send_to_leader(&Packet::Digest(DigestMessage::Doubt));
+        }
+    }
+}
+
+/// Handles a message of the leader. Everything that is committed must be applied.
+pub(super) fn digest_message(core: &mut Core, now: Now, message: DigestMessage) -> Outcome {
+    match message {
+        DigestMessage::Question(zxid) => {
+            if let Some(digest) = core.committed_digest().filter(|_| zxid == core.log.committed) {
+                core.outbox.send_to_leader(&Packet::Digest(DigestMessage::Answer(zxid, digest)));
+            }
+            Ok(())
+        }
+        DigestMessage::Outvoted(zxid) => core.tree_is_outvoted(now, zxid),
+        DigestMessage::Doubt | DigestMessage::Answer(..) => Ok(()),
+    }
+}

@@ -1,0 +1,101 @@
+//! Finds out whose tree is wrong when a server's digest differs from those in the txns (rule R5 of docs/replication.md).
+//!
+//! The digests in txns are the leader's, so they cannot tell. The leader asks all learners for theirs at one place in the stream
+//! of commits. A tree is wrong if a quorum of voters has another one in common.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::Leader;
+use crate::replication::peer::core::Core;
+use crate::replication::peer::leave::Outcome;
+use crate::replication::zab::{DigestMessage, Oracle, Packet};
+use crate::wire::ids::{LinkId, Now, Sid, Zxid};
+
+/// How long a poll is open before another one may replace it, ms.
+const POLL_MS: u64 = 4000;
+
+/// The digests of the servers after one txn.
+#[derive(Debug)]
+struct DigestPoll {
+    zxid: Zxid,
+    own: u64,
+    /// The answers of the learners that were not told a verdict yet.
+    answers: BTreeMap<LinkId, u64>,
+    until_ms: u64,
+}
+
+/// The comparisons of the trees under one leader.
+#[derive(Debug)]
+pub(super) struct DigestPolls {
+    last: Option<DigestPoll>,
+    /// Whether a server doubts its tree, so that the next poll is due.
+    is_due: bool,
+    /// The number of this server's own mismatches when they were last checked.
+    mismatches: u64,
+}
+
+impl DigestPolls {
+    pub(super) fn new(core: &Core) -> Self {
+        core.config.metrics.repair.digests_differ.store(false, Relaxed);
+        Self { last: None, is_due: false, mismatches: core.database.read().digests().mismatches }
+    }
+
+    /// The digests in txns are computed ahead of the tree, so the leader's own tree can differ from them.
+    pub(super) fn check_own(&mut self, core: &Core) {
+        let mismatches = core.database.read().digests().mismatches;
+        self.is_due |= std::mem::replace(&mut self.mismatches, mismatches) != mismatches;
+    }
+}
+
+impl Leader {
+    /// A learner doubts its tree, or answers a poll.
+    pub(super) fn digest_message(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        link: LinkId,
+        message: DigestMessage,
+    ) -> Outcome {
+        match (message, &mut self.digests.last) {
+            (DigestMessage::Doubt, _) => self.digests.is_due = true,
+            (DigestMessage::Answer(zxid, digest), Some(poll)) if poll.zxid == zxid => {
+                poll.answers.insert(link, digest);
+                return self.judge_digests(core, now);
+            }
+            (_, _) => {}
+        }
+        Ok(())
+    }
+
+    /// Asks the learners for their digests, if a server doubts its tree. Everything that is committed must be applied.
+    pub(super) fn poll_digests(&mut self, core: &mut Core, now: Now) {
+        if !self.digests.is_due || self.digests.last.as_ref().is_some_and(|poll| now.steady_ms < poll.until_ms) {
+            return;
+        }
+        self.digests.is_due = false;
+        let (zxid, Some(own)) = (core.log.committed, core.committed_digest()) else { return };
+        self.digests.last = Some(DigestPoll { zxid, own, answers: BTreeMap::new(), until_ms: now.steady_ms + POLL_MS });
+        for learner in self.learners.values().filter(|learner| learner.is_zkd() && learner.is_serving()) {
+            core.outbox.send_to_learner(learner.link, &Packet::Digest(DigestMessage::Question(zxid)));
+        }
+    }
+
+    fn judge_digests(&mut self, core: &mut Core, now: Now) -> Outcome {
+        let Some(DigestPoll { zxid, own, answers, .. }) = &mut self.digests.last else { return Ok(()) };
+        let voter = |(link, digest): (&LinkId, &u64)| Some((self.learners.get(link)?.follower()?, *digest));
+        let digests: BTreeMap<Sid, u64> = answers.iter().filter_map(voter).chain([(core.me(), *own)]).collect();
+        // An oracle makes one voter a quorum, but does not know whose tree is right.
+        let quorums = core.membership().quorums(Oracle::Absent);
+        let has_quorum = |digest: &&u64| quorums.is_quorum(|sid| digests.get(&sid) == Some(*digest));
+        let Some(&right) = digests.values().find(has_quorum) else { return Ok(()) };
+        if *own != right {
+            // A learner with yet another tree must not copy this one, so it is told nothing.
+            return core.tree_is_outvoted(now, *zxid);
+        }
+        for (link, _) in answers.extract_if(.., |_, digest| *digest != right) {
+            core.outbox.send_to_learner(link, &Packet::Digest(DigestMessage::Outvoted(*zxid)));
+        }
+        Ok(())
+    }
+}

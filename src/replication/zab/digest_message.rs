@@ -1,0 +1,39 @@
+//! The packet DIGEST, with which zkd servers compare their trees (rule R5 of docs/replication.md).
+
+use crate::wire::ids::Zxid;
+
+/// The content of the packet.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DigestMessage {
+    /// Learner to leader: the digests in the txns are not those of my tree.
+    Doubt,
+    /// Leader to learner: what is your digest after this txn, the last one that is committed?
+    Question(Zxid),
+    /// Learner to leader: this is my digest after that txn.
+    Answer(Zxid, u64),
+    /// Leader to learner: a quorum has another digest after that txn.
+    Outvoted(Zxid),
+}
+
+impl DigestMessage {
+    /// The zxid of the packet, and the two numbers in its data: the kind of message and a digest.
+    pub(super) const fn to_fields(self) -> (Zxid, [u64; 2]) {
+        match self {
+            Self::Doubt => (Zxid(-1), [0, 0]),
+            Self::Question(zxid) => (zxid, [1, 0]),
+            Self::Answer(zxid, digest) => (zxid, [2, digest]),
+            Self::Outvoted(zxid) => (zxid, [3, 0]),
+        }
+    }
+
+    /// Returns `None` for an unknown kind.
+    pub(super) const fn from_fields(zxid: Zxid, [kind, digest]: [u64; 2]) -> Option<Self> {
+        match kind {
+            0 => Some(Self::Doubt),
+            1 => Some(Self::Question(zxid)),
+            2 => Some(Self::Answer(zxid, digest)),
+            3 => Some(Self::Outvoted(zxid)),
+            _ => None,
+        }
+    }
+}

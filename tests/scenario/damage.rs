@@ -1,0 +1,41 @@
+//! The steps that damage a server's files or its tree, and the scrub that finds damage.
+
+use zkd::database::storage::Dir;
+use zkd::replication::peer::Input;
+use zkd::wire::ids::SessionId;
+use zkd::wire::proto::OpCode;
+use zkd::wire::txn::{LogEntry, SetDataTxn, Txn, TxnHeader};
+
+use super::support::executor::{OutputExecutor, Scrubbed};
+use super::world::{Node, World};
+
+impl World {
+    /// Flips a bit in byte `at` of a file. A negative number counts from the end.
+    pub(crate) fn flip(&mut self, node: Node, file: &str, at: &str) -> Result<(), String> {
+        let (disk, dir) = (self.disk(node), if file.starts_with("log") { Dir::Logs } else { Dir::Snapshots });
+        let at: isize = at.parse().map_err(|_| "in which byte?")?;
+        let at = if at < 0 { disk.flushed_length(dir, file) - at.unsigned_abs() } else { at.unsigned_abs() };
+        disk.flip(dir, file, at, 2);
+        Ok(())
+    }
+
+    /// Changes a znode without a txn.
+    pub(crate) fn alter(&mut self, node: Node, path: &str) {
+        let mut database = self.process(node).storage.database.write();
+        let zxid = database.last_zxid();
+        let header = TxnHeader { session: SessionId::NONE, cxid: 0, zxid, time_ms: 0, op: OpCode::SET_DATA };
+        let txn = Txn::SetData(SetDataTxn { path: path.into(), data: Some(b"wrong"), version: 1 });
+        database.apply(&LogEntry { header, txn, digest: None }, &mut Vec::new());
+    }
+
+    pub(crate) fn scrub(&mut self, node: Node) -> Result<(), String> {
+        let expected = self.process(node).peer.expected_files().ok_or("it does not serve")?;
+        let scrubbed = Scrubbed::of(&self.disk(node), &expected);
+        self.print(format!("{node} scrubs: {scrubbed:?}"));
+        if let Some(output) = scrubbed.mend(&mut self.process(node).peer) {
+            self.carry_out(node, output);
+        }
+        self.handle(node, Input::Tick);
+        Ok(())
+    }
+}

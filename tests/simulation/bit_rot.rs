@@ -1,0 +1,113 @@
+//! Bit rot: single bits flip in the files of members, which run or are down. Nothing limits how many members are damaged at once,
+//! so the ensemble may have to wait for an operator. No acknowledged write may be lost even then.
+
+use zkd::database::storage::epochs::{EpochFile, read_epoch};
+use zkd::database::storage::last_logged::LAST_LOGGED_FILE;
+use zkd::database::storage::log_files::list_logs;
+use zkd::database::storage::recovery::{RecoveryOptions, recover};
+use zkd::database::storage::snapshot_files::list_snapshots;
+use zkd::database::storage::{Dir, Disk};
+use zkd::replication::peer::DatabaseLoader;
+use zkd::replication::zab::EnsembleRecord;
+
+use super::plan::pick;
+use super::schedule::{Event, ms};
+use super::server::Death;
+use super::support::disk::SimDisk;
+use super::support::executor::{OutputExecutor, Scrubbed};
+use super::world::{Phase, World};
+
+/// What has happened to the files of one machine.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Rot {
+    /// No bit has ever flipped.
+    Never,
+    /// A bit has flipped, and no scrub has found the files intact since.
+    Fresh,
+    /// Only files that a start does not need may be damaged, or `lastLoggedZxid`.
+    Scrubbed,
+}
+
+impl World {
+    /// Flips a bit, and perhaps ends the process before a scrub finds it.
+    pub(crate) fn flip_bit(&mut self, node: usize) {
+        let others_are_damaged = self.servers.iter().any(|server| server.rot == Rot::Fresh || server.is_lost);
+        if self.plan.begins_standalone
+            || !self.invariants.is_anchored()
+            || self.servers[node].rot == Rot::Fresh
+            || others_are_damaged && self.random.u32(0..8) > 0
+        {
+            return;
+        }
+        let disk = self.disk(node);
+        let Some((dir, name)) = self.pick_file(&disk) else { return };
+        let length = disk.flushed_length(dir, &name);
+        if length == 0 {
+            return;
+        }
+        // The end of a file is where damage looks like the trace of a crash.
+        let from = if self.random.u32(0..3) == 0 { length.saturating_sub(60) } else { 0 };
+        let at = self.random.usize(from..length);
+        // The epoch files have no checksum: another digit in them cannot be detected at a start.
+        let bit = if name.ends_with("Epoch") { 6 } else { self.random.u32(0..8) };
+        self.trace(|world| format!("bit {bit} of byte {at} flips in {name} of {}", world.name(node)));
+        disk.flip(dir, &name, at, bit);
+        self.servers[node].rot = Rot::Fresh;
+        if self.servers[node].process.is_some() && self.random.bool() {
+            let death = if self.random.bool() { Death::Kill } else { Death::PowerCut };
+            self.die(node, death);
+            if self.random.bool() {
+                disk.set_fuse(Some(self.random.u32(0..50)));
+            }
+        }
+        self.scrub_later(node);
+    }
+
+    fn pick_file(&mut self, disk: &SimDisk) -> Option<(Dir, String)> {
+        let small = |name: &str| disk.size(Dir::Snapshots, name).is_ok().then(|| (Dir::Snapshots, name.to_owned()));
+        let age = usize::from(self.random.u32(0..4) == 0);
+        match self.random.u32(0..8) {
+            0..4 => list_logs(disk).ok()?.into_iter().nth_back(age).map(|file| (Dir::Logs, file.name)),
+            4..7 => list_snapshots(disk).ok()?.into_iter().nth(age).map(|file| (Dir::Snapshots, file.name)),
+            _ => {
+                let [current, accepted] = [EpochFile::Current, EpochFile::Accepted];
+                // A promise that is in no other file would be lost, as with a lost disk.
+                let is_joined = read_epoch(disk, current).ok()? == read_epoch(disk, accepted).ok()?;
+                let epoch = if is_joined && disk.unflushed_names().is_empty() { accepted } else { current };
+                let names = [EnsembleRecord::FILE, LAST_LOGGED_FILE, current.name(), epoch.name()];
+                small(pick::<&str>(&mut self.random, &names))
+            }
+        }
+    }
+
+    fn scrub_later(&mut self, node: usize) {
+        let at = self.now + self.random.u64(ms(self.plan.tick_ms)..ms(10 * self.plan.tick_ms));
+        self.schedule.at(at, Event::Scrub { node });
+    }
+
+    /// Scrubs until the files are intact. Then a start must be able to load them.
+    pub(crate) fn scrub_rotten(&mut self, node: usize) {
+        if self.phase > Phase::Calm {
+            return;
+        }
+        let expected = self.servers[node].process.as_ref().and_then(|process| process.peer.expected_files());
+        let Some(expected) = expected.filter(|_| !self.servers[node].paused) else { return self.scrub_later(node) };
+        let disk = self.disk(node);
+        let scrubbed = Scrubbed::of(&disk, &expected);
+        self.trace(|world| format!("{} scrubs: {scrubbed:?}", world.name(node)));
+        if scrubbed == Scrubbed::Intact {
+            let options = RecoveryOptions { is_ensemble_member: true, ..RecoveryOptions::default() };
+            let mut loader = DatabaseLoader::new(self.process(node).storage.tree, 0);
+            if let Err(error) = recover(&disk.copy(), &options, &mut loader) {
+                panic!("[scrub] {} finds its files intact, and could not start: {error}", self.name(node));
+            }
+            self.servers[node].rot = Rot::Scrubbed;
+            return;
+        }
+        self.scrub_later(node);
+        if let Some(output) = scrubbed.mend(&mut self.process(node).peer) {
+            self.carry_out(node, output);
+        }
+        self.plan_step(node);
+    }
+}
