@@ -10,7 +10,8 @@ use super::recovery::RecoveryError;
 use super::snapshot::{FILE_END, SnapshotError, SnapshotFault, read_snapshot};
 use super::snapshot_files::{SnapshotFile, list_snapshots};
 use super::truncate::Discard;
-use super::txn_log::{END, LogError, LogFault, PREFIX_LENGTH, RECORD_OVERHEAD};
+use super::txn_log::{END, LogError, LogFault, PREFIX_LENGTH, RECORD_OVERHEAD, ZXID_AT};
+use crate::wire::ids::Zxid;
 
 /// The modulus of both sums of Adler-32.
 const ADLER_MODULUS: i64 = 65_521;
@@ -70,13 +71,13 @@ pub(super) fn is_intact_record(disk: &dyn Disk, file: &str, offset: u64) -> io::
     Ok(buffer[0] == END && u64::from(sum.finish()) == expected)
 }
 
-/// Whether the bad record at `offset` differs from a good one in a single byte. An interrupted write lacks whole sectors or its
-/// end, so such a record was complete once, and may have been acknowledged.
-pub(super) fn is_altered_record(disk: &dyn Disk, file: &str, offset: u64, body_bytes_max: usize) -> io::Result<bool> {
+/// If the bad record at `offset` differs from a good one in a single byte, returns the zxid of that one. An interrupted write
+/// lacks whole sectors or its end, so such a record was complete once, and may have been acknowledged.
+pub(super) fn altered_txn(disk: &dyn Disk, file: &str, offset: u64, body_bytes_max: usize) -> io::Result<Option<Zxid>> {
     let mut bytes = Vec::new();
     let bytes_max = body_bytes_max.saturating_add(RECORD_OVERHEAD) as u64;
     disk.open(Dir::Logs, file, offset)?.take(bytes_max).read_to_end(&mut bytes)?;
-    Ok(is_altered(&bytes))
+    Ok(original_zxid(&bytes))
 }
 
 fn split_prefix(record: &[u8]) -> Option<(u64, [u8; 4], &[u8])> {
@@ -85,8 +86,10 @@ fn split_prefix(record: &[u8]) -> Option<(u64, [u8; 4], &[u8])> {
     Some((u64::from_be_bytes(*checksum), *length, rest))
 }
 
-fn is_altered(record: &[u8]) -> bool {
-    let Some((expected, length, rest)) = split_prefix(record) else { return false };
+/// The highest zxid that a record can have had before one of its bytes changed.
+fn original_zxid(record: &[u8]) -> Option<Zxid> {
+    let (expected, length, rest) = split_prefix(record)?;
+    let zxid = i64::from_be_bytes(*rest.get(ZXID_AT..)?.first_chunk()?);
     let checksum = |body: &[u8]| u64::from(simd_adler32::adler32(&body));
     let body_and_end = |length| {
         let (body, after) = rest.split_at_checked(u32::from_be_bytes(length) as usize)?;
@@ -98,31 +101,36 @@ fn is_altered(record: &[u8]) -> bool {
         body_and_end(length).is_some_and(|(body, end)| end == END && checksum(body) == expected)
     };
     if (0..length.len()).any(|at| (0..=u8::MAX).any(|byte| is_good_with(at, byte))) {
-        return true;
+        return Some(Zxid(zxid));
     }
-    match body_and_end(length) {
-        None | Some((_, 0)) => false,
-        Some((body, END)) => {
-            let found = checksum(body);
-            differs_in_one_byte(&found.to_be_bytes(), &expected.to_be_bytes())
-                || one_byte_explains(body, found, expected)
+    let (body, end) = body_and_end(length)?;
+    let found = checksum(body);
+    if end != END {
+        return (end != 0 && found == expected).then_some(Zxid(zxid));
+    }
+    let with_byte = |(at, byte): (usize, u8)| {
+        let mut bytes = zxid.to_be_bytes();
+        if let Some(changed) = at.checked_sub(ZXID_AT).and_then(|at| bytes.get_mut(at)) {
+            *changed = byte;
         }
-        Some((body, _)) => checksum(body) == expected,
-    }
+        i64::from_be_bytes(bytes)
+    };
+    let if_checksum_changed = differs_in_one_byte(&found.to_be_bytes(), &expected.to_be_bytes()).then_some(zxid);
+    corrections(body, found, expected).map(with_byte).chain(if_checksum_changed).max().map(Zxid)
 }
 
-/// Whether a change of one byte gives `body` the checksum `expected`. Adding d to the n-th byte from the end adds d to the lower
-/// half of an Adler-32, and n times d to its upper half.
-fn one_byte_explains(body: &[u8], found: u64, expected: u64) -> bool {
-    let (Ok(found), Ok(expected)) = (u32::try_from(found), u32::try_from(expected)) else { return false };
-    let half = |sum: u32, shift: u32| i64::from(sum >> shift & 0xffff);
+/// The changes of one byte that give `body` the checksum `expected`: position and value. Adding d to the n-th byte from the end
+/// adds d to the lower half of an Adler-32, and n times d to its upper half.
+fn corrections(body: &[u8], found: u64, expected: u64) -> impl Iterator<Item = (usize, u8)> {
+    let half = |sum: u64, shift: u32| i64::from((sum >> shift) as u16);
     let difference = |shift| (half(expected, shift) - half(found, shift)).rem_euclid(ADLER_MODULUS);
     let (lower, upper) = (difference(0), difference(16));
     let added = if lower > ADLER_MODULUS / 2 { lower - ADLER_MODULUS } else { lower };
-    let fits = |(byte, from_end): (&u8, i64)| {
-        u8::try_from(i64::from(*byte) + added).is_ok() && (added * from_end).rem_euclid(ADLER_MODULUS) == upper
-    };
-    added != 0 && body.iter().rev().zip(1..).any(fits)
+    let is_possible = added != 0 && u32::try_from(expected).is_ok();
+    body.iter().enumerate().rev().zip(1..).filter_map(move |((at, byte), from_end): (_, i64)| {
+        let fits = is_possible && (added * from_end).rem_euclid(ADLER_MODULUS) == upper;
+        Some((at, u8::try_from(i64::from(*byte) + added).ok().filter(|_| fits)?))
+    })
 }
 
 fn differs_in_one_byte(a: &[u8], b: &[u8]) -> bool {
@@ -164,12 +172,12 @@ mod tests {
             for change in [1, 2, 0x10, 0x80, 0xff] {
                 let mut changed = record.clone();
                 changed[at] ^= change;
-                assert!(is_altered(&changed), "byte {at} ^ {change}");
+                assert_eq!(original_zxid(&changed), Some(Zxid(0x0d0e_0f10_1112_1314)), "byte {at} ^ {change}");
             }
-            assert!(!is_altered(&record[..at]), "the file ends at byte {at}");
-            assert!(!is_altered(&[&record[..at], &[0; 200]].concat()), "zeros from byte {at} on");
+            assert_eq!(original_zxid(&record[..at]), None, "the file ends at byte {at}");
+            assert_eq!(original_zxid(&[&record[..at], &[0; 200]].concat()), None, "zeros from byte {at} on");
         }
         record[40..60].fill(0);
-        assert!(!is_altered(&record), "a part in the middle has not reached the disk");
+        assert_eq!(original_zxid(&record), None, "a part in the middle has not reached the disk");
     }
 }

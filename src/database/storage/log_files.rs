@@ -7,7 +7,7 @@
 use std::io::{self, Read};
 use std::slice;
 
-use super::damage::{is_altered_record, is_intact_record};
+use super::damage::{altered_txn, is_intact_record};
 use super::disk::{Dir, Disk};
 use super::txn_log::{HEADER_LENGTH, LogError, LogFault, LogReader, LogStep, Rest};
 use crate::wire::ids::Zxid;
@@ -244,7 +244,7 @@ impl<'d> LogWalk<'d> {
         Ok(true)
     }
 
-    /// Whether the next txn of the file is one that the caller has already.
+    /// Whether the file can still have txns that the caller has already.
     fn is_in_skipped_part(&self) -> bool {
         self.first <= self.done && self.highest.is_none_or(|highest| highest < self.done)
     }
@@ -299,15 +299,16 @@ impl<'d> LogWalk<'d> {
         let io = |error| LogFault::Io(error).at(&self.file, offset);
         let is_too_long =
             matches!(fault, LogFault::Length { .. }) && is_intact_record(self.disk, &self.file, offset).map_err(io)?;
-        let is_altered = is_altered_record(self.disk, &self.file, offset, self.body_bytes_max).map_err(io)?;
-        if is_too_long || !is_last_file && kind == TailKind::BadRecord && !(is_altered && is_skipped) {
+        let altered = altered_txn(self.disk, &self.file, offset, self.body_bytes_max).map_err(io)?;
+        if is_too_long || !is_last_file && kind == TailKind::BadRecord && altered.is_none_or(|zxid| zxid > self.done) {
             return Err(fault.at(&self.file, offset));
         }
+        let is_needed = altered.is_some_and(|zxid| zxid > self.done);
         // If the next file begins an epoch, its first zxid would not show that this txn is missing.
-        if !is_last_file && is_altered && !is_skipped {
+        if !is_last_file && is_needed {
             return Err(LogFault::Altered.at(&self.file, offset));
         }
-        Ok(self.end_file(offset, kind, is_altered && !is_skipped))
+        Ok(self.end_file(offset, kind, is_needed))
     }
 
     /// Notes how the current file ends. Returns false: there is no further record.

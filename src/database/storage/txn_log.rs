@@ -304,7 +304,7 @@ const DBID: i64 = 0;
 pub(super) const END: u8 = b'B';
 pub(super) const PREFIX_LENGTH: usize = 12;
 /// Position in the txn: after session and cxid, see [`TxnHeader`](crate::wire::txn::TxnHeader).
-const ZXID_AT: usize = 12;
+pub(super) const ZXID_AT: usize = 12;
 
 #[cfg(test)]
 mod tests {
