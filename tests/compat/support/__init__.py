@@ -9,6 +9,8 @@
     server_faults, network_namespaces      kill, pause and cut off servers
     relays, lossy_line                     slow, stalled and lossy links between servers
     steady_clients                         real clients that report every change of their connection state
+    greedy_clients                         clients that flood, leak znodes or watches, or do not read
+    small_servers                          zkd servers with little memory and a small volume
     comparisons                            compare results with expected ones, or zkd's with Apache's
     consistency, txn_log                   compare everything that the servers of an ensemble hold
     certificates, digest_md5, audit_lines  what the tests of TLS, SASL and the audit log need
