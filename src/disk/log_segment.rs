@@ -2,9 +2,14 @@
 //!
 //! Each batch needs one flush. A batch counts as written only after the flush has returned and, for a new file, the
 //! file has its final name. [`LogSegments::append`] can fail at any step. It can be called again with the same batch,
-//! and then writes the same bytes to the same place.
+//! and then writes the same bytes to the same place, or to a new file.
+//!
+//! Whenever a file has to grow, the free space is checked. The less there is, the smaller the files and their preallocation
+//! become: only whole files can be purged, and never the open one.
 
 use std::io::{self, ErrorKind};
+
+use rustix::io::Errno;
 
 use super::direct_io::BLOCK_BYTES;
 use crate::database::storage::disk::{is_full, temporary_name};
@@ -89,6 +94,8 @@ pub(super) trait LogDir: Send {
     fn create(&mut self, name: &str) -> io::Result<Box<dyn OpenLogFile>>;
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()>;
     fn sync(&mut self) -> io::Result<()>;
+    /// How many more bytes the log may take on its volume.
+    fn room(&mut self) -> u64;
 }
 
 /// An open log file.
@@ -107,6 +114,8 @@ pub(super) struct LogSegments {
     prealloc_bytes: u64,
     force_sync: bool,
     open: Option<Segment>,
+    /// Whether the last batch found no space.
+    was_full: bool,
 }
 
 struct Segment {
@@ -124,16 +133,31 @@ impl LogSegments {
     /// Files grow in units of `prealloc_bytes`; 0: they do not grow in advance. Without `force_sync` nothing is
     /// flushed.
     pub(super) fn new(dir: Box<dyn LogDir>, prealloc_bytes: u64, force_sync: bool) -> Self {
-        Self { dir, prealloc_bytes, force_sync, open: None }
+        Self { dir, prealloc_bytes, force_sync, open: None, was_full: false }
     }
 
     /// Writes and flushes a batch. Creates a file if none is open.
     pub(super) fn append(&mut self, batch: &LogBatch) -> Result<(), BatchError> {
+        let appended = self.try_append(batch);
+        self.was_full = appended.is_err();
+        appended
+    }
+
+    fn try_append(&mut self, batch: &LogBatch) -> Result<(), BatchError> {
+        let fits = !self.was_full && self.open.as_ref().is_some_and(|segment| segment.lacks(batch).is_none());
+        let room = if fits { None } else { Some(self.roll_if_short(batch)?) };
+        // The file is created even if there is no room: its temporary name shows that the log before it is closed.
         let segment = match &mut self.open {
             Some(segment) => segment,
             None => self.open.insert(Segment::create(&mut *self.dir, batch.first)?),
         };
-        segment.grow(batch, self.prealloc_bytes)?;
+        if let Some(room) = room {
+            if segment.lacks(batch) > Some(room) {
+                return Err(BatchError::Full(Errno::NOSPC.into()));
+            }
+            let affordable = (room / PREALLOC_SHARE).max(PREALLOC_BYTES_MIN).next_multiple_of(BLOCK_BYTES as u64);
+            segment.grow(batch, self.prealloc_bytes.min(affordable))?;
+        }
         let written = segment.write(batch)?;
         if self.force_sync {
             segment.out.sync().map_err(failed("flush", &segment.name))?;
@@ -143,6 +167,21 @@ impl LogSegments {
         }
         segment.end += written;
         Ok(())
+    }
+
+    /// Closes the open file if the batch does not fit, or the file is large for its volume. Returns the room that is left then.
+    fn roll_if_short(&mut self, batch: &LogBatch) -> Result<u64, BatchError> {
+        let room = self.dir.room();
+        let is_too_large = |segment: &Segment| {
+            segment.end > (room / FILE_SHARE).max(FILE_BYTES_MIN)
+                || segment.lacks(batch) > Some(room)
+                || (self.was_full && room == 0)
+        };
+        if !self.open.as_ref().is_some_and(|segment| segment.published && is_too_large(segment)) {
+            return Ok(room);
+        }
+        self.roll()?;
+        Ok(self.dir.room())
     }
 
     /// Closes the open file, if any, and frees the space that it has not used. The next batch creates another file.
@@ -163,9 +202,9 @@ impl LogSegments {
         }
     }
 
-    /// Whether a file is open. If not, the next batch creates one.
-    pub(super) const fn is_open(&self) -> bool {
-        self.open.is_some()
+    /// Whether the batch that was just appended is the first one of its file.
+    pub(super) fn began_with(&self, batch: &LogBatch) -> bool {
+        self.end() == (HEADER_LENGTH + batch.bytes()) as u64
     }
 
     /// The end of the last record in the open file, in bytes.
@@ -195,6 +234,11 @@ impl Segment {
         // Under its final name it would briefly be a log without a header. Apache 3.8 does not start with such a file.
         let out = dir.create(&temporary_name(&name)).map_err(full_or_failed("create", &name))?;
         Ok(Self { out, name, published: false, end: 0, size: 0 })
+    }
+
+    /// By how many bytes the file has to grow for this batch. `None` if it is large enough.
+    fn lacks(&self, batch: &LogBatch) -> Option<u64> {
+        (self.end.max(HEADER_LENGTH as u64) + batch.bytes() as u64 + GROW_AHEAD_BYTES).checked_sub(self.size)
     }
 
     fn grow(&mut self, batch: &LogBatch, unit: u64) -> Result<(), BatchError> {
@@ -281,6 +325,12 @@ fn failed(what: &str, name: &str) -> impl FnOnce(io::Error) -> BatchError {
 
 /// The file grows when fewer free bytes than these are left, as in Apache.
 const GROW_AHEAD_BYTES: u64 = 4096;
+/// One preallocation takes at most this fraction of the room on the volume, unless that is below the minimum.
+const PREALLOC_SHARE: u64 = 16;
+const PREALLOC_BYTES_MIN: u64 = 64 << 10;
+/// A file stops growing once it is larger than this fraction of the room on the volume, and than the minimum.
+const FILE_SHARE: u64 = 8;
+const FILE_BYTES_MIN: u64 = 1 << 20;
 /// If a large batch has made the buffer larger than this, the rest is freed.
 const BUFFER_KEPT_BYTES: usize = 8 << 20;
 

@@ -1,8 +1,9 @@
 //! The log thread (group commit). It takes all waiting txns, writes them together, flushes once, and reports that they are
 //! durable. Under load the batches grow by themselves, because txns accumulate while the previous batch is flushed.
 //!
-//! If the disk is full, the thread waits for space: no waiting txn has been acknowledged. If a write or a flush fails, the
-//! thread ends. The content of the file is then unknown, and another flush would only hide that (storage.md 10).
+//! If the disk is full, the thread waits for space: no waiting txn has been acknowledged. It reports that only after a moment,
+//! because a purge may be under way, and the report ends a member's role. If a write or a flush fails, the thread ends. The
+//! content of the file is then unknown, and another flush would only hide that (storage.md 10).
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -17,6 +18,7 @@ use bytes::Bytes;
 use super::direct_io::BLOCK_BYTES;
 use super::log_segment::{BatchError, LogBatch, LogDir, LogSegments};
 use super::real_log_file::RealLogDir;
+use super::volume::is_out_of_space;
 use crate::database::storage::Durable;
 use crate::database::storage::txns_after::RecordPosition;
 use crate::wire::ids::Zxid;
@@ -130,6 +132,8 @@ pub struct LogWriter {
 struct WaitTimes {
     /// The time between two attempts to write to a full disk.
     full_retry: Duration,
+    /// How long a batch waits for space before the disk is reported as full.
+    full_grace: Duration,
     /// How long stopping waits for a disk that does not respond.
     stop_max: Duration,
 }
@@ -152,7 +156,7 @@ impl LogWriter {
     fn start_in(
         dir: Box<dyn LogDir>,
         options: LogOptions,
-        WaitTimes { full_retry, stop_max }: WaitTimes,
+        WaitTimes { full_retry, full_grace, stop_max }: WaitTimes,
         report: Box<dyn Fn(LogReport) + Send>,
     ) -> std::io::Result<LogWriter> {
         let (commands, queue) = channel();
@@ -167,6 +171,7 @@ impl LogWriter {
             appended: Vec::new(),
             options,
             full_retry,
+            full_grace,
             stopping: Arc::clone(&stopping),
             size_limit_reported: false,
             flushed: Instant::now(),
@@ -230,6 +235,7 @@ struct LogThread {
     appended: Vec<(Instant, usize)>,
     options: LogOptions,
     full_retry: Duration,
+    full_grace: Duration,
     stopping: Arc<AtomicBool>,
     size_limit_reported: bool,
     /// The time of the last flush.
@@ -286,11 +292,13 @@ impl LogThread {
         if self.batch.is_empty() {
             return Ok(());
         }
-        let (started, begins_file) = (Instant::now(), !self.segments.is_open());
+        let started = Instant::now();
         if let Err(error) = self.segments.append(&self.batch) {
             self.wait_for_space(error)?;
         }
         let (took, size) = (started.elapsed(), self.segments.size());
+        let begins_file = self.segments.began_with(&self.batch);
+        self.size_limit_reported &= !begins_file;
         let slow = took > Duration::from_millis(self.options.fsync_warning_ms);
         if slow {
             tracing::warn!(
@@ -320,24 +328,29 @@ impl LogThread {
 
     /// Tries the batch again until there is space, or the writer is stopped.
     fn wait_for_space(&mut self, mut error: BatchError) -> Result<(), ThreadEnds> {
-        let mut reported = false;
+        let (began, mut reported) = (Instant::now(), false);
         loop {
             let full = match error {
                 BatchError::Full(full) => full,
                 BatchError::Failed(text) => return self.fail(text),
             };
-            if self.stopping.load(Ordering::Acquire) {
+            if !reported && is_out_of_space(&full) && began.elapsed() < self.full_grace {
+                thread::sleep(GRACE_RETRY);
+            } else if self.stopping.load(Ordering::Acquire) {
                 return self
                     .fail(format!("stopped while the disk was full; {} txns were not written", self.batch.txns()));
+            } else {
+                if !reported {
+                    reported = true;
+                    (self.report)(LogReport::Full(full.to_string()));
+                }
+                thread::park_timeout(self.full_retry);
             }
-            if !reported {
-                reported = true;
-                (self.report)(LogReport::Full(full.to_string()));
-            }
-            thread::park_timeout(self.full_retry);
             match self.segments.append(&self.batch) {
                 Ok(()) => {
-                    (self.report)(LogReport::SpaceAgain);
+                    if reported {
+                        (self.report)(LogReport::SpaceAgain);
+                    }
                     return Ok(());
                 }
                 Err(again) => error = again,
@@ -346,7 +359,6 @@ impl LogThread {
     }
 
     fn roll(&mut self) -> Result<(), ThreadEnds> {
-        self.size_limit_reported = false;
         match self.segments.roll() {
             Ok(()) => Ok(()),
             Err(BatchError::Full(error)) => self.fail(error.to_string()),
@@ -363,7 +375,14 @@ impl LogThread {
 /// A batch with more bytes than this is complete. The txns of one command stay together.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 const POSITION_EVERY_BYTES: u64 = 1 << 20;
-const WAIT_TIMES: WaitTimes = WaitTimes { full_retry: Duration::from_millis(500), stop_max: Duration::from_secs(5) };
+/// The time between two attempts to write during `full_grace`.
+const GRACE_RETRY: Duration = Duration::from_millis(10);
+/// `full_grace` is shorter than the time after which a leader steps down because its disk makes no progress.
+const WAIT_TIMES: WaitTimes = WaitTimes {
+    full_retry: Duration::from_millis(500),
+    full_grace: Duration::from_secs(2),
+    stop_max: Duration::from_secs(5),
+};
 
 #[cfg(test)]
 #[path = "log_writer_tests.rs"]

@@ -54,7 +54,7 @@ fn start_faulty(fault: &Faulty, options: LogOptions) -> (LogWriter, Reports) {
 
 fn start_impatient(fault: &Faulty, options: LogOptions, stop_max: Duration) -> (LogWriter, Reports) {
     let (report, reports) = reporter();
-    let wait_times = WaitTimes { full_retry: Duration::from_millis(1), stop_max };
+    let wait_times = WaitTimes { full_retry: Duration::from_millis(1), full_grace: Duration::ZERO, stop_max };
     (LogWriter::start_in(Box::new(fault.clone()), options, wait_times, report).expect("a thread"), reports)
 }
 
@@ -291,6 +291,10 @@ struct Disaster {
     did: Vec<&'static str>,
     /// The bytes that can still be written; `None`: any number.
     space: Option<usize>,
+    /// What the volume reports as room for the log; `None`: plenty.
+    room: Option<u64>,
+    /// Added to `room` after each look at it.
+    purged_per_look: u64,
     sync_fails: bool,
     write_fails: bool,
 }
@@ -307,7 +311,7 @@ impl FaultyOut {
     fn file<T>(&self, what: &'static str, act: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         let mut state = self.0.state();
         state.did.push(what);
-        // These tests have only one file, before and after its renaming.
+        // The file may have been renamed.
         let name = state.files.keys().find(|name| name.ends_with(&self.1)).cloned().expect("created");
         act(state.files.get_mut(&name).expect("found"))
     }
@@ -335,6 +339,13 @@ impl LogDir for Faulty {
     fn sync(&mut self) -> io::Result<()> {
         self.state().did.push("sync dir");
         Ok(())
+    }
+
+    fn room(&mut self) -> u64 {
+        let mut state = self.state();
+        let room = state.room;
+        state.room = room.map(|room| room + state.purged_per_look);
+        room.unwrap_or(1 << 40)
     }
 }
 
@@ -442,6 +453,59 @@ fn on_a_full_disk_the_batch_waits_and_no_incomplete_record_stays() {
         }
         writer.stop();
     }
+}
+
+/// A txn of this many bytes, of which only the header can be decoded.
+fn large_txn(zxid: i64, bytes: usize) -> (Zxid, Bytes) {
+    let mut body = txn(zxid).1.to_vec();
+    body.resize(bytes, 1);
+    (Zxid(zxid), body.into())
+}
+
+#[test]
+fn on_a_small_volume_files_and_their_preallocation_are_small() {
+    let faulty = Faulty::default();
+    faulty.state().room = Some(16 << 20);
+    let (writer, reports) = start_faulty(&faulty, LogOptions::default());
+    let mut first_txns = Vec::new();
+    for zxid in 1..=60 {
+        writer.append(vec![large_txn(zxid, 100_000)]).expect("room");
+        let Ok(LogReport::Durable { begins_file, .. }) = reports.recv() else { panic!("not written") };
+        first_txns.extend(begins_file.then(|| format!("log.{zxid:x}")));
+    }
+    let state = faulty.state();
+    assert!(first_txns.len() > 1 && state.files.keys().eq(&first_txns), "{first_txns:?}");
+    assert!(state.files.values().all(|file| file.len() < 4 << 20));
+    assert_eq!(state.files.values().flat_map(|file| zxids(file)).collect::<Vec<_>>(), (1..=60).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_batch_without_room_closes_the_log_and_waits_in_the_next_one() {
+    let faulty = Faulty::default();
+    let (writer, reports) = start_faulty(&faulty, small());
+    writer.append(vec![txn(1)]).expect("room");
+    until_durable(&reports, 1);
+    faulty.state().room = Some(1000);
+    writer.append(vec![large_txn(2, 100_000)]).expect("room");
+    assert!(matches!(reports.recv(), Ok(LogReport::Full(_))));
+    let sizes: Vec<_> = faulty.state().files.iter().map(|(name, file)| format!("{name} {}", file.len())).collect();
+    assert_eq!(sizes, [format!("log.1 {}", HEADER_LENGTH + RECORD_LENGTH), "tmp.log.2 0".to_owned()]);
+    faulty.state().room = None;
+    assert_eq!(until_durable(&reports, 2), [LogReport::SpaceAgain]);
+    assert_eq!(zxids(&faulty.state().files["log.2"]), [2]);
+}
+
+#[test]
+fn a_disk_is_not_reported_as_full_if_a_purge_makes_room_in_time() {
+    let faulty = Faulty::default();
+    faulty.state().room = Some(0);
+    faulty.state().purged_per_look = 2000;
+    let (report, reports) = reporter();
+    let wait_times = WaitTimes { full_grace: Duration::from_secs(60), ..WAIT_TIMES };
+    let writer = LogWriter::start_in(Box::new(faulty.clone()), small(), wait_times, report).expect("a thread");
+    writer.append(vec![txn(1)]).expect("room");
+    assert_eq!(until_durable(&reports, 1), []);
+    assert!(faulty.state().room > Some(6000), "the batch has waited");
 }
 
 #[test]

@@ -7,20 +7,28 @@
 mod atomic_file;
 mod background_pace;
 mod direct_io;
+mod disk_usage;
 mod load_database;
+mod log_padding;
 mod log_segment;
 mod log_writer;
 mod read_only_disk;
 mod real_disk;
 mod real_log_file;
 mod reporting_disk;
+mod snapshot_reserve;
+mod volume;
 
 pub(crate) use atomic_file::sync_dir;
 pub use atomic_file::{NewFile, replace_file};
 pub use background_pace::{BackgroundPace, BackgroundSpeed};
+pub use disk_usage::DiskUsage;
 pub use load_database::{load_database, load_database_timed, load_database_until};
+pub use log_padding::free_padding;
 pub use log_writer::{FlushConfig, LogOptions, LogReport, LogWriter, LogWriterStopped, WaitedTxns};
 pub use read_only_disk::ReadOnlyDisk;
 pub use real_disk::{Directories, OpenError, RealDisk};
 pub(crate) use real_disk::{VERSION_DIR, is_same};
 pub(crate) use reporting_disk::ReportingDisk;
+pub use snapshot_reserve::SnapshotReserve;
+pub use volume::Volume;

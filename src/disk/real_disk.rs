@@ -6,7 +6,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::atomic_file::{replace, sync_dir};
+use super::snapshot_reserve::{SnapshotReserve, SpendingWriter};
+use super::volume::is_out_of_space;
 use crate::database::storage::disk::is_unfinished_file;
+use crate::database::storage::snapshot_files::SnapshotFile;
 use crate::database::storage::{Dir, Disk};
 
 /// The directories of the database, as the configuration names them.
@@ -56,6 +59,7 @@ pub struct RealDisk {
     logs: PathBuf,
     data_root: PathBuf,
     log_root: PathBuf,
+    reserve: SnapshotReserve,
     _locks: Vec<File>,
 }
 
@@ -86,7 +90,8 @@ impl RealDisk {
             refuse_mixed_up(&logs, "snapshot.", &snapshots)?;
         }
         let (data_root, log_root) = (directories.data_dir.clone(), directories.data_log_dir.clone());
-        Ok(Self { snapshots, logs, data_root, log_root, _locks: locks })
+        let reserve = SnapshotReserve::new(snapshots.clone());
+        Ok(Self { snapshots, logs, data_root, log_root, reserve, _locks: locks })
     }
 
     /// The directory in which the [`LogWriter`](super::LogWriter) writes.
@@ -99,6 +104,12 @@ impl RealDisk {
     #[must_use]
     pub fn snapshot_dir(&self) -> &Path {
         &self.snapshots
+    }
+
+    /// The space that is held for the next snapshot.
+    #[must_use]
+    pub const fn reserve(&self) -> &SnapshotReserve {
+        &self.reserve
     }
 
     /// Removes unfinished snapshots and logs.
@@ -148,7 +159,17 @@ impl Disk for RealDisk {
     }
 
     fn replace(&self, dir: Dir, name: &str, fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<u64> {
-        replace(self.dir(dir), name, fill)
+        if SnapshotFile::parse(name).is_some() {
+            let mut loan = self.reserve.lend();
+            return replace(self.dir(dir), name, &mut |out| fill(&mut SpendingWriter { out, loan: &mut loan }));
+        }
+        match replace(self.dir(dir), name, fill) {
+            // Another program has taken the space that the log leaves for small files.
+            Err(error) if is_out_of_space(&error) && dir == Dir::Snapshots && self.reserve.release_step() => {
+                replace(self.dir(dir), name, fill)
+            }
+            written => written,
+        }
     }
 
     fn remove(&self, dir: Dir, name: &str) -> io::Result<()> {

@@ -17,6 +17,7 @@ use rustix::io::{Errno, pwritev};
 use super::atomic_file::sync_open_dir;
 use super::direct_io::{AlignedBuffer, BLOCK_BYTES, is_unsupported, set_direct};
 use super::log_segment::{LogDir, OpenLogFile};
+use super::volume::Volume;
 
 /// The maximum size of one write. A larger batch needs several.
 const STAGED_BYTES_MAX: usize = 1 << 20;
@@ -61,10 +62,22 @@ impl LogDir for RealLogDir {
     fn sync(&mut self) -> io::Result<()> {
         sync_open_dir(&self.path, &self.handle)
     }
+
+    fn room(&mut self) -> u64 {
+        Volume::of(&self.path).room()
+    }
 }
 
 fn create(path: &Path, flags: OFlags) -> io::Result<File> {
-    OpenOptions::new().write(true).create(true).truncate(true).custom_flags(flags.bits().cast_signed()).open(path)
+    let file = OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .custom_flags(flags.bits().cast_signed())
+        .open(path)?;
+    // The lock keeps `free_padding` away. If the file system has no locks, that function cannot get one either.
+    let _if_supported = file.try_lock();
+    Ok(file)
 }
 
 struct RealLogFile {

@@ -1,19 +1,62 @@
 //! What a server reports about the space on its volumes.
 
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
 /// What a server reports about the space on its volumes.
 #[derive(Debug, Default)]
-pub struct DiskSpaceMetrics {}
+pub struct DiskSpaceMetrics {
+    /// The space that is held for the next snapshot, bytes.
+    pub reserve_bytes: AtomicU64,
+    /// The free space calls for a snapshot after this many bytes of txns; 0 until that is known.
+    pub log_limit_bytes: AtomicU64,
+    /// How many snapshots were removed although `autopurge.snapRetainCount` asks for them.
+    pub snapshots_given_up: AtomicU64,
+    /// Autopurge is off, and snapshots and logs are filling a volume.
+    pub needs_purge: AtomicBool,
+    /// There is no room for another snapshot.
+    pub lacks_snapshot_room: AtomicBool,
+    /// Fewer snapshots are kept than `autopurge.snapRetainCount`, for lack of space.
+    pub retains_fewer: AtomicBool,
+    /// The log is waiting for space, or soon will be.
+    pub is_short: AtomicBool,
+}
 
 impl DiskSpaceMetrics {
     /// The metrics, without the prefix `zk_`.
     #[must_use]
     pub fn gauges(&self) -> Vec<(&'static str, u64)> {
-        Vec::new()
+        vec![
+            ("disk_reserve_bytes", self.reserve_bytes.load(Relaxed)),
+            ("disk_needs_purge", self.needs_purge.load(Relaxed).into()),
+            ("disk_lacks_snapshot_room", self.lacks_snapshot_room.load(Relaxed).into()),
+            ("disk_retains_fewer_snapshots", self.retains_fewer.load(Relaxed).into()),
+            ("disk_snapshots_given_up", self.snapshots_given_up.load(Relaxed)),
+        ]
     }
 
     /// What `zkd status` says about this server. Each text continues "Server 1".
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        Vec::new()
+        let warnings = [
+            (
+                &self.needs_purge,
+                "is filling its disk with snapshots and logs: enable autopurge, or run zkCleanup.sh -n 3",
+            ),
+            (&self.lacks_snapshot_room, "has no room on its disk for another snapshot"),
+            (
+                &self.retains_fewer,
+                "keeps fewer snapshots than autopurge.snapRetainCount, because they do not fit on its disk",
+            ),
+        ];
+        warnings.into_iter().filter(|(holds, _)| holds.load(Relaxed)).map(|(_, text)| text.to_owned()).collect()
+    }
+
+    /// Whether a snapshot must go on at full speed, now that `logged_bytes` were logged since it began. Until it is complete, no
+    /// log can be purged.
+    #[must_use]
+    pub fn snapshot_is_urgent(&self, logged_bytes: u64) -> bool {
+        let limit = self.log_limit_bytes.load(Relaxed);
+        self.is_short.load(Relaxed) || (limit > 0 && logged_bytes > limit / 8)
     }
 }

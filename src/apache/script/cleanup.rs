@@ -1,4 +1,6 @@
 //! `zkCleanup.sh`: purges old snapshots and transaction logs. It is safe while the server runs (TO-07).
+//!
+//! If a volume is still full after that, it keeps fewer snapshots than it was told to: otherwise the server could not write again.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,9 +9,13 @@ use std::process::ExitCode;
 use anyhow::Context;
 
 use super::{ScriptEnv, print_error_line, print_text};
-use crate::database::storage::retention::SNAPSHOTS_MIN;
-use crate::disk::{Directories, ReadOnlyDisk};
-use crate::server::node::old_files;
+use crate::database::storage::retention::{Purge, SNAPSHOTS_MIN};
+use crate::disk::{Directories, DiskUsage, ReadOnlyDisk, VERSION_DIR, Volume, free_padding};
+use crate::server::node::{old_files, read_committed_zxid};
+use crate::wire::ids::Zxid;
+
+/// A volume with this many free bytes does not count as full, however large it is.
+const ENOUGH_BYTES: u64 = 64 << 20;
 
 pub(crate) fn run(called: &str, mut args: Vec<String>) -> ExitCode {
     let env = ScriptEnv::new(called, &mut args);
@@ -58,17 +64,66 @@ fn usage(error: Option<&str>) -> ExitCode {
 
 fn purge(logs: &Path, snapshots: &Path, keep: usize) -> anyhow::Result<()> {
     let directories = Directories { data_dir: snapshots.to_owned(), data_log_dir: logs.to_owned(), autocreate: false };
-    let old = old_files(&ReadOnlyDisk::open(&directories)?, keep).context("find old files")?;
-    for (root, names) in [(logs, old.logs), (snapshots, old.snapshots)] {
+    let disk = ReadOnlyDisk::open(&directories)?;
+    let (logs, snapshots) = (logs.join(VERSION_DIR), snapshots.join(VERSION_DIR));
+    remove(&logs, &snapshots, &old_files(&disk, keep).context("find old files")?);
+    make_room(&disk, &logs, &snapshots, keep)
+}
+
+/// Frees more space for as long as a volume is full.
+fn make_room(disk: &ReadOnlyDisk, logs: &Path, snapshots: &Path, keep: usize) -> anyhow::Result<()> {
+    let measure = || DiskUsage::measure(snapshots, logs).context("list snapshots and logs");
+    let mut usage = measure()?;
+    if !is_full(&usage) {
+        return Ok(());
+    }
+    // A server may be writing the last log.
+    free_padding(logs, &usage.logs[..usage.logs.len().saturating_sub(1)]);
+    usage = measure()?;
+    let (committed, before) = (read_committed_zxid(disk).context("read committedZxid")?, usage.snapshots.len());
+    // The beginning of an epoch is not a txn, and the history before it is committed.
+    let is_committed = |zxid: Zxid| zxid <= committed || zxid.counter() == 0;
+    while is_full(&usage)
+        && let Some(old) = usage.next_to_give_up(disk, is_committed)
+        && remove(logs, snapshots, &old)
+    {
+        usage = measure()?;
+    }
+    let kept = usage.snapshots.len();
+    if kept < before.min(keep) {
+        print_error_line(format!(
+            "zkd: the disk was still nearly full, so the number of snapshots kept is {kept}, not {keep}"
+        ));
+    }
+    if usage.log_volume.room() == 0 {
+        print_error_line(
+            "zkd: the disk is still full, and recovery needs the remaining files; free other space or enlarge the volume",
+        );
+    }
+    Ok(())
+}
+
+fn is_full(usage: &DiskUsage) -> bool {
+    // A log that waits for space shows that the server has spent its reserve, or has stopped. It will reserve that space again.
+    let reserve = if usage.next_log.is_some() { usage.newest_snapshot_bytes() } else { 0 };
+    let lacks = |volume: Volume, more: u64| volume.free < (volume.total / 16).min(ENOUGH_BYTES) + more;
+    lacks(usage.log_volume, 0) || lacks(usage.snapshot_volume, reserve)
+}
+
+/// Returns whether all files were removed.
+fn remove(logs: &Path, snapshots: &Path, old: &Purge) -> bool {
+    let mut are_gone = true;
+    for (dir, names) in [(logs, &old.logs), (snapshots, &old.snapshots)] {
         for name in names {
-            let file = root.join("version-2").join(name);
+            let file = dir.join(name);
             print_text(&format!("Removing file: {}\t{}\n", modified(&file), file.display()));
             if fs::remove_file(&file).is_err() {
                 print_error_line(format!("Failed to remove {}", file.display()));
+                are_gone = false;
             }
         }
     }
-    Ok(())
+    are_gone
 }
 
 /// The modification time, in Java's format.

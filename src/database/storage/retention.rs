@@ -39,6 +39,20 @@ pub fn purge(snapshots: &[(SnapshotFile, bool)], logs: &[LogFile], keep: usize, 
     }
 }
 
+/// Keeps no more than recovery from the snapshot at `oldest` needs. This is for a full volume: [`purge`] keeps a log that ends
+/// exactly at the snapshot, as Apache does.
+///
+/// `logs` are sorted. `next_log` is the first txn of a log that the server has begun after them, and has not written yet.
+#[must_use]
+pub fn purge_before(snapshots: &[SnapshotFile], logs: &[LogFile], next_log: Option<Zxid>, oldest: Zxid) -> Purge {
+    let successors = logs.iter().skip(1).map(|log| log.zxid).chain(next_log);
+    let covered = logs.iter().zip(successors).filter(|(_, successor)| successor.0 <= oldest.0.saturating_add(1));
+    Purge {
+        snapshots: snapshots.iter().filter(|file| file.zxid < oldest).map(|file| file.name.clone()).collect(),
+        logs: covered.map(|(log, _)| log.name.clone()).collect(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -57,6 +71,17 @@ mod tests {
         let snapshots = [(2, true), (4, true), (6, true), (8, true)];
         let (snapshots, logs) = plan(&snapshots, &[1, 3, 4, 7], 3, None);
         assert_eq!((snapshots, logs), (vec!["snapshot.2".to_owned()], vec!["log.1".to_owned(), "log.3".to_owned()]));
+    }
+
+    #[test]
+    fn on_a_full_volume_a_log_goes_once_its_successor_shows_that_the_snapshot_covers_it() {
+        let logs = [1, 5].map(|zxid| LogFile::new(Zxid(zxid)));
+        let gone = |next: Option<i64>, oldest| purge_before(&[], &logs, next.map(Zxid), Zxid(oldest)).logs;
+        assert_eq!(gone(None, 3), [""; 0]);
+        assert_eq!(gone(None, 4), ["log.1"]);
+        assert_eq!(gone(None, 99), ["log.1"], "the last log may be open");
+        assert_eq!(gone(Some(9), 7), ["log.1"]);
+        assert_eq!(gone(Some(9), 8), ["log.1", "log.5"]);
     }
 
     #[test]

@@ -55,6 +55,19 @@ impl QuorumPeer {
         if self.writes_snapshots() { self.core.begin_asked() } else { None }
     }
 
+    /// From now on a snapshot is due after `bytes` of txns at the latest, so that the logs fit on the disk. Returns the last txn
+    /// that is known to be committed and the last one in the database; `None` if this server keeps nothing on disk.
+    pub fn limit_log(&mut self, bytes: u64) -> Option<(Zxid, Zxid)> {
+        self.core.limit_log(bytes);
+        self.core.keeps_log().then(|| (self.known_committed(), self.core.database.read().last_zxid()))
+    }
+
+    /// Begins a snapshot because the log waits for space, unless the snapshot at `newest` has everything. Returns whether one
+    /// has begun.
+    pub fn snapshot_for_space(&mut self, newest: Zxid) -> bool {
+        !self.restoring() && self.core.snapshot_for_space(newest)
+    }
+
     /// Whether this server can write snapshots: not while it looks for a leader, and not as an observer that keeps nothing on
     /// disk.
     #[must_use]

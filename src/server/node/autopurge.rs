@@ -1,9 +1,16 @@
-//! Purges old snapshots and logs: `autopurge.purgeInterval`, and the command that does the same once.
+//! Keeps snapshots and logs from filling their volumes.
+//!
+//! Every server holds a reserve for its next snapshot, takes snapshots more often when space gets short, and warns. With
+//! `autopurge.purgeInterval` it also removes old files: at that interval, and sooner if it needs the space.
+
+mod space_keeper;
+mod space_plan;
+mod space_warnings;
 
 use std::io;
-use std::sync::Arc;
 use std::thread;
 
+use self::space_keeper::SpaceKeeper;
 use super::event_loop::EventLoopHandle;
 use super::settings::ServerSettings;
 use super::snapshot_writer::SnapshotTask;
@@ -12,26 +19,14 @@ use crate::database::storage::retention::{Purge, purge};
 use crate::database::storage::snapshot_files::{list_snapshots, looks_complete};
 use crate::database::storage::{Dir, Disk};
 
-/// Starts the thread that removes old files, if the configuration asks for it. It lives as long as the process.
+/// Starts the thread that watches the free space and, if the configuration asks for it, removes old files.
 pub(super) fn start_purging(
     settings: &ServerSettings,
     snapshots: &SnapshotTask,
-    _event_loop: &EventLoopHandle,
+    event_loop: &EventLoopHandle,
 ) -> io::Result<()> {
-    let Some(interval) = settings.purge_interval else { return Ok(()) };
-    let (disk, keep) = (Arc::clone(&snapshots.disk), settings.purge_keep);
-    let work = move || {
-        loop {
-            if let Err(error) = remove_old_files(&*disk, keep) {
-                tracing::error!(
-                    %error,
-                    "autopurge cannot list snapshots and logs; it tries again after autopurge.purgeInterval"
-                );
-            }
-            thread::sleep(interval);
-        }
-    };
-    thread::Builder::new().name("autopurge".to_owned()).spawn(work).map(drop)
+    let keeper = SpaceKeeper::new(settings, snapshots, event_loop);
+    thread::Builder::new().name("disk-space".to_owned()).spawn(move || keeper.run()).map(drop)
 }
 
 /// Lists the files that are not needed to recover from any of the newest `keep` snapshots (ST-17). Snapshots that cannot be
@@ -54,9 +49,9 @@ pub fn old_files(disk: &dyn Disk, keep: usize) -> io::Result<Purge> {
     Ok(purge(&snapshots, &list_logs(disk)?, keep, None))
 }
 
-/// Removes the old files. One that cannot be removed is logged, and stays.
-fn remove_old_files(disk: &dyn Disk, keep: usize) -> io::Result<()> {
-    let old = old_files(disk, keep)?;
+/// Removes the files. One that cannot be removed is logged, and stays. Returns whether all are gone.
+fn remove_files(disk: &dyn Disk, old: &Purge) -> bool {
+    let mut are_gone = true;
     // A snapshot marks where a sync from the leader has left a gap in the log, so it must be removed after the logs that precede
     // it.
     for (dir, names) in [(Dir::Logs, &old.logs), (Dir::Snapshots, &old.snapshots)] {
@@ -65,10 +60,11 @@ fn remove_old_files(disk: &dyn Disk, keep: usize) -> io::Result<()> {
                 Ok(()) => tracing::info!(name, "removed by autopurge"),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => {
-                    tracing::warn!(name, %error, "autopurge cannot remove this file; it tries again later")
+                    tracing::warn!(name, %error, "autopurge cannot remove this file; it tries again later");
+                    are_gone = false;
                 }
             }
         }
     }
-    Ok(())
+    are_gone
 }

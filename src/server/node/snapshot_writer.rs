@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::Instant;
 
@@ -97,6 +98,11 @@ impl SnapshotTask {
         let file = SnapshotFile::new(start.zxid, self.compression);
         let trailer = Trailer { digest: start.digest, last_zxid: self.last_zxid.then_some(start.zxid) };
         let mut pace = BackgroundPace::new(&self.metrics, speed, Instant::now());
+        let logged_before = self.metrics.logged_bytes.load(Relaxed);
+        let is_urgent = || {
+            let logged = self.metrics.logged_bytes.load(Relaxed).saturating_sub(logged_before);
+            self.metrics.disk_space.snapshot_is_urgent(logged)
+        };
         write_snapshot(&*self.disk, &file, &mut |out| {
             out.write_body(&start.head)?;
             let mut step = Vec::with_capacity(STEP_BYTES * 2);
@@ -109,7 +115,7 @@ impl SnapshotTask {
                 };
                 out.write_body(&step)?;
                 match progress {
-                    WalkProgress::More if is_awaited => {}
+                    WalkProgress::More if is_awaited || is_urgent() => {}
                     WalkProgress::More => thread::sleep(pace.rest_after(step.len(), Instant::now())),
                     WalkProgress::Done => return Ok(trailer),
                     WalkProgress::Lost => {

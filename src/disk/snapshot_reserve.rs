@@ -1,0 +1,194 @@
+//! Holds disk space for the next snapshot, so that neither the log nor another program can take it. Without a new snapshot no
+//! log can be purged, and a full volume stays full.
+//!
+//! The space belongs to an open file that has no name. So no other program sees it, no backup copies it, and the system frees
+//! it when the process ends, however that happens.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
+use rustix::fs::FallocateFlags;
+
+use super::volume::{Volume, allocated_bytes};
+
+/// The file has this name only for a moment. If the process is killed just then, the next start removes it as unfinished.
+const FILE_NAME: &str = "tmp.snapshot.reserve";
+/// The reserve is spent in steps of this size. It is below the volume's floor, so the log cannot take a step on a full volume.
+const STEP_BYTES: u64 = 256 << 10;
+/// With this much free space, a snapshot leaves the reserve alone.
+const AMPLE_BYTES: u64 = 1 << 30;
+/// How long a snapshot that has spent the reserve waits for a purge to make room.
+const PURGE_WAIT: Duration = Duration::from_secs(2);
+const PURGE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The reserve on the volume of the snapshots. It is empty until it is [resized](Self::resize).
+#[derive(Debug)]
+pub struct SnapshotReserve {
+    dir: PathBuf,
+    state: Mutex<ReserveState>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct ReserveState {
+    file: Option<File>,
+    /// Whether [`SnapshotReserve::wait`] has something to report.
+    has_news: bool,
+}
+
+impl ReserveState {
+    fn length(&self) -> u64 {
+        self.file.as_ref().and_then(|file| file.metadata().ok()).map_or(0, |metadata| metadata.len())
+    }
+
+    fn shrink_to(&mut self, bytes: u64) {
+        if self.file.as_ref().is_some_and(|file| file.set_len(bytes).is_err()) {
+            // Closing frees the space in any case.
+            self.file = None;
+        }
+    }
+}
+
+impl SnapshotReserve {
+    pub(super) fn new(dir: PathBuf) -> Self {
+        Self { dir, state: Mutex::default(), changed: Condvar::new() }
+    }
+
+    /// The bytes that it holds.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        let metadata = self.state.lock().file.as_ref().and_then(|file| file.metadata().ok());
+        metadata.map_or(0, |metadata| allocated_bytes(&metadata).min(metadata.len()))
+    }
+
+    /// Holds this many bytes from now on.
+    ///
+    /// # Errors
+    /// If there is not enough space, or the file system cannot allocate space in advance. The reserve then keeps its size.
+    pub fn resize(&self, bytes: u64) -> io::Result<()> {
+        let mut state = self.state.lock();
+        let length = state.length();
+        if bytes == length {
+            return Ok(());
+        }
+        if bytes < length {
+            state.shrink_to(bytes);
+            return Ok(());
+        }
+        let file = match &mut state.file {
+            Some(file) => file,
+            none => none.insert(unnamed_file(&self.dir)?),
+        };
+        let allocated = rustix::fs::fallocate(file, FallocateFlags::empty(), length, bytes - length);
+        Ok(allocated.inspect_err(|_| state.shrink_to(length))?)
+    }
+
+    /// Waits until a snapshot has ended or needs more space, but at most for `timeout`.
+    pub fn wait(&self, timeout: Duration) {
+        let mut state = self.state.lock();
+        self.changed.wait_while_for(&mut state, |state| !state.has_news, timeout);
+        state.has_news = false;
+    }
+
+    /// Frees one step of the reserve. Returns false if it is empty.
+    pub(super) fn release_step(&self) -> bool {
+        let mut state = self.state.lock();
+        let length = state.length();
+        state.shrink_to(length.saturating_sub(STEP_BYTES));
+        length > 0
+    }
+
+    /// Lets a snapshot spend the reserve until the result is dropped.
+    pub(super) const fn lend(&self) -> ReserveLoan<'_> {
+        ReserveLoan { reserve: self, covered: 0, wait_left: PURGE_WAIT }
+    }
+
+    fn announce(&self) {
+        self.state.lock().has_news = true;
+        self.changed.notify_all();
+    }
+}
+
+fn unnamed_file(dir: &Path) -> io::Result<File> {
+    let path = dir.join(FILE_NAME);
+    let file = File::create(&path)?;
+    fs::remove_file(path)?;
+    Ok(file)
+}
+
+/// One snapshot's use of the reserve.
+pub(super) struct ReserveLoan<'r> {
+    reserve: &'r SnapshotReserve,
+    /// How many more bytes may be written before the next step.
+    covered: u64,
+    /// How much longer the snapshot may wait for a purge.
+    wait_left: Duration,
+}
+
+impl ReserveLoan<'_> {
+    /// Makes room for the next step of the snapshot.
+    fn cover_step(&mut self) {
+        self.covered = STEP_BYTES;
+        let free = || Volume::of(&self.reserve.dir).free;
+        if free() >= AMPLE_BYTES || self.reserve.release_step() {
+            return;
+        }
+        while free() < STEP_BYTES && !self.wait_left.is_zero() {
+            let began = Instant::now();
+            self.reserve.announce();
+            std::thread::sleep(PURGE_CHECK_INTERVAL);
+            self.wait_left = self.wait_left.saturating_sub(began.elapsed());
+        }
+    }
+}
+
+impl Drop for ReserveLoan<'_> {
+    fn drop(&mut self) {
+        self.reserve.announce();
+    }
+}
+
+/// Writes a snapshot, and frees as much of the reserve as it writes.
+pub(super) struct SpendingWriter<'w, 'r> {
+    pub(super) out: &'w mut dyn Write,
+    pub(super) loan: &'w mut ReserveLoan<'r>,
+}
+
+impl Write for SpendingWriter<'_, '_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.loan.covered == 0 {
+            self.loan.cover_step();
+        }
+        let count = self.out.write(&bytes[..bytes.len().min(self.loan.covered as usize)])?;
+        self.loan.covered -= count as u64;
+        Ok(count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reserve_has_no_name_and_is_spent_in_steps() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let reserve = SnapshotReserve::new(dir.path().to_owned());
+        reserve.resize(4 * STEP_BYTES).expect("allocates");
+        assert_eq!(reserve.bytes(), 4 * STEP_BYTES);
+        assert_eq!(fs::read_dir(dir.path()).expect("lists").count(), 0);
+        let loan = reserve.lend();
+        assert!(reserve.release_step());
+        assert_eq!(reserve.bytes(), 3 * STEP_BYTES);
+        drop(loan);
+        assert!(reserve.state.lock().has_news);
+        reserve.resize(STEP_BYTES).expect("shrinks");
+        assert!(reserve.release_step() && !reserve.release_step());
+    }
+}

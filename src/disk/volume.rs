@@ -1,0 +1,66 @@
+//! The size and the free space of the file system that holds a directory.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+/// The most that is left free for small files, bytes.
+const FLOOR_BYTES_MAX: u64 = 2 << 20;
+
+/// A file system at one moment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Volume {
+    /// The bytes that this process can still write.
+    pub free: u64,
+    /// Its size in bytes.
+    pub total: u64,
+    /// Its device number.
+    pub device: u64,
+}
+
+impl Volume {
+    /// Stands in for a file system that does not report its size. It never runs short.
+    const UNLIMITED: Self = Self { free: 1 << 56, total: 1 << 56, device: 0 };
+
+    /// The volume that holds `dir`.
+    #[must_use]
+    pub fn of(dir: &Path) -> Self {
+        let (Ok(stats), Ok(metadata)) = (rustix::fs::statvfs(dir), fs::metadata(dir)) else { return Self::UNLIMITED };
+        let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize).min(Self::UNLIMITED.total);
+        // Some file systems keep blocks that only root may use.
+        let free = if rustix::process::geteuid().is_root() { stats.f_bfree } else { stats.f_bavail };
+        match bytes(stats.f_blocks) {
+            0 => Self::UNLIMITED,
+            total => Self { free: bytes(free), total, device: metadata.dev() },
+        }
+    }
+
+    /// The bytes that the log and the reserve leave free for the epoch files and the other small files.
+    #[must_use]
+    pub fn floor(self) -> u64 {
+        (self.total / 16).min(FLOOR_BYTES_MAX)
+    }
+
+    /// The free bytes above the [`floor`](Self::floor).
+    #[must_use]
+    pub fn room(self) -> u64 {
+        self.free.saturating_sub(self.floor())
+    }
+
+    /// Whether both draw on the same free space. Directories with quotas of their own share a device, but differ in size.
+    #[must_use]
+    pub fn is_shared_with(self, other: Self) -> bool {
+        (self.device, self.total) == (other.device, other.total)
+    }
+}
+
+/// Whether an error says that a volume or a quota is full.
+pub(super) fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+}
+
+/// The space that a file takes, bytes. Holes take none.
+pub(super) fn allocated_bytes(metadata: &fs::Metadata) -> u64 {
+    metadata.blocks().saturating_mul(512)
+}

@@ -1,0 +1,244 @@
+//! The thread that watches the space on a server's volumes, and carries out the decisions of [`SpaceFacts`].
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use super::space_plan::SpaceFacts;
+use super::space_warnings::SpaceWarnings;
+use super::{old_files, remove_files};
+use crate::database::pipeline::SharedDatabase;
+use crate::database::storage::compression::Compression;
+use crate::database::storage::log_files::{files_from, list_logs};
+use crate::database::storage::retention::SNAPSHOTS_MIN;
+use crate::disk::{DiskUsage, RealDisk, free_padding};
+use crate::metrics::Metrics;
+use crate::server::node::event_loop::EventLoopHandle;
+use crate::server::node::settings::ServerSettings;
+use crate::server::node::snapshot_writer::SnapshotTask;
+use crate::wire::ids::Zxid;
+
+/// What a snapshot has for each znode besides its path and data: two lengths, the key of its ACL, and its stat.
+const ZNODE_BYTES: u64 = 4 + 4 + 8 + 60;
+/// What a snapshot has for each session: its id and its timeout.
+const SESSION_BYTES: u64 = 8 + 4;
+/// The time after which work that has brought no space is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// Each new log is empty for a moment. After this time it is waiting for space.
+const EMPTY_LOG_MAX: Duration = Duration::from_millis(100);
+/// The time until the next check if the directories cannot be read, or the server keeps no log.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The event loop has stopped.
+struct ServerStopped;
+
+/// The last attempt at some work. It is not repeated at once on the same files.
+struct LastAttempt<T>(Option<(T, Instant)>);
+
+impl<T: PartialEq> LastAttempt<T> {
+    fn is_recent(&self, state: &T) -> bool {
+        self.0.as_ref().is_some_and(|(last, at)| last == state && at.elapsed() < RETRY_INTERVAL)
+    }
+
+    fn note(&mut self, state: T) {
+        self.0 = Some((state, Instant::now()));
+    }
+}
+
+/// The newest snapshot, and the first txn of the newest log. While they stay the same, a purge finds nothing new.
+type NewestFiles = (Option<Zxid>, Option<Zxid>);
+
+pub(super) struct SpaceKeeper {
+    disk: Arc<RealDisk>,
+    database: SharedDatabase,
+    metrics: Arc<Metrics>,
+    event_loop: EventLoopHandle,
+    is_compressed: bool,
+    /// `None` without autopurge.
+    purge_interval: Option<Duration>,
+    keep: usize,
+    /// When `purge_interval` last began.
+    purged_at: Option<Instant>,
+    early_purge: LastAttempt<NewestFiles>,
+    /// With the newest committed snapshot.
+    futile_giving_up: LastAttempt<(NewestFiles, Option<Zxid>)>,
+    /// With the newest snapshot.
+    urgent_snapshot: LastAttempt<Option<Zxid>>,
+    /// [`DiskUsage::next_log`], and when it was first seen.
+    next_log: Option<(Zxid, Instant)>,
+    /// [`Metrics::logged_bytes`] at the last check.
+    logged_bytes: u64,
+    warnings: SpaceWarnings,
+}
+
+impl SpaceKeeper {
+    pub(super) fn new(settings: &ServerSettings, snapshots: &SnapshotTask, event_loop: &EventLoopHandle) -> Self {
+        Self {
+            disk: Arc::clone(&snapshots.disk),
+            database: Arc::clone(&snapshots.database),
+            metrics: Arc::clone(&snapshots.metrics),
+            event_loop: event_loop.clone(),
+            is_compressed: snapshots.compression != Compression::Plain,
+            purge_interval: settings.purge_interval,
+            keep: settings.purge_keep.max(SNAPSHOTS_MIN),
+            purged_at: None,
+            early_purge: LastAttempt(None),
+            futile_giving_up: LastAttempt(None),
+            urgent_snapshot: LastAttempt(None),
+            next_log: None,
+            logged_bytes: 0,
+            warnings: SpaceWarnings::new(Arc::clone(&snapshots.metrics)),
+        }
+    }
+
+    /// Runs until the server stops.
+    pub(super) fn run(mut self) {
+        self.purge_if_due();
+        let bytes = free_padding(self.disk.log_dir(), &list_logs(&*self.disk).unwrap_or_default());
+        if bytes > 0 {
+            tracing::info!(bytes, "freed the preallocated space of logs that were not closed");
+        }
+        while let Ok(interval) = self.check() {
+            self.disk.reserve().wait(interval.min(self.purge_interval.unwrap_or(interval)));
+            self.purge_if_due();
+        }
+    }
+
+    fn purge_if_due(&mut self) {
+        if self.purge_interval.is_some_and(|interval| self.purged_at.is_none_or(|at| at.elapsed() >= interval)) {
+            self.purge();
+            self.purged_at = Some(Instant::now());
+        }
+    }
+
+    fn purge(&self) {
+        match old_files(&*self.disk, self.keep) {
+            Ok(old) => drop(remove_files(&*self.disk, &old)),
+            Err(error) => tracing::error!(
+                %error,
+                "autopurge cannot list snapshots and logs; it tries again after autopurge.purgeInterval"
+            ),
+        }
+    }
+
+    /// Does what the free space calls for. Returns the time until the next check.
+    fn check(&mut self) -> Result<Duration, ServerStopped> {
+        let began = Instant::now();
+        let Ok((usage, facts)) = self.measure() else { return Ok(IDLE_INTERVAL) };
+        // Directories with very many files are listed less often.
+        let rest = began.elapsed().saturating_mul(10).min(IDLE_INTERVAL);
+        let newest =
+            (usage.snapshots.last().map(|file| file.zxid), usage.next_log.max(usage.logs.last().map(|log| log.zxid)));
+        if facts.keep.is_some() && facts.is_tight() && !self.early_purge.is_recent(&newest) {
+            self.early_purge.note(newest);
+            self.purge();
+            return Ok(Duration::ZERO);
+        }
+        let limit = facts.log_limit();
+        let Some((committed, applied)) =
+            self.event_loop.inspect(move |peer| peer.limit_log(limit)).ok_or(ServerStopped)?
+        else {
+            self.resize_reserve(0);
+            return Ok(IDLE_INTERVAL);
+        };
+        let with_time = |zxid| self.next_log.filter(|(seen, _)| *seen == zxid).unwrap_or((zxid, began));
+        self.next_log = usage.next_log.map(with_time);
+        let stays_unwritten = self.next_log.is_some_and(|(_, since)| began - since >= EMPTY_LOG_MAX);
+        let log_waits = facts.log_may_be_full() && (stays_unwritten || self.metrics.pulse.disk_is_full());
+        let is_short = log_waits || facts.is_short();
+        self.metrics.disk_space.log_limit_bytes.store(limit, Relaxed);
+        self.metrics.disk_space.is_short.store(is_short, Relaxed);
+        // The beginning of an epoch is not a txn, and the history before it is committed.
+        let is_committed = |zxid: Zxid| zxid <= applied && (zxid <= committed || zxid.counter() == 0);
+        if is_short && facts.keep.is_some() && self.give_up_oldest(&usage, newest, is_committed) {
+            return Ok(Duration::ZERO);
+        }
+        let wanted = facts.reserve_wanted();
+        if facts.reserved < wanted && facts.reserve_fits() {
+            self.resize_reserve(wanted - usage.unfinished_snapshot_bytes);
+        } else if self.disk.reserve().bytes() > wanted + wanted / 4 {
+            self.resize_reserve(wanted);
+        }
+        // The size of a compressed snapshot is only an upper bound.
+        if log_waits && (facts.snapshot_fits() || self.is_compressed) {
+            self.begin_snapshot(newest.0)?;
+        }
+        self.warnings.update(&facts, usage.snapshots.len() >= self.keep);
+        self.metrics.disk_space.reserve_bytes.store(self.disk.reserve().bytes(), Relaxed);
+        let logged_bytes = self.metrics.logged_bytes.load(Relaxed);
+        let has_logged = std::mem::replace(&mut self.logged_bytes, logged_bytes) != logged_bytes;
+        Ok(facts.check_interval(has_logged || (usage.next_log.is_some() && !stays_unwritten)).max(rest))
+    }
+
+    fn measure(&self) -> io::Result<(DiskUsage, SpaceFacts)> {
+        // A snapshot moves space from the reserve to its file. In this order, space may be counted twice but is not missed.
+        let held = self.disk.reserve().bytes();
+        let usage = DiskUsage::measure(self.disk.snapshot_dir(), self.disk.log_dir())?;
+        let facts = SpaceFacts {
+            snapshot_volume: usage.snapshot_volume,
+            log_volume: usage.log_volume,
+            snapshots: usage.bytes_of(usage.snapshots.iter().map(|file| &file.name)),
+            logs: usage.bytes_of(usage.logs.iter().map(|file| &file.name)),
+            reserved: held + usage.unfinished_snapshot_bytes,
+            next_snapshot: self.next_snapshot_bytes(&usage),
+            keep: self.purge_interval.map(|_| self.keep as u64),
+        };
+        Ok((usage, facts))
+    }
+
+    fn next_snapshot_bytes(&self, usage: &DiskUsage) -> u64 {
+        let (plain, with_acls) = {
+            let database = self.database.read();
+            let (tree, sessions) = (database.tree(), database.sessions().len() as u64 * SESSION_BYTES);
+            (tree.approximate_bytes() + tree.len() as u64 * ZNODE_BYTES + sessions, tree.memory_bytes() + sessions)
+        };
+        let newest = usage.newest_snapshot_bytes();
+        // Only the newest snapshot shows how much the ACLs take.
+        let plain = plain.max(newest.min(with_acls));
+        match usage.snapshots.last() {
+            Some(file) if self.is_compressed => {
+                let logs = files_from(&usage.logs, Zxid(file.zxid.0.saturating_add(1)));
+                plain.min(newest + usage.bytes_of(logs.iter().map(|log| &log.name)))
+            }
+            _ => plain,
+        }
+    }
+
+    /// Goes one step below `autopurge.snapRetainCount`. Returns whether the files have changed.
+    fn give_up_oldest(&mut self, usage: &DiskUsage, newest: NewestFiles, is_committed: impl Fn(Zxid) -> bool) -> bool {
+        let state = (newest, usage.snapshots.iter().map(|file| file.zxid).rfind(|zxid| is_committed(*zxid)));
+        if self.futile_giving_up.is_recent(&state) {
+            return false;
+        }
+        let old = usage.next_to_give_up(&*self.disk, is_committed);
+        // If a snapshot has been finished or removed meanwhile, the usual purge may be enough.
+        if self.measure().is_ok_and(|(now, _)| now.snapshots != usage.snapshots) {
+            return true;
+        }
+        let old = old.filter(|old| remove_files(&*self.disk, old));
+        match &old {
+            Some(old) => self.warnings.note_given_up(old.snapshots.len(), usage.snapshots.len() - old.snapshots.len()),
+            None => self.futile_giving_up.note(state),
+        }
+        old.is_some()
+    }
+
+    /// Begins a snapshot if the database has changed since the newest one, so that the logs can be purged.
+    fn begin_snapshot(&mut self, newest: Option<Zxid>) -> Result<(), ServerStopped> {
+        if !self.urgent_snapshot.is_recent(&newest) {
+            let after = newest.unwrap_or(Zxid::ZERO);
+            if self.event_loop.inspect(move |peer| peer.snapshot_for_space(after)).ok_or(ServerStopped)? {
+                self.urgent_snapshot.note(newest);
+            }
+        }
+        Ok(())
+    }
+
+    fn resize_reserve(&self, bytes: u64) {
+        // The next check tries again. Meanwhile the plan leaves room for the snapshot all the same.
+        if let Err(error) = self.disk.reserve().resize(bytes) {
+            tracing::debug!(bytes, %error, "cannot reserve space for the next snapshot");
+        }
+    }
+}
