@@ -90,7 +90,10 @@ impl Environment for World {
                     self.process(node).installing = None;
                 }
             }
-            Output::Repair(RepairStep::Finish) => self.repairs += 1,
+            Output::Repair(RepairStep::Finish) => {
+                self.servers[node].is_repairing = false;
+                self.repairs += 1;
+            }
             Output::MembershipChanged(members) => self.invariants.members_stored(node, members.committed()),
             Output::ToLearner(link, bytes) => self.invariants.sent_to_learner(node, *link, bytes),
             Output::ToLeader(link, bytes) if self.quorum_port(node).leader_conn(*link).is_some() => {

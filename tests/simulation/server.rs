@@ -45,6 +45,8 @@ pub(crate) struct Server {
     /// It has lost its data, or never had any, and knows that.
     pub(crate) is_lost: bool,
     pub(crate) rot: Rot,
+    /// It has found damage, and has not joined an epoch since.
+    pub(crate) is_repairing: bool,
     /// A lower bound of the txns that the last process knew to be committed.
     pub(crate) committed: Zxid,
     pub(crate) process: Option<Box<Process>>,
@@ -103,6 +105,7 @@ impl Server {
             old_disk: None,
             is_lost: waits_for_data,
             rot: Rot::Never,
+            is_repairing: false,
             committed: Zxid::ZERO,
             process: None,
             boots: 0,
@@ -216,6 +219,8 @@ impl World {
         let (last, epochs) = (recovered_state.durable.zxid(), recovered_state.epochs);
         self.trace(|world| format!("{} starts, last txn {last}, epochs {epochs:?}", world.name(node)));
         assert!(has_rot || damage.is_none(), "[recovery] {} takes a crash for damage: {damage:?}", self.name(node));
+        let was_repairing = std::mem::replace(&mut self.servers[node].is_repairing, damage.is_some());
+        assert!(!was_repairing || damage.is_some(), "[repair] {} starts with the rest of its files", self.name(node));
         self.servers[node].is_lost = last == Zxid(-1) || recovered_state.record.is_none();
         if has_rot && last == Zxid(-1) {
             self.invariants.found_damage(node);
