@@ -5,7 +5,7 @@ mod support;
 use std::time::{Duration, Instant};
 
 use support::standalone::{Client, Server, create, get, set};
-use zkd::database::pipeline::ConnectionPhase;
+use zkd::database::pipeline::{ConnectionPhase, LongRead};
 use zkd::database::storage::recovery::RecoveryOptions;
 use zkd::wire::jute::JuteWrite;
 use zkd::wire::proto::{Acl, AclBytes, ErrorCode, MultiHeader, OpCode, Perms};
@@ -153,28 +153,69 @@ fn an_acl_that_is_too_long_is_refused_also_inside_a_multi() {
     assert_eq!((errors(&client), server.database.read().digests().mismatches), (vec![ErrorCode::OK], 0));
 }
 
+/// All output, in however many buffers it is sent.
+fn all_output(client: &Client) -> Vec<u8> {
+    let mut state = client.connection.lock();
+    std::iter::from_fn(|| state.has_out().then(|| state.take_out())).flatten().collect()
+}
+
 #[test]
-fn a_multi_read_with_more_than_8_mib_of_results_is_refused() {
+fn a_long_multi_read_is_prepared_in_slices_and_shows_the_tree_at_its_end() {
+    let (mut server, mut writer) = with_large();
+    let paths: Vec<_> = (0..9).map(|number| format!("/z{number}")).collect();
+    for path in &paths {
+        writer.write(&mut server, OpCode::CREATE, &create(path, 0));
+        writer.write(&mut server, OpCode::SET_DATA, &set(path, &"x".repeat(1_000_000)));
+    }
+    let mut reader = server.connect();
+    reader.frames_of_connect();
+    let body = multi(OpCode::GET_DATA, paths.iter().map(|path| get(path, false)));
+    reader.send(&server, OpCode::MULTI_READ, &body);
+    assert!(reader.connection.lock().has_long_read() && reader.connection.lock().expects_much());
+    let mut read = LongRead::default();
+    assert!(!read.advance(&server.database.read(), &reader.connection, 0));
+    // The first two are encoded already, and the last one is not.
+    let changes = [set("/z0", &"y".repeat(1_000_000)), set("/z1", "short"), set("/z8", "short")];
+    writer.write(&mut server, OpCode::MULTI, &multi(OpCode::SET_DATA, changes.into_iter()));
+    server.flush();
+    while !read.advance(&server.database.read(), &reader.connection, 0) {}
+    let sliced = all_output(&reader);
+    // A write behind it makes the server answer at once.
+    let mut other = server.connect();
+    other.frames_of_connect();
+    other.send(&server, OpCode::MULTI_READ, &body);
+    other.send(&server, OpCode::SET_DATA, &set("/z2", ""));
+    let at_once = all_output(&other);
+    assert_eq!((sliced.len() / 100_000, sliced.iter().filter(|byte| **byte == b'y').count() / 1000), (70, 1000));
+    // The header has the zxid, which the new session has raised.
+    assert!(sliced[..8] == at_once[..8] && sliced[16..] == at_once[16..]);
+}
+
+#[test]
+fn a_multi_read_for_which_there_is_no_memory_is_refused() {
     let (server, mut client) = with_large();
-    for (reads, error) in [(8, ErrorCode::OK), (9, ErrorCode::MARSHALLING)] {
-        let body = multi(OpCode::GET_DATA, (0..reads).map(|_| get("/z", false)));
-        client.send(&server, OpCode::MULTI_READ, &body);
-        assert_eq!(errors(&client), [error], "{reads} reads");
+    client.connection.statistics().unread.limit(16_000_000);
+    for (reads, error) in [(11, ErrorCode::OK), (13, ErrorCode::BAD_ARGUMENTS)] {
+        client.send(&server, OpCode::MULTI_READ, &multi(OpCode::GET_DATA, (0..reads).map(|_| get("/z", false))));
+        let mut read = LongRead::default();
+        while !read.advance(&server.database.read(), &client.connection, 0) {}
+        assert_eq!(all_output(&client)[16..20], error.0.to_be_bytes(), "{reads} reads");
     }
 }
 
 #[test]
-fn a_client_whose_waiting_reads_return_too_much_is_disconnected() {
+fn a_connection_takes_few_large_reads_behind_a_write() {
     let (mut server, mut client) = with_large();
     let write = client.send(&server, OpCode::SET_DATA, &set("/z", &"y".repeat(1_000_000))).expect("a write");
-    for _ in 0..900 {
-        assert!(client.send(&server, OpCode::GET_DATA, &get("/z", false)).is_none());
-    }
+    let taken = (0..900).take_while(|_| {
+        let takes = !client.connection.lock().expects_much();
+        takes && client.send(&server, OpCode::GET_DATA, &get("/z", false)).is_none()
+    });
+    assert_eq!(taken.count(), 8);
     server.give(write);
     server.flush();
-    assert!(is_closing(&client) && client.connection.lock().is_cut());
-    assert_eq!(client.connection.lock().unsent(), 0);
-    assert!(server.database.read().tree().find("/z").is_some(), "others go on");
+    assert_eq!(errors(&client), [ErrorCode::OK; 9]);
+    assert!(!client.connection.lock().expects_much());
 }
 
 /// An ACL with ten thousand entries, and as many requests that have to check it.

@@ -32,7 +32,7 @@ pub use disk_space::DiskSpaceMetrics;
 pub use learners::{LearnerMetrics, LearnersMetrics, ObserverConnection};
 pub use namespaces::{CachedNamespace, Namespace, Namespaces, namespace_of};
 pub use number::{format_java_double, format_java_rounded, round_to_4_decimals};
-pub use overload::OverloadMetrics;
+pub use overload::{ClientLimit, MemoryUsage, OverloadMetrics};
 pub use pulse::Pulse;
 pub use repair::RepairMetrics;
 pub use sample_batch::SampleBatch;

@@ -4,6 +4,7 @@
 //! Complete frames are handled in [`requests`].
 
 mod requests;
+mod waiting;
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -20,11 +21,14 @@ use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
 use self::requests::frame_length;
+use self::waiting::Waiting;
 use super::ClientContext;
 use super::connection_group::ConnectionGroup;
-use super::connections::{UNSENT_BYTES_MAX, WAITING_BYTES_MAX, WAITING_MAX};
+use super::connections::{UNSENT_BYTES_MAX, takes_requests};
 use super::throttle::Stall;
-use crate::database::pipeline::{ClientConnection, ConnectionPhase, UNREAD_COUNTED_BYTES_MIN, disconnect};
+use crate::database::pipeline::{
+    ClientConnection, ConnectionPhase, UNREAD_COUNTED_BYTES_MIN, disconnect, path_of_request,
+};
 use crate::metrics::Counter;
 use crate::security::tls::Stream;
 
@@ -65,6 +69,8 @@ pub(super) struct ConnectionIo {
     is_protocol_client: bool,
     /// Set while the frames in `input` wait because too many requests are in flight.
     stall: Option<Box<Stall>>,
+    /// Set while the next request waits for anything else, or is large.
+    waiting: Option<Box<Waiting>>,
     /// Runs while the connection is to be closed and the client does not read the remaining output.
     last_output_timer: Option<Pin<Box<Sleep>>>,
 }
@@ -95,6 +101,7 @@ impl ConnectionIo {
             is_in_unread_total: false,
             is_protocol_client: false,
             stall: None,
+            waiting: None,
             last_output_timer: None,
         }
     }
@@ -111,16 +118,39 @@ impl ConnectionIo {
             return if is_over { Poll::Ready(Ok(StepResult::Closed)) } else { Poll::Pending };
         }
         if self.must_not_read() {
-            return Poll::Pending;
+            return self.work_while_paused(cx).map(|()| Ok(StepResult::More));
         }
         if let Some(stall) = &mut self.stall {
             stall.client_is_gone |= has_disconnected(self.stream.socket(), cx);
-            ready!(stall.poll(cx));
+            if stall.poll(cx).is_pending() {
+                self.waiting.iter_mut().for_each(|waiting| waiting.give_way());
+                return Poll::Pending;
+            }
         }
-        if !self.input.is_empty() && (self.process_input() || self.stall.is_some()) {
+        if let Some(waiting) = &mut self.waiting {
+            ready!(waiting.poll(cx));
+        }
+        if !self.input.is_empty() && (self.process_input() || self.stall.is_some() || self.waits()) {
             return Poll::Ready(Ok(StepResult::More));
         }
         self.read(cx)
+    }
+
+    fn waits(&self) -> bool {
+        self.waiting.as_ref().is_some_and(|waiting| waiting.waits())
+    }
+
+    /// While the connection takes no requests, it answers a deferred multiRead, if the client has read the responses before it.
+    fn work_while_paused(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.waiting.iter_mut().for_each(|waiting| waiting.give_way());
+        let state = self.connection.lock();
+        let is_due = state.has_long_read() && self.output.len() - self.sent + state.unsent() < UNSENT_BYTES_MAX;
+        drop(state);
+        if is_due {
+            return self.waiting.get_or_insert_default().poll_long_read(&self.context, &self.connection, cx);
+        }
+        self.waiting.iter_mut().for_each(|waiting| waiting.drop_long_read());
+        Poll::Pending
     }
 
     /// Sends the waiting output. Stops after [`WRITES_MAX`] writes, so that other connections are served.
@@ -207,10 +237,7 @@ impl ConnectionIo {
         let waiting = state.waiting();
         // If the connection was closed a moment ago, nothing more is read. Its last response is sent in the next step.
         matches!(state.phase(), ConnectionPhase::Connecting | ConnectionPhase::Closing)
-            || waiting >= WAITING_MAX
-            || state.waiting_bytes() >= WAITING_BYTES_MAX
-            // `next_frame` takes no frame in this case, so input would only fill memory.
-            || state.unsent() >= UNSENT_BYTES_MAX
+            || !takes_requests(&state)
             || (waiting > 0 && self.context.statistics.outstanding.load(Relaxed) >= self.context.limits.outstanding_max)
     }
 
@@ -227,9 +254,20 @@ impl ConnectionIo {
                 Poll::Ready(io::Result::Ok(frames.len()))
             })
         } else {
-            let room = self.room_to_reserve();
-            self.input.reserve(room);
-            let received = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(cx))?;
+            ready!(self.make_room(cx));
+            let received = pin!(self.stream.read_buf(&mut self.input)).poll(cx)?;
+            if received.is_pending()
+                && self.waiting.as_mut().is_some_and(|waiting| waiting.is_holding_up_others(&self.context, cx))
+            {
+                tracing::warn!(
+                    client = %self.connection.address(), path = self.input.get(4..).and_then(path_of_request),
+                    bytes = frame_length(&self.input),
+                    "closing a client's connection: it is too slow to send a large request, and others wait for that share of \
+                     memoryMaxBytes"
+                );
+                return Poll::Ready(Ok(StepResult::Closed));
+            }
+            let received = ready!(received);
             self.process_input();
             Poll::Ready(Ok(received))
         };
@@ -245,12 +283,23 @@ impl ConnectionIo {
         }
     }
 
-    /// How much room to reserve for the rest of an incomplete frame: never more than has arrived already, or
-    /// [`FRAME_ROOM_BYTES_MIN`]. So a client that announces a long frame and sends nothing costs no memory.
-    fn room_to_reserve(&self) -> usize {
+    /// Reserves room for more of an incomplete frame. At first that is no more than has arrived already, or
+    /// [`FRAME_ROOM_BYTES_MIN`]. So a client that announces a long frame and sends nothing costs no memory. A frame that has proven
+    /// to be large waits until there is memory for all of it.
+    fn make_room(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let length = frame_length(&self.input).and_then(|length| usize::try_from(length).ok()).unwrap_or(0);
         let missing = (4 + length).saturating_sub(self.input.len());
-        missing.clamp(64, self.input.len().max(FRAME_ROOM_BYTES_MIN))
+        if missing == 0 || length <= SHARED_BUFFER_BYTES || self.input.len() < SHARED_BUFFER_BYTES / 2 {
+            self.input.reserve(missing.clamp(64, self.input.len().max(FRAME_ROOM_BYTES_MIN)));
+            return Poll::Ready(());
+        }
+        ready!(self.waiting.get_or_insert_default().poll_room(&self.context, length, cx));
+        if self.input.capacity() < 4 + length {
+            let mut whole = BytesMut::with_capacity(4 + length);
+            whole.extend_from_slice(&self.input);
+            self.input = whole;
+        }
+        Poll::Ready(())
     }
 
     /// Processes the frames in `self.input`; returns whether any byte was used.

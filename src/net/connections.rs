@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use parking_lot::Mutex;
 
 use crate::database::auth::{Identities, Identity};
-use crate::database::pipeline::{ClientConnection, ClientPortKind, ConnectionPhase, ReceiveConfig, ServerStatistics};
+use crate::database::pipeline::{
+    ClientConnection, ClientPortKind, ConnectionPhase, ConnectionState, ReceiveConfig, ServerStatistics,
+};
 use crate::wire::id_table::IdTable;
 use crate::wire::ids::ConnectionId;
 
@@ -36,11 +38,19 @@ pub struct ConnectionLimits {
 }
 
 /// If this many requests of one connection wait for a write to be applied, the connection is not read.
-pub(super) const WAITING_MAX: usize = 1000;
+const WAITING_MAX: usize = 1000;
 /// The same limit in bytes of waiting requests.
-pub(super) const WAITING_BYTES_MAX: usize = 16 << 20;
+const WAITING_BYTES_MAX: usize = 16 << 20;
 /// If a connection has this many bytes of unsent responses, it is not read.
 pub(super) const UNSENT_BYTES_MAX: usize = 1 << 20;
+
+/// Whether a connection that has a session has so little in flight that it takes another request.
+pub(super) fn takes_requests(state: &ConnectionState) -> bool {
+    state.waiting() < WAITING_MAX
+        && state.waiting_bytes() < WAITING_BYTES_MAX
+        && state.unsent() < UNSENT_BYTES_MAX
+        && !state.expects_much()
+}
 
 /// All client connections of a server.
 #[derive(Debug, Default)]

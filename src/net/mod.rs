@@ -6,6 +6,7 @@
 //! thread with the event loop.
 
 mod accepted;
+mod admission;
 mod client_port;
 mod connection;
 mod connection_group;
@@ -19,6 +20,7 @@ mod quorum_sasl;
 mod throttle;
 mod word_thread;
 
+pub use admission::AdmissionControl;
 pub use client_port::{ClientPort, ClientPortConfig, ListenError, check_port_free, listen};
 pub use connections::{ConnectionLimits, Connections};
 pub(crate) use descriptors::{DescriptorReserve, PortKind};
@@ -105,6 +107,8 @@ pub struct ClientContext {
     pub limits: ConnectionLimits,
     /// Throttles for sessions and requests.
     pub throttles: Arc<Throttles>,
+    /// What requests wait for.
+    pub admission: AdmissionControl,
     /// False while this server cannot serve sessions. Then a connection that asks for one is closed without a response.
     pub serving: AtomicBool,
 }

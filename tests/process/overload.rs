@@ -1,1 +1,124 @@
 //! Clients that ask for more than a server has.
+
+use rustix::process::Signal;
+use zkd::wire::jute::JuteWrite;
+use zkd::wire::proto::{ErrorCode, MultiHeader, OpCode};
+
+use crate::support::{Ensemble, Server, eventually};
+
+fn metric(server: &Server, name: &str) -> Option<u64> {
+    let metrics = server.four_letter_word("mntr").ok()?;
+    metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t')?.parse().ok())
+}
+
+#[test]
+fn the_limit_of_the_smallest_voter_holds_also_while_it_is_down() {
+    let mut ensemble = Ensemble::new(3, "");
+    let sids: Vec<_> = ensemble.sids().collect();
+    let file = ensemble[sids[0]].config_file();
+    let text = std::fs::read_to_string(&file).expect("zoo.cfg");
+    std::fs::write(file, text + "dataMaxBytes=1M\n").expect("zoo.cfg is written");
+    sids.iter().for_each(|sid| ensemble[*sid].launch());
+    let knows = |server: &Server| metric(server, "zk_data_max_bytes") == Some(1 << 20);
+    eventually("all know the limit", || sids.iter().all(|sid| knows(&ensemble[*sid])).then_some(()));
+    ensemble[sids[0]].kill();
+    // The other two have to elect a leader anew.
+    ensemble[sids[1]].kill();
+    ensemble[sids[1]].start();
+    eventually("the restarted member knows the limit", || knows(&ensemble[sids[1]]).then_some(()));
+    let (server, data) = (&ensemble[ensemble.leader()], "x".repeat(300_000));
+    let mut client = server.connect();
+    client.create("/leak", "").expect("created");
+    for path in ["/leak/1", "/leak/2", "/leak/3"] {
+        client.create(path, &data).expect("created");
+    }
+    eventually("the subtree is named", || {
+        server.four_letter_word("info").ok()?.contains(r#"for data; \"/leak\" has grown to 0.9 MiB"#).then_some(())
+    });
+    assert_eq!(client.create("/leak/4", &data), Err(ErrorCode::QUOTA_EXCEEDED));
+    assert_eq!(metric(server, "zk_refused_for_memory"), Some(1));
+    client.delete("/leak/1").expect("deleted");
+    client.create("/leak/4", &data).expect("there is room again");
+}
+
+#[test]
+fn a_leader_with_little_memory_gives_up_a_frozen_follower_early() {
+    let ensemble = Ensemble::start(3, "memoryMaxBytes=128M\nsyncLimit=100\n");
+    let leader = ensemble.leader();
+    let frozen = ensemble.sids().find(|sid| *sid != leader).expect("a follower");
+    let (mut client, data) = (ensemble[leader].connect(), "x".repeat(900_000));
+    client.create("/state", "").expect("created");
+    ensemble[frozen].signal(Signal::STOP);
+    let is_given_up = (0..60).any(|_| {
+        client.set("/state", &data).expect("a quorum is left");
+        ensemble[leader].log().contains("it is reading too slowly")
+    });
+    assert!(is_given_up, "{}", ensemble[leader].log());
+}
+
+#[test]
+fn a_request_above_the_limit_gets_an_error_and_the_connection_stays() {
+    let server = Server::standalone("");
+    let mut client = server.connect();
+    client.create("/a", "before").expect("created");
+    assert_eq!(client.set("/a", &"x".repeat(3 << 20)), Err(ErrorCode::BAD_ARGUMENTS));
+    assert_eq!(client.get("/a").map(|(data, _)| data).as_deref(), Ok("before"));
+    assert!(server.log().lines().any(|line| line.contains("jute.maxbuffer") && line.contains("\"/a\"")));
+    assert_eq!(client.request(OpCode::SET_WATCHES, &vec![0; 2 << 20]), Err(ErrorCode::CONNECTION_LOSS));
+}
+
+#[test]
+fn a_client_that_reads_gets_a_response_of_100_megabytes() {
+    let server = Server::standalone("memoryMaxBytes=2G\n");
+    let mut client = server.connect();
+    client.create("/big", &"x".repeat(1_000_000)).expect("created");
+    let mut reads = Vec::new();
+    for _ in 0..100 {
+        MultiHeader { op: OpCode::GET_DATA, done: false, error: -1 }.encode(&mut reads);
+        reads.ustring("/big");
+        reads.boolean(false);
+    }
+    MultiHeader::END.encode(&mut reads);
+    let results = client.request(OpCode::MULTI_READ, &reads).expect("results");
+    assert_eq!(results.len(), 100 * (9 + 4 + 1_000_000 + 68) + 9);
+    client.set("/big", "small").expect("the connection goes on");
+}
+
+#[test]
+fn a_rate_limit_delays_only_its_user_or_only_reports() {
+    for (mode, is_delayed) in [("delay", true), ("report", false)] {
+        let server =
+            Server::standalone(&format!("rateLimitMode={mode}\nrateLimit.etl=writeBytes=100K for digest:etl\n"));
+        let (mut limited, mut other, data) = (server.connect(), server.connect(), "x".repeat(150_000));
+        limited.auth("digest", "etl:secret").expect("logged in");
+        other.create("/other", &data).expect("created");
+        assert_eq!(metric(&server, "zk_rate_limited_requests"), Some(0));
+        let began = std::time::Instant::now();
+        limited.create("/limited", &data).expect("it does not fail");
+        assert!(!is_delayed || began.elapsed().as_millis() >= 400);
+        assert_eq!(metric(&server, "zk_rate_limited_requests"), Some(1));
+        assert_eq!(server.log().contains("delay_ms=0"), !is_delayed);
+    }
+}
+
+#[test]
+fn an_operator_is_warned_before_sequence_numbers_run_out() {
+    let server = Server::standalone("");
+    let mut client = server.connect();
+    client.create("/queue", "").expect("created");
+    let mut raise = Vec::new();
+    MultiHeader { op: OpCode::CREATE, done: false, error: -1 }.encode(&mut raise);
+    raise.ustring(&format!("{}/queue/n1932735274", zkd::wire::path::RAISE_COUNTER));
+    raise.buffer(None);
+    raise.extend_from_slice(zkd::wire::proto::OPEN_ACL.as_bytes());
+    raise.int(0);
+    MultiHeader::END.encode(&mut raise);
+    client.request(OpCode::MULTI, &raise).expect("raised");
+    for warnings in [0, 1] {
+        client.create_with("/queue/n", "", 2, zkd::wire::proto::OPEN_ACL).expect("created");
+        assert_eq!(metric(&server, "zk_sequence_number_warnings"), Some(warnings));
+    }
+    eventually("the status names the znode", || {
+        server.four_letter_word("info").ok()?.contains(r#"sequence numbers below \"/queue\""#).then_some(())
+    });
+}

@@ -9,6 +9,24 @@ use crate::wire::proto::{Acl, AclBytes, ErrorCode, Network, OPEN_ACL};
 /// The maximum total size of the ids that the `auth` entries of one ACL expand to.
 const AUTHENTICATED_BYTES_MAX: usize = 256 << 10;
 
+/// Why an ACL is not stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AclRefusal {
+    /// Apache refuses it too, with this error.
+    Invalid(ErrorCode),
+    /// Its `auth` entries expand to at least this many bytes.
+    TooLong(usize),
+}
+
+impl From<AclRefusal> for ErrorCode {
+    fn from(refusal: AclRefusal) -> Self {
+        match refusal {
+            AclRefusal::Invalid(error) => error,
+            AclRefusal::TooLong(_) => Self::INVALID_ACL,
+        }
+    }
+}
+
 impl AuthConfig {
     /// Returns the ACL to store for one that a client has sent (AC-03). Duplicates are dropped, and `auth` entries are
     /// replaced by the connection's own identities.
@@ -17,21 +35,26 @@ impl AuthConfig {
     /// [`ErrorCode::INVALID_ACL`], also if `auth` entries would make the ACL longer than [`AUTHENTICATED_BYTES_MAX`] allows.
     /// [`ErrorCode::MARSHALLING`] for a null id in a scheme that needs one.
     pub fn fix_up<'a>(&self, acl: AclBytes<'a>, identities: &[Identity]) -> Result<Cow<'a, [u8]>, ErrorCode> {
+        self.expand(acl, identities).map_err(ErrorCode::from)
+    }
+
+    /// The same as [`AuthConfig::fix_up`], with the reason for a refusal.
+    pub(crate) fn expand<'a>(&self, acl: AclBytes<'a>, identities: &[Identity]) -> Result<Cow<'a, [u8]>, AclRefusal> {
         if acl == OPEN_ACL {
             return Ok(Cow::Borrowed(acl.as_bytes()));
         }
         let sent = acl.entries();
         if sent.is_empty() {
-            return Err(ErrorCode::INVALID_ACL);
+            return Err(AclRefusal::Invalid(ErrorCode::INVALID_ACL));
         }
         let mut fixed: Vec<Acl<'_>> = Vec::with_capacity(sent.len());
         let mut authenticated_bytes = 0;
-        for entry in distinct(&sent)? {
+        for entry in distinct(&sent).map_err(AclRefusal::Invalid)? {
             match (entry.scheme.as_deref(), entry.id.as_deref()) {
                 // Apache fails with this error, because it uses the id before it checks for null.
-                (Some(WORLD | IP | DIGEST), None) => return Err(ErrorCode::MARSHALLING),
-                (Some(X509), None) if self.x509_enabled => return Err(ErrorCode::MARSHALLING),
-                (Some(SASL), None) if self.sasl.provider => return Err(ErrorCode::MARSHALLING),
+                (Some(WORLD | IP | DIGEST), None) => return Err(AclRefusal::Invalid(ErrorCode::MARSHALLING)),
+                (Some(X509), None) if self.x509_enabled => return Err(AclRefusal::Invalid(ErrorCode::MARSHALLING)),
+                (Some(SASL), None) if self.sasl.provider => return Err(AclRefusal::Invalid(ErrorCode::MARSHALLING)),
                 (Some(WORLD), Some("anyone")) => fixed.push(entry.clone()),
                 // Any id is valid, and null as well.
                 (Some(KEY), _) if self.key_provider => fixed.push(entry.clone()),
@@ -44,12 +67,15 @@ impl AuthConfig {
                     }));
                     authenticated_bytes +=
                         fixed[before..].iter().filter_map(|acl| acl.id.as_deref()).map(str::len).sum::<usize>();
-                    if fixed.len() == before || authenticated_bytes > AUTHENTICATED_BYTES_MAX {
-                        return Err(ErrorCode::INVALID_ACL);
+                    if authenticated_bytes > AUTHENTICATED_BYTES_MAX {
+                        return Err(AclRefusal::TooLong(authenticated_bytes));
+                    }
+                    if fixed.len() == before {
+                        return Err(AclRefusal::Invalid(ErrorCode::INVALID_ACL));
                     }
                 }
                 (Some(scheme), Some(id)) if self.is_valid(scheme, id) => fixed.push(entry.clone()),
-                _ => return Err(ErrorCode::INVALID_ACL),
+                _ => return Err(AclRefusal::Invalid(ErrorCode::INVALID_ACL)),
             }
         }
         Ok(Cow::Owned(AclBytes::encode_list(&fixed)))

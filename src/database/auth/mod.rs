@@ -9,7 +9,7 @@ mod key;
 pub mod sasl;
 mod x509;
 
-pub use acl_fix_up::redact;
+pub use acl_fix_up::{AclRefusal, redact};
 pub use ensemble::{EnsembleNames, IntendedEnsemble};
 pub use identity::{Identities, Identity, java_address};
 

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use crate::metrics::{Count, TopList};
 use crate::wire::ids::SessionId;
 use crate::wire::jute::text;
-use crate::wire::proto::{OpCode, OpKind, RequestHeader};
+use crate::wire::proto::{MultiHeader, OpCode, OpKind, RequestHeader};
 
 /// One in this many requests is counted by path.
 const SAMPLED: u64 = 64;
@@ -231,10 +231,14 @@ impl Windows {
     }
 }
 
-/// The path at the beginning of a request frame, if enough of the frame has arrived.
+/// The first path of a request frame, if enough of the frame has arrived.
 #[must_use]
 pub fn path_of_request(frame: &[u8]) -> Option<String> {
     let (body, header) = RequestHeader::decode(frame).ok()?;
+    if [OpCode::MULTI, OpCode::MULTI_READ].contains(&header.op) {
+        let (body, part) = MultiHeader::decode(body).ok()?;
+        return path_of(part.op, body);
+    }
     path_of(header.op, body)
 }
 
@@ -248,7 +252,8 @@ fn path_of(op: OpCode, body: &[u8]) -> Option<String> {
     path.starts_with('/').then(|| cut(&path).to_owned())
 }
 
-fn cut(path: &str) -> &str {
+/// The beginning of a path, for logs and reports.
+pub(super) fn cut(path: &str) -> &str {
     &path[..path.floor_char_boundary(PATH_BYTES_MAX)]
 }
 

@@ -8,24 +8,29 @@
 mod authentication;
 mod hold;
 mod info;
+mod long_read;
+mod queue;
 mod receive;
 
-use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
 use std::task::Waker;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
 pub use info::ConnectionInfo;
-pub use receive::{FrameArrival, LargeRequestConfig, ReceiveConfig, Received, receive};
+pub use long_read::LongRead;
+pub use queue::WritePermit;
+pub use receive::{FrameArrival, LargeRequestConfig, ReceiveConfig, Received, receive, receive_too_long};
+
+use self::queue::{LargeRequest, QueuedRequest, RequestQueue, WaitingRead};
 
 use super::audit::AuditRecord;
 use super::database::Database;
 use super::early_refusal::RefusalReason;
-use super::read;
+use super::read::{self, EncodedResults, IfLong};
 use super::statistics::{ConnectionStatistics, ServerStatistics};
 use crate::database::auth::sasl::LoginExchange;
 use crate::database::auth::{Identities, Identity};
@@ -35,9 +40,6 @@ use crate::metrics::{AdvancedSummary, CachedNamespace};
 use crate::wire::id_table::HasId;
 use crate::wire::ids::{ConnectionId, SessionId};
 use crate::wire::proto::{ConnectResponse, OpCode, ReplyHeader, RequestHeader, end_frame, start_frame, start_reply};
-
-/// If a client leaves more bytes of responses and events unread, its connection is closed.
-const UNREAD_BYTES_MAX: usize = 64 << 20;
 
 /// The phase of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -110,69 +112,6 @@ pub struct ConnectionState {
     /// The namespace of the last read.
     pub(super) read: CachedNamespace,
     pub(super) statistics: ConnectionStatistics,
-}
-
-/// Requests that are not answered yet, in order.
-#[derive(Debug, Default)]
-struct RequestQueue {
-    waiting: VecDeque<QueuedRequest>,
-    /// Bytes of the waiting requests.
-    waiting_bytes: usize,
-    /// Audit records of the writes that the event loop is handling. They are logged even if the client disconnects. Empty
-    /// without an audit log.
-    audit_records: VecDeque<AuditRecord>,
-    /// Set while the connection is held: the output from before, which is still sent.
-    out_before_hold: Option<Vec<u8>>,
-}
-
-impl RequestQueue {
-    /// Takes the next request if it is a read.
-    fn pop_read(&mut self) -> Option<WaitingRead> {
-        let next = self.waiting.pop_front_if(|next| matches!(next, QueuedRequest::Read(_)));
-        let Some(QueuedRequest::Read(read)) = next else { return None };
-        self.waiting_bytes -= read.body.len();
-        Some(*read)
-    }
-
-    /// Takes the next request if it is a write.
-    fn pop_write(&mut self) -> Option<LargeRequest> {
-        let next = self.waiting.pop_front_if(|next| matches!(next, QueuedRequest::Write { .. }));
-        let Some(QueuedRequest::Write { bytes, size }) = next else { return None };
-        self.waiting_bytes -= bytes;
-        Some(size)
-    }
-}
-
-#[derive(Debug)]
-enum QueuedRequest {
-    /// The event loop handles this write.
-    Write { bytes: usize, size: LargeRequest },
-    /// A request that this server answers itself, after the ones before it. Boxed, because the queue keeps its capacity after
-    /// the first write.
-    Read(Box<WaitingRead>),
-}
-
-#[derive(Debug)]
-struct WaitingRead {
-    header: RequestHeader,
-    body: Bytes,
-    identities: Identities,
-    received_ms: u64,
-    refusal: Option<RefusalReason>,
-    _size: LargeRequest,
-}
-
-/// While this value exists, the request counts towards the bytes of large requests in flight (TH-07). `None` if the
-/// request is not large.
-#[derive(Debug, Default)]
-struct LargeRequest(Option<(Arc<ServerStatistics>, i64)>);
-
-impl Drop for LargeRequest {
-    fn drop(&mut self) {
-        if let Some((statistics, bytes)) = &self.0 {
-            statistics.large_request_bytes.fetch_sub(*bytes, Relaxed);
-        }
-    }
 }
 
 /// A request that the connection's own thread answers: it reads the database, or is refused.
@@ -297,8 +236,7 @@ impl ClientConnection {
         }
         state.phase = ConnectionPhase::Open;
         if has_writes_in_flight {
-            let barrier = QueuedRequest::Write { bytes: 0, size: LargeRequest::default() };
-            state.queue.get_or_insert_default().waiting.push_back(barrier);
+            state.queue.get_or_insert_default().push_write(0, LargeRequest::default());
         }
         (state.session, state.timeout_ms, state.heartbeat) = (session, timeout_ms, Some(heartbeat));
         let password = crate::database::session::password(session);
@@ -361,34 +299,53 @@ impl ConnectionState {
         self.queue.as_ref().map_or(0, |queue| queue.waiting.len())
     }
 
+    /// Whether the responses to the waiting reads will be so large that the connection should take no more requests.
+    #[must_use]
+    pub fn expects_much(&self) -> bool {
+        self.queue.as_ref().is_some_and(|queue| queue.expected_bytes >= read::SLICE_BYTES)
+    }
+
+    /// Keeps `permit` until the last write that was received is answered.
+    pub fn keep_until_written(&mut self, permit: WritePermit) {
+        if let Some(queue) = &mut self.queue {
+            queue.attach(permit);
+        }
+    }
+
     /// Notes that the connect request goes to the event loop.
     pub fn connecting(&mut self) {
         self.statistics.received += 1;
         self.phase = ConnectionPhase::Connecting;
     }
 
-    /// Takes the buffer with everything to be sent. [`ConnectionState::recycle`] gives it back.
+    /// Takes the next buffer to be sent. [`ConnectionState::recycle`] gives it back.
     pub fn take_out(&mut self) -> Vec<u8> {
-        let before_hold = self.queue.as_mut().and_then(|queue| queue.out_before_hold.as_mut());
-        std::mem::take(before_hold.unwrap_or(&mut self.out))
+        match self.queue.as_deref_mut() {
+            Some(queue) if queue.pieces.bytes > 0 => queue.pieces.take_buffer(),
+            Some(RequestQueue { out_before_hold: Some(before), .. }) => std::mem::take(before),
+            Some(_) | None => std::mem::take(&mut self.out),
+        }
     }
 
     /// Whether there is something to send.
     #[must_use]
     pub fn has_out(&self) -> bool {
-        !self.queue.as_ref().and_then(|queue| queue.out_before_hold.as_ref()).unwrap_or(&self.out).is_empty()
+        match &self.queue {
+            Some(queue) => queue.pieces.bytes > 0 || !queue.out_before_hold.as_ref().unwrap_or(&self.out).is_empty(),
+            None => !self.out.is_empty(),
+        }
     }
 
     /// Whether the socket is to be closed, because nothing more will be sent.
     #[must_use]
     pub fn is_finished(&self) -> bool {
-        self.phase == ConnectionPhase::Closing && !self.is_held() && self.out.is_empty()
+        self.phase == ConnectionPhase::Closing && !self.is_held() && self.unsent() == 0
     }
 
     /// Bytes of responses and events that [`ConnectionState::take_out`] has not taken yet.
     #[must_use]
     pub fn unsent(&self) -> usize {
-        self.out.len()
+        self.out.len() + self.queue.as_ref().map_or(0, |queue| queue.pieces.bytes)
     }
 
     /// Sends text without a frame, then closes the connection: the response to a four-letter word.
@@ -429,8 +386,7 @@ impl ConnectionState {
     pub fn close(&mut self) -> Option<Waker> {
         self.phase = ConnectionPhase::Closing;
         if let Some(queue) = &mut self.queue {
-            queue.waiting.clear();
-            queue.waiting_bytes = 0;
+            queue.clear();
         }
         self.take_waker()
     }
@@ -439,25 +395,14 @@ impl ConnectionState {
     pub fn cut(&mut self) -> Option<Waker> {
         (self.out, self.is_cut) = (Vec::new(), true);
         self.end_hold();
+        if let Some(queue) = &mut self.queue {
+            queue.pieces = Default::default();
+        }
         self.close()
     }
 
-    /// Closes the connection if `more` bytes would exceed the limit for unread output. The waker stays for the caller's next
-    /// `take_waker`.
-    pub(super) fn exceeds_unread_limit(&mut self, more: usize) -> bool {
-        let exceeds_unread_limit = self.out.len() + more > UNREAD_BYTES_MAX;
-        if exceeds_unread_limit {
-            tracing::warn!(
-                session = %self.session, unread = self.out.len(),
-                "client is not reading its responses; closing the connection"
-            );
-            self.cut_unwoken();
-        }
-        exceeds_unread_limit
-    }
-
     /// Like [`ConnectionState::cut`], but the waker stays for the caller's next `take_waker`.
-    fn cut_unwoken(&mut self) {
+    pub(super) fn cut_unwoken(&mut self) {
         let waker = self.cut();
         self.waker = waker;
     }
@@ -469,7 +414,7 @@ impl ConnectionState {
     }
 
     pub(super) fn push_event(&mut self, frame: &[u8]) {
-        if self.phase != ConnectionPhase::Open || self.exceeds_unread_limit(frame.len()) {
+        if self.phase != ConnectionPhase::Open {
             return;
         }
         self.statistics.sent += 1;
@@ -511,8 +456,8 @@ impl ConnectionState {
         if self.phase != ConnectionPhase::Open {
             return false;
         }
-        let front = self.queue.as_mut().and_then(|queue| queue.pop_write());
-        assert!(front.is_some(), "a write was committed that the connection does not wait for: {:?}", self.queue);
+        let was_first = self.queue.as_mut().is_some_and(|queue| queue.pop_write());
+        assert!(was_first, "a write was committed that the connection does not wait for: {:?}", self.queue);
         true
     }
 }
@@ -544,6 +489,17 @@ pub(super) fn answer_waiting(
     state: &mut ConnectionState,
     now_ms: u64,
 ) -> usize {
+    answer_waiting_with(database, connection, state, now_ms, None)
+}
+
+/// The same, with the results that were encoded ahead for the first read.
+fn answer_waiting_with(
+    database: &Database,
+    connection: &Arc<ClientConnection>,
+    state: &mut ConnectionState,
+    now_ms: u64,
+    mut encoded: Option<&mut EncodedResults>,
+) -> usize {
     let mut answered = 0;
     while let Some(read) = state.queue.as_mut().and_then(|queue| queue.pop_read()) {
         let confirmed_ms = database.confirmed_ms();
@@ -551,14 +507,18 @@ pub(super) fn answer_waiting(
             end_of_lease(connection, state);
             break;
         }
-        let WaitingRead { header, body, identities, received_ms, refusal, _size } = read;
-        let request = ReadRequest { header, body: &body, identities: &identities, received_ms, refusal };
-        read::answer(database, connection, state, &request, now_ms);
-        answered += 1;
-        // Many small requests can have responses of a mebibyte each.
-        if state.exceeds_unread_limit(0) {
+        let WaitingRead { header, received_ms, refusal, .. } = *read;
+        let request = ReadRequest { header, body: &read.body, identities: &read.identities, received_ms, refusal };
+        let if_long = match encoded.take() {
+            Some(encoded) => IfLong::Finish(encoded),
+            None if state.waiting() == 0 => IfLong::Defer,
+            None => IfLong::Answer,
+        };
+        if !read::answer(database, connection, state, &request, now_ms, if_long) {
+            state.queue.get_or_insert_default().push_read(read, read::SLICE_BYTES);
             break;
         }
+        answered += 1;
     }
     answered
 }

@@ -16,7 +16,7 @@ use crate::database::session::{LastWrites, NO_LEASES};
 use crate::database::storage::snapshot::SnapshotDigest;
 use crate::database::tree::{ChangeListener, Tree, TreeChange, WalkProgress};
 use crate::database::watch::{WatchKind, WatchTable, WatcherId};
-use crate::metrics::{CachedNamespace, Counter, Metrics, Namespaces};
+use crate::metrics::{CachedNamespace, Counter, Metrics, Namespaces, OverloadMetrics};
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::{EventType, Perms, Stat, StoredAcl, put_event};
 use crate::wire::txn::{LogEntry, Txn, TxnDigest};
@@ -94,10 +94,6 @@ pub struct DigestLog {
     /// The number of txns after which the tree's digest differed from the one in the txn.
     pub mismatches: u64,
 }
-
-/// The results of a multiRead may always have this many bytes. There is a limit because the database is locked while the
-/// response is encoded, and touching fresh memory pages is slow.
-const MULTI_READ_BYTES: usize = 8 << 20;
 
 const DIGEST_SAMPLE_ZXIDS: u32 = 128;
 const DIGEST_SAMPLES_MAX: usize = 1024;
@@ -241,8 +237,17 @@ impl Database {
         self.metrics.namespaces()
     }
 
-    pub(super) const fn multi_read_bytes_max(&self) -> usize {
-        MULTI_READ_BYTES
+    /// Counts the requests that reach a limit.
+    #[must_use]
+    pub fn overload(&self) -> &OverloadMetrics {
+        &self.metrics.overload
+    }
+
+    /// The memory that the watches may take, bytes: their own share, and half of what the tree leaves of its share.
+    #[must_use]
+    pub fn watch_bytes_max(&self) -> u64 {
+        let unused = self.limits.data_bytes_max.saturating_sub(self.tree.memory_bytes());
+        self.limits.watch_bytes_max.saturating_add(unused / 2)
     }
 
     /// Sets the limits.
@@ -340,6 +345,25 @@ impl Database {
         let mut trigger = WatchTrigger { watchers, auth, zxid, triggered: Vec::new(), wake, metrics, written };
         tree.apply(&entry.header, &entry.txn, &mut trigger, stats);
         self.apply_outside_tree(entry);
+        if self.tree.walks().len() > 1 {
+            self.limit_copies();
+        }
+    }
+
+    /// The old versions of znodes that one snapshot needs are no larger than the tree. Those of several can be. Then the oldest
+    /// transfer to a learner is given up.
+    #[cold]
+    fn limit_copies(&mut self) {
+        let bytes: u64 = self.tree.walks().map(|(_, bytes)| bytes).sum();
+        let is_transfer = |number: &u64| self.file_walk.is_none_or(|(file, _)| file != *number);
+        let oldest = self.tree.walks().map(|(number, _)| number).find(is_transfer);
+        if let Some(number) = oldest.filter(|_| bytes > self.limits.data_bytes_max) {
+            tracing::warn!(
+                bytes,
+                "giving up a snapshot for a learner: the znodes that have changed meanwhile take too much memory"
+            );
+            self.tree.end_walk(number);
+        }
     }
 
     /// The Stat of each znode that the last txn changed, right after that txn, in the order of its parts.
@@ -412,10 +436,11 @@ impl Database {
         self.file_walk.is_some()
     }
 
-    /// Whether the next snapshot waits until this one is written.
+    /// Whether the snapshot file has to be written at full speed: the next one waits for it, or old versions of znodes pile up.
     #[must_use]
     pub fn snapshot_is_awaited(&self) -> bool {
         self.file_walk.is_some_and(|(_, is_awaited)| is_awaited)
+            || self.tree.walks().any(|(_, bytes)| bytes > self.limits.data_bytes_max / 8)
     }
 
     /// Ends a snapshot.

@@ -1,8 +1,10 @@
 //! Refuses requests before they are queued or sent to the leader: those that waited for too long (TH-06), and, if
 //! `zookeeper.enableEagerACLCheck` is set, writes that the ACLs on this server forbid (AC-18).
 
+use super::activity::cut;
 use super::database::Database;
 use crate::database::auth::Identity;
+use crate::metrics::{ClientLimit, OverloadMetrics};
 use crate::wire::path;
 use crate::wire::proto::{ErrorCode, OpCode, Perms, Request};
 
@@ -29,6 +31,8 @@ pub(super) enum RefusalReason {
     Throttled,
     /// An ACL forbids it, or the ACL in the request is invalid.
     NotAllowed(ErrorCode),
+    /// It is longer than `jute.maxbuffer`.
+    TooLong,
 }
 
 /// The maximum number of comparisons between an identity and an ACL that one request may cause.
@@ -38,6 +42,17 @@ const CHECKS_MAX: usize = 1 << 20;
 /// identity of the client. Clients normally have few identities.
 pub(super) const fn are_too_many_checks(parts: usize, identities: &[Identity]) -> bool {
     parts.saturating_mul(identities.len()) > CHECKS_MAX
+}
+
+/// What [`log_too_large`] says about [`are_too_many_checks`].
+pub(super) const CHECKS_LIMIT: &str = "the operations of a multi, times the client's identities, may be 1,048,576";
+
+/// Counts and logs a request that is refused because of its size. `limit` says what `size` measures, and names the setting.
+#[cold]
+pub(super) fn log_too_large(metrics: &OverloadMetrics, path: &str, size: usize, limit: &str) {
+    if metrics.reach(ClientLimit::Size) {
+        tracing::warn!(path = cut(path), size, limit, "refusing a request: it is too large");
+    }
 }
 
 /// Returns why a request is refused early, or `None`.

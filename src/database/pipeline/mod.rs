@@ -28,6 +28,7 @@ mod database_builder;
 mod early_refusal;
 mod forwarded;
 mod outstanding_changes;
+mod pending_usage;
 mod prepare;
 mod read;
 mod session_request;
@@ -39,7 +40,8 @@ pub use audit::audit_server;
 pub(crate) use audit::{logged_in, login_failed};
 pub use client_connection::{
     ClientConnection, ClientPortKind, ConnectionInfo, ConnectionPhase, ConnectionState, FrameArrival,
-    LargeRequestConfig, ReceiveConfig, Received, WriteRequest, disconnect, receive,
+    LargeRequestConfig, LongRead, ReceiveConfig, Received, WritePermit, WriteRequest, disconnect, receive,
+    receive_too_long,
 };
 pub use commit::{Applied, InFlight, InFlightItem, Origin, SyncBarrier, SyncRequest};
 pub use database::{Database, DatabaseLimits, DigestLog, DigestSample, SharedDatabase};
@@ -48,8 +50,10 @@ pub use early_refusal::EarlyRefusalConfig;
 pub use forwarded::{ForwardedRequests, SyncOutcome};
 pub use outstanding_changes::{ChangeCounts, OutstandingChanges};
 pub use prepare::{
-    PrepareConfig, Prepared, Requester, TxnPreparer, makes_ephemeral, multi_result_ops, refuse_unsafe_for_apache,
+    PrepareConfig, Prepared, Requester, SEQUENCE_WARNING, TxnPreparer, makes_ephemeral, multi_result_ops,
+    refuse_unsafe_for_apache,
 };
+pub use read::expected_response_bytes;
 pub use session_request::{SessionRequest, receive_connect_request};
 pub use statistics::{ConnectionStatistics, Latency, ServerStatistics};
 pub use unread_answers::{UNREAD_COUNTED_BYTES_MIN, UnreadResponses};

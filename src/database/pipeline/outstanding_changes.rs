@@ -8,7 +8,10 @@ use foldhash::fast::FixedState;
 use hashbrown::hash_map::EntryRef;
 use hashbrown::{HashMap, HashSet};
 
-use crate::database::tree::{AclId, ContentCrc, StoredStat, Tree, ZnodeId, ZnodeOwner, ZnodeRef, digest_covers};
+use super::pending_usage::{PendingUsage, UsageChange};
+use crate::database::tree::{
+    AclId, ContentCrc, QuotaUsage, StoredStat, Tree, ZnodeId, ZnodeOwner, ZnodeRef, digest_covers,
+};
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::path::is_inside;
 use crate::wire::proto::{AclBytes, AclSummary, OPEN_ACL, Stat, StoredAcl};
@@ -125,6 +128,9 @@ pub struct OutstandingChanges {
     in_multi: bool,
     /// How many changes were left by the last [`OutstandingChanges::applied`].
     left: usize,
+    pub(super) usage: PendingUsage,
+    /// Whether `usage` has the number of each session's ephemerals.
+    pub(super) counts_ephemerals: bool,
 }
 
 /// How many changes were added and removed.
@@ -141,6 +147,7 @@ pub struct ChangeCounts {
 pub(super) struct Savepoint {
     digest: u64,
     changes: usize,
+    usage: usize,
 }
 
 impl OutstandingChanges {
@@ -155,6 +162,8 @@ impl OutstandingChanges {
             undo: Vec::new(),
             in_multi: false,
             left: 0,
+            usage: PendingUsage::default(),
+            counts_ephemerals: false,
         }
     }
 
@@ -178,17 +187,24 @@ impl OutstandingChanges {
     }
 
     /// The paths of a znode and of everything below it, as they will be, children before their parents. `None` if there
-    /// are more than `paths_max`.
-    pub(super) fn subtree(&self, tree: &Tree, top: &str, paths_max: usize) -> Option<Vec<String>> {
+    /// are more than `paths_max`, or if they are longer than `bytes_max` together.
+    pub(super) fn subtree(&self, tree: &Tree, top: &str, paths_max: usize, bytes_max: usize) -> Option<Vec<String>> {
         let stays = |path: &String| self.by_path.get(path.as_str()).is_none_or(|record| record.znode.is_some());
         let present = tree.find(top).into_iter().flat_map(ZnodeRef::subtree).map(ZnodeRef::path).filter(stays);
         let is_new = |(path, record): &(&Arc<str>, &ChangeRecord)| {
             record.znode.is_some() && is_inside(path, top) && tree.find(path).is_none()
         };
         let new = self.by_path.iter().filter(is_new).map(|(path, _)| path.to_string());
-        let mut paths: Vec<_> = present.chain(new).take(paths_max.saturating_add(1)).collect();
+        let (mut paths, mut bytes) = (Vec::new(), 0);
+        for path in present.chain(new) {
+            bytes += path.len();
+            if paths.len() == paths_max || bytes > bytes_max {
+                return None;
+            }
+            paths.push(path);
+        }
         paths.sort_unstable_by(|a, b| b.cmp(a));
-        (paths.len() <= paths_max).then_some(paths)
+        Some(paths)
     }
 
     /// Reserves room for many changes at once: growing step by step would copy all entries each time.
@@ -206,6 +222,9 @@ impl OutstandingChanges {
         before: Option<&FutureZnode>,
         mut after: Option<FutureZnode>,
     ) {
+        if before.map(|znode| znode.data_length) != after.as_ref().map(|znode| znode.data_length) {
+            self.change_usage(zxid, tree, path, before, after.as_ref());
+        }
         let digest = after.as_mut().map_or(0, |znode| znode.digest(tree, path));
         let record = ChangeRecord { zxid, znode: after, digest };
         let owner = record.owner();
@@ -224,6 +243,30 @@ impl OutstandingChanges {
             self.undo.push((Arc::clone(&key), old));
         }
         self.by_zxid.push_back((zxid, key));
+    }
+
+    fn change_usage(
+        &mut self,
+        zxid: Zxid,
+        tree: &Tree,
+        path: &str,
+        before: Option<&FutureZnode>,
+        after: Option<&FutureZnode>,
+    ) {
+        let length = |znode: Option<&FutureZnode>| znode.map_or(0, |znode| znode.data_length as i64);
+        let count = i64::from(after.is_some()) - i64::from(before.is_some());
+        let stored_owner = before.xor(after).filter(|_| self.counts_ephemerals).map(|znode| znode.stat.owner);
+        let owner = match stored_owner.map(|owner| ZnodeOwner::from_stored(owner, tree.options().ttl_encoding)) {
+            Some(ZnodeOwner::Session(session)) => Some(session),
+            Some(_) | None => None,
+        };
+        let (added, quota) = (QuotaUsage { count, bytes: length(after) - length(before) }, tree.quota_subject(path));
+        self.usage.add(UsageChange { zxid, added, path_length: path.len(), quota: quota.map(Arc::from), owner });
+    }
+
+    /// A session has at most this many ephemerals after all proposed txns.
+    pub(super) fn ephemerals_at_most(&self, tree: &Tree, session: SessionId) -> usize {
+        tree.num_ephemerals_of(session) + self.owned.get(&session.0).map_or(0, HashSet::len)
     }
 
     fn change_owner(&mut self, path: &Arc<str>, before: i64, after: i64) {
@@ -245,7 +288,7 @@ impl OutstandingChanges {
     /// Begins a multi: the changes that follow can be rolled back.
     pub(super) fn begin(&mut self) -> Savepoint {
         self.in_multi = true;
-        Savepoint { digest: self.digest, changes: self.by_zxid.len() }
+        Savepoint { digest: self.digest, changes: self.by_zxid.len(), usage: self.usage.len() }
     }
 
     /// Ends a successful multi: its changes stay.
@@ -266,12 +309,14 @@ impl OutstandingChanges {
             self.change_owner(&path, undone.as_ref().map_or(0, ChangeRecord::owner), owner);
         }
         self.by_zxid.truncate(to.changes);
+        self.usage.truncate(to.usage);
         self.digest = to.digest;
     }
 
     /// Removes the changes up to `zxid`, which the tree now contains.
     pub fn applied(&mut self, zxid: Zxid) -> ChangeCounts {
         let before = self.by_zxid.len();
+        self.usage.applied(zxid);
         while let Some((_, path)) = self.by_zxid.pop_front_if(|(of, _)| *of <= zxid) {
             if let EntryRef::Occupied(entry) = self.by_path.entry_ref(&*path)
                 && entry.get().zxid <= zxid

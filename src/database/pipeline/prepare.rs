@@ -2,8 +2,10 @@
 //! determines the error. A refused write becomes an error txn, because it consumes a zxid (CL-55).
 
 mod clickhouse;
+mod limits;
 mod multi;
 mod raised_counters;
+mod request_shape;
 mod unsafe_for_apache;
 
 use std::borrow::Cow;
@@ -12,10 +14,13 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::early_refusal::are_too_many_checks;
+use self::limits::WriteLimits;
+use super::early_refusal::{CHECKS_LIMIT, are_too_many_checks};
 use super::outstanding_changes::{ChangeCounts, FutureAcl, FutureContents, FutureZnode, OutstandingChanges};
 use crate::database::auth::{AuthConfig, Identity};
-use crate::database::tree::{ContentCrc, StoredStat, TTL_MAX_MS, Tree, ZnodeOwner, ZnodeRef, is_quota_of_root};
+use crate::database::tree::{
+    ContentCrc, QuotaUsage, StoredStat, TTL_MAX_MS, Tree, ZnodeOwner, ZnodeRef, is_quota_of_root,
+};
 use crate::metrics::Namespaces;
 use crate::wire::ids::{Now, SessionId, Zxid};
 use crate::wire::jute::{JuteError, JuteWrite};
@@ -26,6 +31,8 @@ use crate::wire::proto::{
 };
 use crate::wire::txn::{CreateKind, CreateTxn, SetAclTxn, SetDataTxn, Txn, TxnDigest, TxnHeader};
 
+pub use limits::SEQUENCE_WARNING;
+pub use request_shape::{makes_ephemeral, multi_result_ops};
 pub use unsafe_for_apache::refuse_unsafe_for_apache;
 
 /// The settings that decide what is allowed.
@@ -74,6 +81,7 @@ pub enum Prepared {
 pub struct TxnPreparer {
     config: PrepareConfig,
     outstanding: OutstandingChanges,
+    limits: WriteLimits,
     last_zxid: Zxid,
     /// A buffer in which log records are encoded one after the other. Each is then split off.
     arena: BytesMut,
@@ -115,7 +123,7 @@ impl TxnPreparer {
     #[must_use]
     pub fn new(config: PrepareConfig, tree: &Tree, last_zxid: Zxid) -> Self {
         let outstanding = OutstandingChanges::new(tree.options().hash_seed, tree.digest());
-        Self { config, outstanding, last_zxid, arena: BytesMut::new() }
+        Self { config, outstanding, limits: WriteLimits::default(), last_zxid, arena: BytesMut::new() }
     }
 
     /// The zxid of the last prepared txn.
@@ -147,9 +155,7 @@ impl TxnPreparer {
         };
         // Apache checks the paths of all parts before it prepares the first one. At that time the multi has its zxid.
         if let Request::Multi(ops) = &request
-            && (ops.iter().any(|op| op.path().is_none())
-                || are_too_many_checks(ops.len(), requester.identities)
-                || self.removes_too_much(ops))
+            && (ops.iter().any(|op| op.path().is_none()) || self.takes_too_long(ops, requester.identities))
         {
             return self.refuse(now, tree, requester.session, requester.cxid, ErrorCode::MARSHALLING);
         }
@@ -158,6 +164,19 @@ impl TxnPreparer {
         // The record contains the data of the request. With enough room for it, the arena is not copied while it grows.
         self.arena.reserve(body.len() + RECORD_BYTES);
         self.txn(now, tree, requester, op, |this, context, out| this.client_write(context, &request, out))
+    }
+
+    /// Whether a multi would delay all other clients.
+    fn takes_too_long(&self, ops: &[MultiOp<'_>], identities: &[Identity]) -> bool {
+        let limit = if are_too_many_checks(ops.len(), identities) {
+            CHECKS_LIMIT
+        } else if self.removes_too_much(ops) {
+            "the removeRecursives of a multi, times the znodes that are being changed, may be 16,777,216"
+        } else {
+            return false;
+        };
+        self.log_too_large(ops.first().and_then(MultiOp::path).unwrap_or_default(), ops.len(), limit);
+        true
     }
 
     /// Prepares an error txn for a write whose session is closed or closing.
@@ -379,10 +398,11 @@ impl TxnPreparer {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         let (parent_path, _) = path::split(asked_path).ok_or(ErrorCode::BAD_ARGUMENTS)?;
-        let acl = self.config.auth.fix_up(create.acl, context.identities)?;
+        let acl = self.stored_acl(context, asked_path, create.acl)?;
         let parent = self.outstanding.find(context.tree, parent_path).ok_or(ErrorCode::NO_NODE)?;
         self.check_acl(context, &parent, Perms::CREATE)?;
         let path: Cow<'_, str> = if mode.sequential {
+            self.check_sequence_number(parent_path, parent.stat.cversion);
             format!("{asked_path}{:010}", parent.stat.cversion).into()
         } else {
             asked_path.into()
@@ -399,12 +419,12 @@ impl TxnPreparer {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         let length = create.data.map_or(0, <[u8]>::len);
-        self.check_quota(context, &path, 1, length as i64)?;
+        self.check_new_znode(context, &path, length, kind)?;
 
         let parent_cversion = parent.stat.cversion.wrapping_add(1);
         let acl_bytes = AclBytes::from_valid_bytes(&acl);
         CreateTxn { path: path.as_ref().into(), data: create.data, acl: acl_bytes, kind, parent_cversion }.encode(out);
-        self.check_length(out)?;
+        self.check_length(&path, out)?;
         self.change_parent(context, parent_path, &parent, 1);
         let owner = match kind {
             CreateKind::Persistent => ZnodeOwner::Nobody,
@@ -454,7 +474,7 @@ impl TxnPreparer {
             return Err(ErrorCode::NOT_EMPTY);
         }
         Txn::Delete(path.into()).encode(OpCode::DELETE, out);
-        self.check_length(out)?;
+        self.check_length(path, out)?;
         self.remove(context, path, &znode);
         Ok(())
     }
@@ -470,11 +490,13 @@ impl TxnPreparer {
         let before = self.outstanding.find(context.tree, path).ok_or(ErrorCode::NO_NODE)?;
         self.check_acl(context, &before, Perms::WRITE)?;
         let length = set_data.data.map_or(0, <[u8]>::len);
-        self.check_quota(context, path, 0, length as i64 - before.data_length as i64)?;
+        let bytes = length as i64 - before.data_length as i64;
+        self.check_quota(context, path, QuotaUsage { count: 0, bytes })?;
         let version = next_version(set_data.version, before.stat.version)?;
+        self.check_new_data(context, path, bytes)?;
         let txn = SetDataTxn { path: path.into(), data: set_data.data, version };
         Txn::SetData(txn).encode(OpCode::SET_DATA, out);
-        self.check_length(out)?;
+        self.check_length(path, out)?;
         let mut after = before.clone();
         after.stat.version = version;
         after.stat.mzxid = context.header.zxid.0;
@@ -488,13 +510,14 @@ impl TxnPreparer {
     /// Prepares a setACL (semantics.md 4.4).
     fn set_acl(&mut self, context: &TxnContext<'_>, set_acl: &SetAcl<'_>, out: &mut BytesMut) -> Result<(), ErrorCode> {
         let path = valid_path(set_acl.path.as_deref())?;
-        let acl = self.config.auth.fix_up(set_acl.acl, context.identities)?;
+        let acl = self.stored_acl(context, path, set_acl.acl)?;
         let before = self.outstanding.find(context.tree, path).ok_or(ErrorCode::NO_NODE)?;
         self.check_acl(context, &before, Perms::ADMIN)?;
         let version = next_version(set_acl.version, before.stat.aversion)?;
+        self.check_new_acl(context, path, &acl)?;
         let txn = SetAclTxn { path: path.into(), acl: AclBytes::from_valid_bytes(&acl), version };
         Txn::SetAcl(txn).encode(OpCode::SET_ACL, out);
-        self.check_length(out)?;
+        self.check_length(path, out)?;
         let mut after = before.clone();
         after.stat.aversion = version;
         after.acl = FutureAcl::new(&acl, context.tree);
@@ -511,7 +534,7 @@ impl TxnPreparer {
         let version = next_version(check.version, znode.stat.version)?;
         let txn = Txn::Check(path.into(), version);
         txn.encode(OpCode::CHECK, out);
-        self.check_length(out)
+        self.check_length(path, out)
     }
 
     /// Prepares the end of a session (semantics.md 4.8). Its ephemerals are deleted, also those that are proposed and
@@ -592,13 +615,6 @@ impl TxnPreparer {
         self.outstanding.change(context.header.zxid, context.tree, path, Some(parent), Some(after));
     }
 
-    /// Refuses records that are too long for other servers. An ACL in a record can be longer than the one in the
-    /// request.
-    fn check_length(&self, record: &BytesMut) -> Result<(), ErrorCode> {
-        let length = record.len() + TxnDigest::LENGTH;
-        if length <= self.config.record_bytes_max { Ok(()) } else { Err(ErrorCode::MARSHALLING) }
-    }
-
     fn contents(&self, path: &str, data: Option<&[u8]>) -> FutureContents {
         FutureContents::New(if self.config.digest { ContentCrc::of(path, data) } else { ContentCrc::NONE })
     }
@@ -606,75 +622,6 @@ impl TxnPreparer {
     fn check_acl(&self, context: &TxnContext<'_>, znode: &FutureZnode, perms: Perms) -> Result<(), ErrorCode> {
         let acl = znode.acl.resolve(context.tree);
         if self.config.auth.allows_stored(acl, perms, context.identities) { Ok(()) } else { Err(ErrorCode::NO_AUTH) }
-    }
-
-    /// Checks the quota (semantics.md 8) against the tree, without the changes that are not applied yet.
-    fn check_quota(&self, context: &TxnContext<'_>, path: &str, count: i64, bytes: i64) -> Result<(), ErrorCode> {
-        if !self.config.enforce_quota {
-            return Ok(());
-        }
-        let Some((subject, limits, usage)) = context.tree.quota_of(path) else { return Ok(()) };
-        let over = |limit: i64, used: i64, more: i64| limit > -1 && more != 0 && used + more > limit;
-        if over(limits.count_hard, usage.count, count) || over(limits.bytes_hard, usage.bytes, bytes) {
-            tracing::warn!(quota = subject, ?limits, ?usage, "a write would exceed a hard quota, and is refused");
-            self.config.namespaces.count_quota_exceeded(path);
-            return Err(ErrorCode::QUOTA_EXCEEDED);
-        }
-        let over_soft = |hard: i64, soft: i64, used: i64, more: i64| hard < 0 && over(soft, used, more);
-        if over_soft(limits.count_hard, limits.count, usage.count, count)
-            || over_soft(limits.bytes_hard, limits.bytes, usage.bytes, bytes)
-        {
-            tracing::warn!(quota = subject, ?limits, ?usage, "a write exceeds a soft quota");
-        }
-        Ok(())
-    }
-}
-
-/// The op codes under which the results of a successful multi are sent; empty for other requests. A server that
-/// forwards a request to the leader needs them for the response.
-#[must_use]
-pub fn multi_result_ops(op: OpCode, body: &[u8]) -> Box<[OpCode]> {
-    if op != OpCode::MULTI {
-        return Box::default();
-    }
-    match Request::decode(op, body) {
-        Ok((_, Request::Multi(ops))) => ops.iter().map(layout).collect(),
-        Ok(_) | Err(_) => Box::default(),
-    }
-}
-
-/// Whether a request would create an ephemeral. If the client has a local session, which only one server knows, all
-/// servers have to know the session first (SE-11).
-#[must_use]
-pub fn makes_ephemeral(op: OpCode, body: &[u8]) -> bool {
-    let is_ephemeral = |create: &Create<'_>| create.mode().is_some_and(|mode| mode.ephemeral);
-    match op {
-        OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_IF_NOT_EXISTS | OpCode::MULTI => {}
-        _ => return false,
-    }
-    match Request::decode(op, body) {
-        Ok((_, Request::Create(create) | Request::ClickHouseWrite(MultiOp::Create(create)))) => is_ephemeral(&create),
-        Ok((_, Request::Multi(ops))) => {
-            ops.iter().any(|op| matches!(op, MultiOp::Create(create) if is_ephemeral(create)))
-        }
-        Ok(_) | Err(_) => false,
-    }
-}
-
-/// The op code under which the result of one part is sent. For a create it depends on the flags.
-fn layout(op: &MultiOp<'_>) -> OpCode {
-    match op {
-        MultiOp::Create(create) => match (create.op, create.mode()) {
-            (OpCode::CREATE2 | OpCode::CREATE_CONTAINER, _) => OpCode::CREATE2,
-            (OpCode::CREATE_IF_NOT_EXISTS, _) => OpCode::CREATE_IF_NOT_EXISTS,
-            (_, Some(mode)) if mode.ttl || mode.container => OpCode::CREATE2,
-            (_, _) => OpCode::CREATE,
-        },
-        MultiOp::Delete(_) => OpCode::DELETE,
-        MultiOp::SetData(_) => OpCode::SET_DATA,
-        MultiOp::Check(check) => check.op(),
-        MultiOp::TryRemove(_) => OpCode::TRY_REMOVE,
-        MultiOp::RemoveRecursive(_) => OpCode::REMOVE_RECURSIVE,
     }
 }
 

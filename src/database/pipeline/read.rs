@@ -2,15 +2,19 @@
 //! semantics.md 5 and 6.
 
 mod clickhouse;
+mod multi;
+mod watch_limits;
 
 use std::sync::Arc;
 
-use self::clickhouse::{Children, LIST_BYTES_MAX, put_system_znode};
+use self::clickhouse::{Children, put_system_znode};
+pub use self::multi::expected_response_bytes;
+pub(super) use self::multi::{EncodedResults, IfLong, SLICE_BYTES};
 use super::activity::SLOW_MS;
 use super::answer::{put_children, put_path_or_null};
 use super::client_connection::{ClientConnection, ConnectionState, ReadRequest};
 use super::database::Database;
-use super::early_refusal::{RefusalReason, are_too_many_checks};
+use super::early_refusal::RefusalReason;
 use crate::database::auth::{AuthConfig, Identity, redact};
 use crate::database::tree::ZnodeRef;
 use crate::database::watch::{WatchKind, WatchModes, WatchTable, WatcherId};
@@ -19,27 +23,22 @@ use crate::wire::ids::Zxid;
 use crate::wire::jute::JuteWrite;
 use crate::wire::path::STORED_OWNER;
 use crate::wire::proto::{
-    AddWatchMode, ErrorCode, EventType, List, MultiHeader, OpCode, OpKind, Perms, ReplyHeader, Request, SetWatches,
-    Stat, WatchableRead, put_event,
+    AddWatchMode, ErrorCode, EventType, MultiHeader, OpCode, OpKind, Perms, ReplyHeader, Request, SetWatches, Stat,
+    WatchableRead, put_event,
 };
 
 /// The latency metric of these requests.
 const LATENCY: Option<AdvancedSummary> = Some(AdvancedSummary::readlatency);
-/// The most bytes that a multiRead adds around each result.
-const RESULT_BYTES: usize = 100;
-/// Listing one child takes as long as encoding this many bytes of data: the name is looked up and sorted into Apache's order.
-const NAME_BYTES: usize = 128;
-/// The same for ClickHouse. It lists large tables in a multiRead, and would retry a refused request forever.
-const CLICKHOUSE_NAME_BYTES: usize = 16;
 
-/// Answers one request. The response goes into the connection's output buffer.
+/// Answers one request. The response goes into the connection's output buffer. Returns false if the request is deferred.
 pub(super) fn answer(
     database: &Database,
     connection: &Arc<ClientConnection>,
     state: &mut ConnectionState,
     request: &ReadRequest<'_>,
     now_ms: u64,
-) {
+    if_long: IfLong<'_>,
+) -> bool {
     let op = request.header.op;
     let took_ms = now_ms.saturating_sub(request.received_ms);
     if took_ms >= SLOW_MS {
@@ -49,36 +48,57 @@ pub(super) fn answer(
     if let Some(refusal) = request.refusal {
         let (error, zxid) = match refusal {
             RefusalReason::Throttled => (ErrorCode::THROTTLED_OP, database.last_zxid()),
+            RefusalReason::TooLong => (ErrorCode::BAD_ARGUMENTS, database.last_zxid()),
             RefusalReason::NotAllowed(error) => (error, Zxid::ZERO),
         };
         let header = ReplyHeader { xid: request.header.xid, zxid, error };
-        state.push_reply(connection.statistics(), LATENCY, (op, request.received_ms, now_ms), header, |_| ());
-        return;
+        // The C client aborts if a multi has no results, whatever the header says. ClickHouse expects none after an error.
+        let has_results = op == OpCode::MULTI && refusal == RefusalReason::TooLong && !state.is_clickhouse;
+        state.push_reply(connection.statistics(), LATENCY, (op, request.received_ms, now_ms), header, |out| {
+            if has_results {
+                multi::put_result_header(op, Some(error), false, out);
+                MultiHeader::END.encode(out);
+            }
+        });
+        return true;
     }
     let is_clickhouse_check = op == OpCode::CHECK && state.is_clickhouse;
     if op.kind() == OpKind::Refused && !is_clickhouse_check {
         refuse(connection, state, request, now_ms);
-        return;
+        return true;
+    }
+    let reader = ReadContext { database, connection, identities: request.identities, sets_watches: true };
+    let decoded = Request::decode(op, request.body);
+    if let Ok((_, Request::MultiRead(reads))) = &decoded {
+        let reader = ReadContext { sets_watches: false, ..reader };
+        let is_answered = multi::answer(&reader, state, (request, reads), now_ms, if_long);
+        if is_answered {
+            connection.statistics().count_operation(op);
+        }
+        return is_answered;
     }
     connection.statistics().count_operation(op);
-    let Ok((_, decoded)) = Request::decode(op, request.body) else {
+    let Ok((_, decoded)) = &decoded else {
         reply(database, connection, state, request, now_ms, Err(ErrorCode::MARSHALLING));
-        return;
+        return true;
     };
     if let Request::MultiReadOfWrites = decoded {
         // Apache has already begun the list of results when it finds the error, so the end of the list follows.
         let header = ReplyHeader { xid: request.header.xid, zxid: database.last_zxid(), error: ErrorCode::MARSHALLING };
         let end = |out: &mut Vec<u8>| MultiHeader::END.encode(out);
         state.push_reply(connection.statistics(), LATENCY, (op, request.received_ms, now_ms), header, end);
-        return;
+        return true;
     }
-    let reader = ReadContext { database, connection, identities: request.identities };
-    let answer = reader.answer(state, &decoded);
+    let answer = reader.answer(state, decoded);
+    if state.is_cut() {
+        return true;
+    }
     let path = decoded.read_path().filter(|_| answer.is_ok());
     let counted_bytes = reply(database, connection, state, request, now_ms, answer);
     if let Some(path) = path {
         database.namespaces().count_read(path, counted_bytes, &mut state.read);
     }
+    true
 }
 
 /// Refuses an op code that clients may not use, and closes the connection (client-protocol.md 5.2).
@@ -132,7 +152,8 @@ enum ReadResponse<'a> {
     Int(i32),
     Paths(Vec<String>),
     Results {
-        results: Vec<(OpCode, Result<ReadResponse<'a>, ErrorCode>)>,
+        /// Each with the bytes of data or names in it.
+        results: Vec<(OpCode, Result<ReadResponse<'a>, ErrorCode>, usize)>,
         /// The approximate size of the encoded results.
         bytes: usize,
         /// Whether the client is ClickHouse.
@@ -198,19 +219,9 @@ impl ReadResponse<'_> {
             Self::SystemZnode { data, with_data } => put_system_znode(&data, with_data, out),
             Self::Results { results, bytes, is_clickhouse } => {
                 out.reserve(bytes);
-                for (op, result) in results {
-                    match result {
-                        Ok(answer) => {
-                            MultiHeader { op, done: false, error: 0 }.encode(out);
-                            counted_bytes += answer.encode(out);
-                        }
-                        // ClickHouse expects a response of the type that fits the request.
-                        Err(error) if is_clickhouse => MultiHeader { op, done: false, error: error.0 }.encode(out),
-                        Err(error) => {
-                            MultiHeader { op: OpCode::ERROR, done: false, error: error.0 }.encode(out);
-                            out.int(error.0);
-                        }
-                    }
+                for (op, result, _) in results {
+                    multi::put_result_header(op, result.as_ref().err().copied(), is_clickhouse, out);
+                    counted_bytes += result.map_or(0, |answer| answer.encode(out));
                 }
                 MultiHeader::END.encode(out);
             }
@@ -227,10 +238,13 @@ impl ReadResponse<'_> {
 }
 
 /// The database and the client that reads it.
+#[derive(Clone, Copy)]
 struct ReadContext<'a> {
     database: &'a Database,
     connection: &'a Arc<ClientConnection>,
     identities: &'a [Identity],
+    /// False within a multiRead, which sets its watches once it has all results.
+    sets_watches: bool,
 }
 
 impl<'a> ReadContext<'a> {
@@ -243,17 +257,17 @@ impl<'a> ReadContext<'a> {
                     return Ok(ReadResponse::SystemZnode { data, with_data: true });
                 }
                 let znode = self.readable(path)?;
-                self.watch_if(state, *watch, WatchKind::Data, path);
+                self.try_watch(state, *watch, WatchKind::Data, path)?;
                 Ok(ReadResponse::Data(znode))
             }
             Request::GetChildren(WatchableRead { path, watch }) => {
                 let znode = self.readable(path)?;
-                self.watch_if(state, *watch, WatchKind::Child, path);
+                self.try_watch(state, *watch, WatchKind::Child, path)?;
                 Ok(ReadResponse::Children(znode))
             }
             Request::GetChildren2(WatchableRead { path, watch }) => {
                 let znode = self.readable(path)?;
-                self.watch_if(state, *watch, WatchKind::Child, path);
+                self.try_watch(state, *watch, WatchKind::Child, path)?;
                 Ok(ReadResponse::ChildrenAndStat(znode))
             }
             Request::GetAllChildrenNumber(path) => {
@@ -266,9 +280,8 @@ impl<'a> ReadContext<'a> {
             Request::GetEphemerals(prefix) => Ok(ReadResponse::Paths(self.ephemerals(state, prefix.as_deref()))),
             Request::WhoAmI => Ok(ReadResponse::Identities(self.database.auth(), self.identities)),
             Request::Sync(path) => Ok(ReadResponse::Path(path.as_ref().map(ToString::to_string))),
-            Request::MultiRead(reads) => self.multi_read(state, reads),
             Request::AddWatch(path, mode) => {
-                self.add_watch(state, path, *mode);
+                self.watch_within_limits(state, path, |watches, id| add_lasting(watches, id, path, *mode))?;
                 Ok(ReadResponse::Int(0))
             }
             Request::CheckWatches(path, kind) => {
@@ -284,7 +297,8 @@ impl<'a> ReadContext<'a> {
             Request::List(list) => self.list(state, list),
             Request::ListRecursive(list) => self.list_recursive(list),
             Request::Check(check) => self.check(check),
-            Request::MultiReadOfWrites
+            Request::MultiRead(_)
+            | Request::MultiReadOfWrites
             | Request::ClickHouseWrite(_)
             | Request::Create(_)
             | Request::Delete(_)
@@ -307,7 +321,7 @@ impl<'a> ReadContext<'a> {
         if let Some(znode) = znode {
             self.check_read(znode)?;
         }
-        self.watch_if(state, watch, WatchKind::Data, path);
+        self.try_watch(state, watch, WatchKind::Data, path)?;
         znode.map(ReadResponse::Stat).ok_or(ErrorCode::NO_NODE)
     }
 
@@ -353,45 +367,7 @@ impl<'a> ReadContext<'a> {
         paths
     }
 
-    /// Answers a multiRead. Each part succeeds or fails by itself. Small parts can have large results, so the sum of the
-    /// results is limited.
-    fn multi_read(&self, state: &mut ConnectionState, reads: &[Request<'_>]) -> Result<ReadResponse<'a>, ErrorCode> {
-        let is_clickhouse = state.is_clickhouse;
-        let is_apaches = |read: &Request<'_>| matches!(read, Request::GetData(_) | Request::GetChildren(_));
-        if are_too_many_checks(reads.len(), self.identities) || !(is_clickhouse || reads.iter().all(is_apaches)) {
-            return Err(ErrorCode::MARSHALLING);
-        }
-        let bytes_max = self.database.multi_read_bytes_max();
-        let (work_max, name_bytes) = if is_clickhouse {
-            (bytes_max.max(LIST_BYTES_MAX), CLICKHOUSE_NAME_BYTES)
-        } else {
-            (bytes_max, NAME_BYTES)
-        };
-        let (mut total, mut work) = (0, 0);
-        let mut results = Vec::with_capacity(reads.len());
-        for read in reads {
-            let result = match read {
-                // As in Apache, the parts set no watches.
-                Request::GetData(read) if !is_clickhouse => self.readable(&read.path).map(ReadResponse::Data),
-                Request::GetChildren(read) if !is_clickhouse => self.readable(&read.path).map(ReadResponse::Children),
-                read => self.answer(state, read),
-            };
-            if let Ok(answer) = &result {
-                let (bytes, names) = answer.size();
-                total += bytes + 4 * names + RESULT_BYTES;
-                work += bytes + name_bytes * names + RESULT_BYTES;
-                if let Some(path) = read.read_path() {
-                    self.database.namespaces().count_read(path, bytes, &mut state.read);
-                }
-                if work > work_max {
-                    return Err(ErrorCode::MARSHALLING);
-                }
-            }
-            results.push((result_op(read), result));
-        }
-        Ok(ReadResponse::Results { results, bytes: total, is_clickhouse })
-    }
-
+    /// Sets a one-shot watch that the client had before, whatever the limits are.
     fn watch_if(&self, state: &mut ConnectionState, watch: bool, kind: WatchKind, path: &str) {
         if watch {
             self.database
@@ -400,10 +376,7 @@ impl<'a> ReadContext<'a> {
     }
 
     fn add_watch(&self, state: &mut ConnectionState, path: &str, mode: AddWatchMode) {
-        self.database.watch(self.connection, state, |watches, id| match mode {
-            AddWatchMode::Persistent => add_persistent(watches, id, path),
-            AddWatchMode::PersistentRecursive => watches.add(WatchKind::Data, path, id, WatchModes::RECURSIVE),
-        });
+        self.database.watch(self.connection, state, |watches, id| add_lasting(watches, id, path, mode));
     }
 
     fn with_watcher(
@@ -422,6 +395,10 @@ impl<'a> ReadContext<'a> {
     fn set_watches(&self, state: &mut ConnectionState, wanted: &SetWatches<'_>) {
         let tree = self.database.tree();
         let since = wanted.relative_zxid.0;
+        let lists = [&wanted.data, &wanted.exist, &wanted.child, &wanted.persistent, &wanted.persistent_recursive];
+        if !self.may_restore_watches(state, lists.iter().map(|paths| paths.len()).sum()) {
+            return;
+        }
         for path in &wanted.data {
             match tree.find(path) {
                 None => self.send_event(state, EventType::Deleted, path),
@@ -468,23 +445,14 @@ impl<'a> ReadContext<'a> {
     }
 }
 
-/// The op code under which a part of a multiRead is answered.
-fn result_op(read: &Request<'_>) -> OpCode {
-    match read {
-        Request::GetData(_) => OpCode::GET_DATA,
-        Request::GetChildren(_) => OpCode::GET_CHILDREN,
-        Request::GetChildren2(_) => OpCode::GET_CHILDREN2,
-        Request::Exists(_) => OpCode::EXISTS,
-        Request::List(List { op: OpCode::FILTERED_LIST, .. }) => OpCode::GET_CHILDREN2,
-        Request::List(list) => list.op,
-        Request::ListRecursive(_) => OpCode::LIST_RECURSIVE,
-        other => unreachable!("{other:?} does not decode in a multiRead"),
+fn add_lasting(watches: &mut WatchTable, id: WatcherId, path: &str, mode: AddWatchMode) {
+    match mode {
+        AddWatchMode::Persistent => {
+            watches.add(WatchKind::Data, path, id, WatchModes::PERSISTENT);
+            watches.add(WatchKind::Child, path, id, WatchModes::PERSISTENT);
+        }
+        AddWatchMode::PersistentRecursive => watches.add(WatchKind::Data, path, id, WatchModes::RECURSIVE),
     }
-}
-
-fn add_persistent(watches: &mut WatchTable, id: WatcherId, path: &str) {
-    watches.add(WatchKind::Data, path, id, WatchModes::PERSISTENT);
-    watches.add(WatchKind::Child, path, id, WatchModes::PERSISTENT);
 }
 
 /// Whether a prefix of getEphemerals matches all paths. It is trimmed as in Java, which keeps Unicode blanks above

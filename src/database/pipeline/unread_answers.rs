@@ -1,10 +1,13 @@
 //! Limits the total size of the responses and events that clients leave unread. One client may have a large backlog for a
 //! while, for example after many events or a long list. If all clients had one at once, the machine would run out of memory.
+//!
+//! Large reads wait while memory is short, and then the clients that read nothing make room. Events cannot wait: if they exceed
+//! the limit, the largest backlogs go.
 
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::task::Waker;
 
 use parking_lot::Mutex;
@@ -16,17 +19,24 @@ use crate::wire::ids::ConnectionId;
 /// the socket sends everything.
 pub const UNREAD_COUNTED_BYTES_MIN: usize = 16 << 10;
 
+/// A client that has read nothing during this many calls of [`UnreadResponses::close_stalled`] is stalled.
+const STALLED_CHECKS: u32 = 3;
+
 /// Counts the unread bytes of the connections that have many of them.
 pub struct UnreadResponses {
     /// `unreadAnswersMaxBytes`.
     max: AtomicUsize,
     total: AtomicUsize,
+    /// Whether a read has waited for room since the last check.
+    is_wanted: AtomicBool,
     holders: Mutex<HashMap<ConnectionId, Holder>>,
 }
 
 struct Holder {
     connection: Arc<ClientConnection>,
     bytes: usize,
+    /// The number of checks since the bytes last became fewer.
+    idle_checks: u32,
 }
 
 /// Omits the connections, whose own `Debug` output contains this value.
@@ -38,7 +48,12 @@ impl fmt::Debug for UnreadResponses {
 
 impl Default for UnreadResponses {
     fn default() -> Self {
-        Self { max: AtomicUsize::new(usize::MAX), total: AtomicUsize::new(0), holders: Mutex::default() }
+        Self {
+            max: AtomicUsize::new(usize::MAX),
+            total: AtomicUsize::new(0),
+            is_wanted: AtomicBool::new(false),
+            holders: Mutex::default(),
+        }
     }
 }
 
@@ -52,6 +67,50 @@ impl UnreadResponses {
     #[must_use]
     pub fn total(&self) -> usize {
         self.total.load(Relaxed)
+    }
+
+    /// The size of the largest response for which there can be room, bytes. The rest is for events.
+    #[must_use]
+    pub fn response_bytes_max(&self) -> usize {
+        self.max.load(Relaxed) / 4 * 3
+    }
+
+    /// Whether a read may have to wait for room.
+    #[must_use]
+    pub fn is_tight(&self) -> bool {
+        self.total() > self.max.load(Relaxed) / 4
+    }
+
+    /// Whether there is room for a response of this size. If not, the caller asks again later.
+    pub fn find_room(&self, bytes: usize) -> bool {
+        let total = self.total();
+        let has_room = total == 0 || total.saturating_add(bytes) <= self.response_bytes_max();
+        if !has_room {
+            self.is_wanted.store(true, Relaxed);
+        }
+        has_room
+    }
+
+    /// Closes the connections of clients that read nothing, if others wait for room. It is called once a second, without the lock
+    /// of any connection.
+    pub fn close_stalled(&self, wake: &mut Vec<Waker>) {
+        let is_wanted = self.is_wanted.swap(false, Relaxed);
+        let is_closed = |_: &ConnectionId, holder: &mut Holder| {
+            holder.idle_checks = holder.idle_checks.saturating_add(1);
+            is_wanted && holder.idle_checks > STALLED_CHECKS
+        };
+        let stalled: Vec<_> = self.holders.lock().extract_if(is_closed).map(|(_, holder)| holder).collect();
+        for Holder { connection, bytes, .. } in &stalled {
+            self.total.fetch_sub(*bytes, Relaxed);
+            wake.extend(connection.lock().cut());
+        }
+        if let Some(Holder { connection, bytes, .. }) = stalled.first() {
+            tracing::warn!(
+                connections = stalled.len(), client = %connection.address(), bytes, limit = self.max.load(Relaxed),
+                "closing the connections of clients that are not reading their responses: others wait for room below \
+                 unreadAnswersMaxBytes"
+            );
+        }
     }
 
     /// Sets the unread bytes of a connection. The caller must not hold the lock of any connection, because some may
@@ -81,10 +140,16 @@ impl UnreadResponses {
 
     fn count(&self, connection: &Arc<ClientConnection>, bytes: impl FnOnce(usize) -> usize) {
         let mut holders = self.holders.lock();
-        let holder =
-            holders.entry(connection.id).or_insert_with(|| Holder { connection: Arc::clone(connection), bytes: 0 });
+        let holder = holders.entry(connection.id).or_insert_with(|| Holder {
+            connection: Arc::clone(connection),
+            bytes: 0,
+            idle_checks: 0,
+        });
         let before = holder.bytes;
         holder.bytes = bytes(before);
+        if holder.bytes < before {
+            holder.idle_checks = 0;
+        }
         // Changed under the lock, so that the total never becomes smaller than the amounts that are subtracted later.
         self.total.fetch_add(holder.bytes, Relaxed);
         self.total.fetch_sub(before, Relaxed);
@@ -98,7 +163,7 @@ impl UnreadResponses {
             return;
         }
         let closed = self.take_largest(max - max / 8);
-        for Holder { connection, bytes } in &closed {
+        for Holder { connection, bytes, .. } in &closed {
             tracing::debug!(client = %connection.address(), bytes, "closing a connection with many unread bytes");
             wake.extend(connection.lock().cut());
         }
@@ -137,6 +202,22 @@ mod tests {
 
     fn connection(id: u64) -> Arc<ClientConnection> {
         ClientConnection::new(ConnectionId(id), ([127, 0, 0, 1], 1).into(), 0, Arc::new(ServerStatistics::default()))
+    }
+
+    #[test]
+    fn a_client_that_reads_nothing_is_closed_only_when_another_waits() {
+        let (unread, [slow, stalled], mut wake) = (UnreadResponses::default(), [1, 2].map(connection), Vec::new());
+        unread.limit(400_000);
+        unread.set(&stalled, 100_000, &mut wake);
+        let mut second = |left: usize| {
+            unread.set(&slow, left, &mut wake);
+            unread.close_stalled(&mut wake);
+            [&slow, &stalled].map(|connection| connection.lock().is_cut())
+        };
+        assert!((0..10).all(|read| second(200_000 - read) == [false, false]));
+        assert!(!unread.find_room(50_000));
+        assert_eq!(second(190_000), [false, true]);
+        assert!(unread.find_room(50_000));
     }
 
     #[test]

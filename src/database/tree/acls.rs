@@ -81,6 +81,11 @@ impl AclTable {
         AclId(id)
     }
 
+    /// Whether the table has this encoded ACL.
+    pub(crate) fn contains(&self, bytes: &[u8]) -> bool {
+        self.index.find(hash(&self.hasher, bytes), |&id| *self.acls[id as usize].bytes == *bytes).is_some()
+    }
+
     /// An estimate of the memory of all ACLs, bytes.
     pub(crate) const fn memory_bytes(&self) -> u64 {
         self.memory_bytes

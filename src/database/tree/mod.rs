@@ -13,6 +13,7 @@ mod quota;
 mod read;
 mod snapshot_walk;
 mod stat;
+mod subtree_sizes;
 mod znode_table;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,7 @@ pub use owner::{TTL_MAX_MS, TtlEncoding, ZnodeOwner};
 pub use quota::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits, QuotaUsage, is_quota_of_root};
 pub use read::ZnodeRef;
 pub use stat::StoredStat;
+pub use subtree_sizes::SubtreeSizes;
 
 pub(crate) use digest::{ContentCrc, covers as digest_covers};
 pub(crate) use quota::Quotas;

@@ -1,5 +1,7 @@
 //! Read access to the tree, for clients, checks and reports.
 
+use std::collections::BTreeSet;
+
 use super::quota::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits, QuotaUsage, Quotas};
 use super::znode_table::ROOT;
 use super::{AclId, StoredStat, Tree, ZNODE_BYTES, ZnodeId, ZnodeOwner, java_order};
@@ -136,6 +138,11 @@ impl Tree {
         self.acls.with_summary(id)
     }
 
+    /// Whether some znode has this encoded ACL.
+    pub(crate) fn has_acl(&self, acl: &[u8]) -> bool {
+        self.acls.contains(acl)
+    }
+
     /// The number of znodes, including the root.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -200,6 +207,18 @@ impl Tree {
         all.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
         all.truncate(limit);
         all
+    }
+
+    /// The number of ephemerals that a session owns.
+    #[must_use]
+    pub fn num_ephemerals_of(&self, session: SessionId) -> usize {
+        self.ephemerals.get(&session).map_or(0, BTreeSet::len)
+    }
+
+    /// The path of the nearest quota at or above `path`.
+    #[must_use]
+    pub fn quota_subject<'a>(&self, path: &'a str) -> Option<&'a str> {
+        self.quotas.subject_of(path)
     }
 
     /// The number of ephemerals.

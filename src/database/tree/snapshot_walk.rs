@@ -25,7 +25,12 @@ pub(super) struct Walk {
     end: ZnodeId,
     /// The old records of slots that have changed since; `None` for a slot that was empty.
     old_records: HashMap<ZnodeId, Option<Arc<[u8]>>>,
+    /// The memory that they take, bytes.
+    copied_bytes: u64,
 }
+
+/// What an entry of `old_records` takes beside its record, bytes.
+const ENTRY_BYTES: u64 = 64;
 
 impl Walk {
     fn needs_old_record(&self, id: ZnodeId) -> bool {
@@ -40,7 +45,7 @@ pub enum WalkProgress {
     More,
     /// All znodes are written, and the terminator is appended.
     Done,
-    /// The tree was replaced. What was written is of no use.
+    /// The tree was replaced, or the walk was given up for lack of memory. What was written is of no use.
     Lost,
 }
 
@@ -68,6 +73,7 @@ impl Tree {
             next: AtomicU32::new(ROOT),
             end: self.nodes.end(),
             old_records: HashMap::new(),
+            copied_bytes: 0,
         });
     }
 
@@ -99,6 +105,11 @@ impl Tree {
         self.walks.retain(|walk| walk.number != number);
     }
 
+    /// The running walks, oldest first, each with the bytes of the old records that it keeps.
+    pub fn walks(&self) -> impl ExactSizeIterator<Item = (u64, u64)> {
+        self.walks.iter().map(|walk| (walk.number, walk.copied_bytes))
+    }
+
     /// Keeps the record of a znode that is about to change, if a walk needs it.
     pub(super) fn preserve(&mut self, id: ZnodeId) {
         if self.needs_old_record(id) {
@@ -116,9 +127,10 @@ impl Tree {
     }
 
     fn keep(&mut self, id: ZnodeId, record: Option<Vec<u8>>) {
-        let record = record.map(Arc::from);
+        let record = record.map(Arc::<[u8]>::from);
         for walk in self.walks.iter_mut().filter(|walk| walk.needs_old_record(id)) {
             walk.old_records.insert(id, record.clone());
+            walk.copied_bytes += ENTRY_BYTES + record.as_ref().map_or(0, |record| record.len() as u64);
         }
     }
 

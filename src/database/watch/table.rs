@@ -118,7 +118,13 @@ pub struct WatchTable {
     total: usize,
     /// Pairs with the recursive mode. While there are none, ancestors of a changed path need not be checked.
     recursive: usize,
+    /// The total length of the watched paths.
+    path_bytes: usize,
 }
+
+/// What a watched path takes beside its text, and what a watch takes, bytes. Both allow for the spare room in tables.
+const PATH_BYTES: usize = 128;
+const WATCH_BYTES: usize = 16;
 
 impl WatchTable {
     /// No watches. Clients choose the paths, so they should not know `hash_seed`.
@@ -260,6 +266,18 @@ impl WatchTable {
         self.total
     }
 
+    /// An estimate of the memory that the watches take, bytes.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        (self.path_bytes + self.index.len() * PATH_BYTES + self.total * WATCH_BYTES) as u64
+    }
+
+    /// The number of paths that a watcher watches.
+    #[must_use]
+    pub fn num_paths_of(&self, watcher: WatcherId) -> usize {
+        self.by_watcher.get(watcher.0 as usize).map_or(0, WatchedPaths::len)
+    }
+
     /// Whether there are no watches.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
@@ -338,6 +356,7 @@ impl WatchTable {
             (self.paths.len() - 1) as PathId
         });
         self.paths[id as usize].path = path.into();
+        self.path_bytes += path.len();
         let Self { hasher, index, paths, .. } = self;
         index.insert_unique(hasher.hash_one(path), id, |&id| hasher.hash_one(&*paths[id as usize].path));
         id
@@ -374,6 +393,7 @@ impl WatchTable {
         let hash = self.hasher.hash_one(&*watched.path);
         if let Ok(entry) = self.index.find_entry(hash, |&other| other == id) {
             entry.remove();
+            self.path_bytes -= watched.path.len();
             self.paths[id as usize] = WatchedPath::default();
             self.free.push(id);
         }
@@ -442,7 +462,7 @@ mod tests {
         assert_eq!(fire(&mut watches, WatchKind::Data, "/a"), [A]);
         assert_eq!((watches.len(), watches.most(1)), (1, vec![(A, 1)]));
         watches.remove_watcher(A);
-        assert!(watches.is_empty() && watches.index.is_empty());
+        assert!(watches.is_empty() && watches.index.is_empty() && watches.memory_bytes() == 0);
     }
 
     #[test]

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::ConnectionIo;
+use super::waiting::{LIGHT_BYTES, NextRequest};
 use crate::database::pipeline::{
-    ConnectionPhase, ConnectionState, Database, FrameArrival, Received, path_of_request, receive,
-    receive_connect_request,
+    ConnectionPhase, ConnectionState, Database, FrameArrival, Received, receive, receive_connect_request,
+    receive_too_long,
 };
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
 use crate::net::WordResponse;
-use crate::net::connections::{UNSENT_BYTES_MAX, WAITING_MAX};
+use crate::net::connections::takes_requests;
 use crate::net::throttle::Stall;
 use crate::net::word_thread::send_and_close;
 use crate::wire::ids::Now;
@@ -20,6 +21,15 @@ use crate::wire::proto::OpCode;
 const LOCKED_MS_MAX: u64 = 2;
 /// Sampling interval for read latency: one in this many requests is timed.
 const MEASURED_EVERY: u64 = 64;
+/// So much of a request that is too long is read before it is refused, to log its path, bytes.
+const TOO_LONG_START_BYTES: usize = 1024;
+
+/// What the input of a connection begins with.
+enum NextFrame<'a> {
+    Complete(&'a [u8]),
+    /// The start of a request that is longer than `jute.maxbuffer`, and its length.
+    TooLong(&'a [u8], usize),
+}
 
 impl ConnectionIo {
     /// Processes the complete frames in `input` until the client has to wait; returns the number of bytes consumed.
@@ -30,7 +40,8 @@ impl ConnectionIo {
             return done;
         }
         let mut writes = Vec::new();
-        let mut done = 0;
+        let mut waiting = self.waiting.take();
+        let mut done = waiting.as_mut().map_or(0, |waiting| skip(&mut waiting.skip, input));
         let mut packets = 0;
         let mut must_stall = false;
         let mut until_ms = u64::MAX;
@@ -38,17 +49,43 @@ impl ConnectionIo {
             let throttles = &self.context.throttles;
             let database = self.context.database.read();
             let mut state = self.connection.lock();
-            while let Some(frame) = self.next_frame(&mut state, &input[done..]) {
+            let checks_all = !self.context.admission.rates.is_empty() || self.context.statistics.unread.is_tight();
+            while let Some(next) = self.next_frame(&mut state, &input[done..]) {
                 let is_open = state.phase() == ConnectionPhase::Open;
                 must_stall = is_open && !throttles.has_room();
                 if must_stall {
                     break;
                 }
-                done += 4 + frame.len();
-                packets += 1;
                 let Now { steady_ms: now_ms, wall_ms } = self.context.clock.now();
                 until_ms = until_ms.min(now_ms + LOCKED_MS_MAX);
+                let frame = match next {
+                    NextFrame::Complete(frame) => frame,
+                    NextFrame::TooLong(start, length) => {
+                        let (arrival, config) =
+                            (FrameArrival { now_ms, wall_ms, waited_ms: 0 }, self.context.limits.receive);
+                        receive_too_long(&database, &self.connection, &mut state, (start, length), arrival, config);
+                        let rest = &mut waiting.get_or_insert_default().skip;
+                        *rest = 4 + length;
+                        done += skip(rest, &input[done..]);
+                        packets += 1;
+                        continue;
+                    }
+                };
+                let has_turn = || waiting.as_ref().is_some_and(|waiting| waiting.has_turn());
+                if is_open && (checks_all || frame.len() + state.waiting_bytes() > LIGHT_BYTES && !has_turn()) {
+                    let next = NextRequest { frame, arrived: input.len() - done, now_ms };
+                    if !waiting.get_or_insert_default().admits(
+                        &self.context,
+                        (&database, &self.connection, &state),
+                        &next,
+                    ) {
+                        break;
+                    }
+                }
+                done += 4 + frame.len();
+                packets += 1;
                 if !is_open {
+                    waiting = None;
                     self.request_session(&database, &mut state, frame, now_ms);
                     continue;
                 }
@@ -58,20 +95,29 @@ impl ConnectionIo {
                     break;
                 }
                 let arrival = FrameArrival { now_ms, wall_ms, waited_ms };
-                match receive(&database, &self.connection, &mut state, frame, arrival, self.context.limits.receive) {
-                    Received::Done => {}
-                    Received::Write(request) => writes.push(request),
+                let received =
+                    receive(&database, &self.connection, &mut state, frame, arrival, self.context.limits.receive);
+                if let Some(waiting) = &mut waiting {
+                    waiting.handled(if matches!(received, Received::Write(_)) { frame.len() } else { 0 });
+                }
+                if let Received::Write(request) = received {
+                    writes.push(request);
                 }
                 // Requests that were stalled are processed without another break.
                 if now_ms >= until_ms && self.stall.is_none() {
                     break;
                 }
             }
+            if let Some(waiting) = &mut waiting {
+                waiting.end_turn(&mut state);
+            }
             if state.phase() == ConnectionPhase::Closing {
+                waiting = None;
                 // The connection takes no more requests: discard the rest of the input.
                 done = input.len();
             }
         }
+        self.waiting = waiting.filter(|waiting| !waiting.is_idle());
         let before = self.context.statistics.received(packets);
         if !writes.is_empty() {
             self.group.queue_writes(writes);
@@ -113,11 +159,11 @@ impl ConnectionIo {
         config.drop_stale
     }
 
-    /// The next complete frame, if the connection can accept one now.
-    fn next_frame<'a>(&self, state: &mut ConnectionState, input: &'a [u8]) -> Option<&'a [u8]> {
+    /// The next frame, if the connection can accept one now.
+    fn next_frame<'a>(&self, state: &mut ConnectionState, input: &'a [u8]) -> Option<NextFrame<'a>> {
         let takes_frames = match state.phase() {
             ConnectionPhase::New => true,
-            ConnectionPhase::Open => state.waiting() < WAITING_MAX && state.unsent() < UNSENT_BYTES_MAX,
+            ConnectionPhase::Open => takes_requests(state),
             ConnectionPhase::Connecting | ConnectionPhase::Closing => false,
         };
         if !takes_frames {
@@ -125,17 +171,11 @@ impl ConnectionIo {
         }
         let length = frame_length(input)?;
         match usize::try_from(length) {
-            Ok(length) if length <= self.context.limits.frame_bytes_max => input.get(4..4 + length),
+            Ok(length) if length <= self.context.limits.frame_bytes_max => {
+                input.get(4..4 + length).map(NextFrame::Complete)
+            }
             Ok(length) if state.phase() == ConnectionPhase::Open => {
-                tracing::warn!(
-                    client = %self.connection.address(),
-                    path = path_of_request(&input[4..]),
-                    bytes = length,
-                    max = self.context.limits.frame_bytes_max,
-                    "closing a client's connection: its request is longer than jute.maxbuffer allows"
-                );
-                state.cut();
-                None
+                input.get(4..4 + length.min(TOO_LONG_START_BYTES)).map(|start| NextFrame::TooLong(start, length))
             }
             Ok(_) | Err(_) => {
                 tracing::debug!(
@@ -188,6 +228,13 @@ impl ConnectionIo {
             }
         }
     }
+}
+
+/// Takes as many of the `rest` bytes as `input` has. Returns their number.
+fn skip(rest: &mut usize, input: &[u8]) -> usize {
+    let skipped = input.len().min(*rest);
+    *rest -= skipped;
+    skipped
 }
 
 /// The length that a frame begins with, if it has arrived.

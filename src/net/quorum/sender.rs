@@ -141,7 +141,7 @@ async fn send_snapshot(
         match walked {
             WalkProgress::More => {}
             WalkProgress::Done => break,
-            WalkProgress::Lost => return Err(io::Error::other("the database was replaced while it was being sent")),
+            WalkProgress::Lost => return Err(io::Error::other("the snapshot was given up while it was being sent")),
         }
     }
     writer.write_all(SNAPSHOT_SIGNATURE).await?;

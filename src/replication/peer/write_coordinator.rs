@@ -44,7 +44,11 @@ impl WriteCoordinator {
             for (&id, &timeout_ms) in database.sessions() {
                 sessions.track(now, id, timeout_ms);
             }
-            TxnPreparer::new(core.config.prepare.clone(), database.tree(), last)
+            let mut prepare = TxnPreparer::new(core.config.prepare.clone(), database.tree(), last);
+            prepare
+                .limit_sessions(core.config.limits.session_ephemerals_max, Arc::clone(&core.config.metrics.overload));
+            prepare.limit_data(core.data_bytes_max(), database.tree());
+            prepare
         };
         let reap_at_ms = now.steady_ms + core.config.reaper.interval_ms;
         let mut serving = Self {
@@ -407,6 +411,8 @@ impl WriteCoordinator {
         if core.disk_full || core.stopping {
             return Ok(());
         }
+        // The voters change, and so do their limits.
+        self.prepare.limit_data(core.data_bytes_max(), core.database.read().tree());
         let may_expire = now.steady_ms >= core.pauses.expires_from_ms();
         for session in if may_expire { self.sessions.expire(now) } else { Vec::new() } {
             tracing::info!(%session, "session expired");

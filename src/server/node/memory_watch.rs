@@ -1,13 +1,171 @@
-//! Reports how much of its memory the server uses.
+//! The thread that measures how much of its memory the server uses, and warns before a limit is reached.
 
 use std::io;
+use std::thread;
+use std::time::Duration;
 
 use super::event_loop::EventLoopHandle;
 use super::settings::ServerSettings;
+use crate::database::pipeline::{Database, SEQUENCE_WARNING};
+use crate::database::tree::SubtreeSizes;
+use crate::database::watch::WatchTable;
+use crate::metrics::MemoryUsage;
 use crate::server::admin::ServerView;
 
-/// Logs the limits.
-pub(super) fn watch_memory(settings: &ServerSettings, _: &ServerView, _: &EventLoopHandle) -> io::Result<()> {
-    tracing::info!(bytes = settings.budget.total, set_by = settings.memory_source, "memory limit");
-    Ok(())
+const INTERVAL: Duration = Duration::from_secs(1);
+/// After this many intervals the limits may log again.
+const INTERVALS_PER_PERIOD: u32 = 10;
+/// From this part of a limit on there is a warning, percent.
+const WARNING_PERCENT: u64 = 80;
+/// The subtrees are measured from this part of the limit on, so that the first warning knows which of them grows, percent.
+const MEASURED_PERCENT: u64 = 50;
+/// They are measured again, and the warning is logged again, after a change of this size, percent.
+const STEP_PERCENT: u64 = 5;
+/// The database is locked while this many znodes are measured.
+const ZNODES_AT_ONCE: u32 = 20_000;
+/// A longer path is cut in a warning, characters.
+const PATH_CHARS_MAX: usize = 200;
+
+/// Logs the limits, and starts the thread. It lives as long as the process.
+pub(super) fn watch_memory(
+    settings: &ServerSettings,
+    view: &ServerView,
+    event_loop: &EventLoopHandle,
+) -> io::Result<()> {
+    let budget = settings.budget;
+    let data_max = (budget.data != u64::MAX).then_some(budget.data);
+    tracing::info!(bytes = budget.total, set_by = settings.memory_source, data_max, "memory limit");
+    let (event_loop, mut watch) = (event_loop.clone(), MemoryWatch::new(view.clone(), budget.total));
+    let work = move || {
+        loop {
+            for _ in 0..INTERVALS_PER_PERIOD {
+                let Some(data_max) = event_loop.inspect(|peer| peer.data_bytes_max()) else { return };
+                watch.measure(data_max);
+                thread::sleep(INTERVAL);
+            }
+            watch.view.metrics.overload.begin_period();
+        }
+    };
+    thread::Builder::new().name("memory".to_owned()).spawn(work).map(drop)
+}
+
+struct MemoryWatch {
+    view: ServerView,
+    memory_max: u64,
+    subtrees: SubtreeSizes,
+    /// The part of the limit that the data took when the subtrees were measured, percent.
+    measured_at: u64,
+    /// The subtree that grows, and its size in bytes.
+    growing: Option<(String, u64)>,
+    has_warned_of_watches: bool,
+}
+
+impl MemoryWatch {
+    fn new(view: ServerView, memory_max: u64) -> Self {
+        Self {
+            view,
+            memory_max,
+            subtrees: SubtreeSizes::default(),
+            measured_at: 0,
+            growing: None,
+            has_warned_of_watches: false,
+        }
+    }
+
+    fn measure(&mut self, data_max: u64) {
+        let mut usage = {
+            let database = self.view.database.read();
+            MemoryUsage {
+                memory_max: self.memory_max,
+                data: database.tree().memory_bytes(),
+                data_max,
+                watches: database.with_watches(WatchTable::memory_bytes),
+                watches_max: database.watch_bytes_max(),
+                warnings: sequence_warning(&database).into_iter().collect(),
+            }
+        };
+        let warnings = [self.data_warning(&usage), self.watch_warning(&usage)];
+        usage.warnings.extend(warnings.into_iter().flatten());
+        *self.view.metrics.overload.usage.lock() = usage;
+    }
+
+    fn data_warning(&mut self, usage: &MemoryUsage) -> Option<String> {
+        let percent = percent(usage.data, usage.data_max);
+        let has_crossed = self.measured_at < WARNING_PERCENT && percent >= WARNING_PERCENT;
+        if percent < MEASURED_PERCENT {
+            (self.subtrees, self.measured_at) = (SubtreeSizes::default(), 0);
+        } else if has_crossed || percent.abs_diff(self.measured_at) >= STEP_PERCENT {
+            self.measure_subtrees();
+            if percent >= WARNING_PERCENT && percent > self.measured_at {
+                let (subtree, subtree_bytes) = self.growing.clone().unzip();
+                tracing::warn!(
+                    percent,
+                    bytes = usage.data,
+                    max = usage.data_max,
+                    subtree,
+                    subtree_bytes,
+                    "the data are approaching dataMaxBytes, where writes that add data are refused; delete znodes, or give the \
+                     servers more memory"
+                );
+            }
+            self.measured_at = percent;
+        }
+        let subtree =
+            self.growing.as_ref().map(|(path, bytes)| format!("; {path:?} has grown to {}", mebibytes(*bytes)));
+        let (max, subtree) = (mebibytes(usage.data_max), subtree.unwrap_or_default());
+        (percent >= WARNING_PERCENT).then(|| format!("uses {percent} % of the {max} for data{subtree}"))
+    }
+
+    fn measure_subtrees(&mut self) {
+        let mut sizes = SubtreeSizes::default();
+        while !sizes.measure(self.view.database.read().tree(), ZNODES_AT_ONCE) {
+            thread::yield_now();
+        }
+        let growing = sizes.growing(&self.subtrees, self.view.database.read().tree());
+        self.growing = growing.map(|(path, bytes)| (shortened(&path), bytes));
+        self.subtrees = sizes;
+    }
+
+    fn watch_warning(&mut self, usage: &MemoryUsage) -> Option<String> {
+        let percent = percent(usage.watches, usage.watches_max);
+        if percent < WARNING_PERCENT {
+            self.has_warned_of_watches &= percent >= WARNING_PERCENT - STEP_PERCENT;
+            return None;
+        }
+        let (connection, paths) = {
+            let database = self.view.database.read();
+            let (watcher, paths) = database.with_watches(|watches| watches.most(1)).pop()?;
+            (database.watcher(watcher)?, paths)
+        };
+        let (client, session) = (connection.address(), connection.lock().session());
+        if !std::mem::replace(&mut self.has_warned_of_watches, true) {
+            tracing::warn!(
+                percent, bytes = usage.watches, max = usage.watches_max, %client, %session, paths,
+                "the watches are approaching their share of memoryMaxBytes, where clients with many get no more; this client \
+                 has the most"
+            );
+        }
+        let max = mebibytes(usage.watches_max);
+        Some(format!("uses {percent} % of the {max} for watches; the client {client} watches {paths} paths"))
+    }
+}
+
+/// The warning lasts until the znode is deleted.
+fn sequence_warning(database: &Database) -> Option<String> {
+    let path = database.overload().short_of_numbers.lock().clone()?;
+    let number = database.tree().find(&path)?.stored_stat().cversion;
+    let is_short = !(0..SEQUENCE_WARNING).contains(&number);
+    is_short.then(|| format!("is running out of sequence numbers below {:?}", shortened(&path)))
+}
+
+fn shortened(path: &str) -> String {
+    path.chars().take(PATH_CHARS_MAX).collect()
+}
+
+fn percent(part: u64, whole: u64) -> u64 {
+    part.saturating_mul(100) / whole.max(1)
+}
+
+fn mebibytes(bytes: u64) -> String {
+    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
 }

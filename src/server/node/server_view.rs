@@ -10,7 +10,7 @@ use super::settings::{ServerSettings, absolute};
 use crate::database::pipeline::{ServerStatistics, SharedDatabase};
 use crate::disk::VERSION_DIR;
 use crate::metrics::Metrics;
-use crate::net::{ClientContext, Clock, Connections, Throttles};
+use crate::net::{AdmissionControl, ClientContext, Clock, Connections, Throttles};
 use crate::replication::peer::{Mode, RoleStatus};
 use crate::security::Tls;
 use crate::server::admin::{
@@ -73,6 +73,7 @@ pub(super) fn client_context(
         statistics: Arc::clone(&view.statistics),
         limits: settings.limits,
         throttles: Arc::clone(&view.throttles),
+        admission: AdmissionControl::new(&settings.budget, settings.rate_limits.clone()),
         serving: AtomicBool::new(view.role_status.read().serves),
     })
 }

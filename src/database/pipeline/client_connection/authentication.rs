@@ -4,6 +4,7 @@
 use super::{ClientConnection, ConnectionState};
 use crate::database::auth::sasl::LoginContext;
 use crate::database::auth::{Identities, Identity, IntendedEnsemble, KEY};
+use crate::database::pipeline::early_refusal::log_too_large;
 use crate::database::pipeline::{Database, login_failed};
 use crate::wire::ids::Zxid;
 use crate::wire::jute::JuteWrite;
@@ -15,14 +16,16 @@ const IDENTITY_BYTES_MAX: usize = 64 << 10;
 impl ConnectionState {
     /// Adds identities that the client has proven. Returns false if it would have too many: each of its writes carries
     /// them all.
-    fn prove(&mut self, new: Vec<Identity>) -> bool {
+    fn prove(&mut self, database: &Database, new: Vec<Identity>) -> bool {
         let new = new.into_iter().filter(|identity| !self.identities.contains(identity));
         let all: Identities = self.identities.iter().cloned().chain(new).collect();
-        let fits = all.iter().map(|identity| identity.id.len()).sum::<usize>() <= IDENTITY_BYTES_MAX;
-        if fits {
-            self.identities = all;
+        let bytes = all.iter().map(|identity| identity.id.len()).sum();
+        if bytes > IDENTITY_BYTES_MAX {
+            log_too_large(database.overload(), "", bytes, "the identities of a connection may have 64 KiB");
+            return false;
         }
-        fits
+        self.identities = all;
+        true
     }
 }
 
@@ -60,7 +63,7 @@ pub(super) fn authenticate(
         Some(KEY) => database.auth().authenticate_by_key(&auth, database.tree()),
         _ => database.auth().authenticate(&auth, connection.ip, &state.identities),
     };
-    if proven.is_some_and(|new| state.prove(new)) {
+    if proven.is_some_and(|new| state.prove(database, new)) {
         state.push_reply(&connection.statistics, None, (op, 0, 0), connection_reply(xid, ErrorCode::OK), |_| ());
     } else {
         state.push_reply(
@@ -89,7 +92,7 @@ fn answer_sasl(
     if let Some(reason) = answer.failure {
         login_failed(connection.address(), "sasl", &reason.with_advice());
     }
-    let fits = state.prove(answer.identities);
+    let fits = state.prove(database, answer.identities);
     let error = if fits { answer.error } else { ErrorCode::AUTH_FAILED };
     let (moment, reply) = ((OpCode::SASL, 0, 0), connection_reply(xid, error));
     state.push_reply(&connection.statistics, None, moment, reply, |out| out.buffer(answer.token.as_deref()));

@@ -72,7 +72,7 @@ impl ClientConnection {
         let Some(before) = state.end_hold() else { return };
         state.out.splice(..0, before);
         let _reads = answer_waiting(database, self, &mut state, now_ms);
-        state.queue.take_if(|queue| queue.waiting.is_empty() && queue.audit_records.is_empty());
+        state.queue.take_if(|queue| queue.is_unused());
         wake.extend(state.take_waker());
         let unsent = state.unsent();
         drop(state);

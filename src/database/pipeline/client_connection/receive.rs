@@ -6,13 +6,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 
 use super::{
-    ClientConnection, ConnectionPhase, ConnectionState, LargeRequest, QueuedRequest, ReadRequest, WaitingRead,
-    WriteRequest, authentication, end_of_lease,
+    ClientConnection, ConnectionPhase, ConnectionState, LargeRequest, ReadRequest, WaitingRead, WriteRequest,
+    answer_waiting, authentication, end_of_lease,
 };
 use crate::database::pipeline::activity::is_sampled;
 use crate::database::pipeline::audit::{AuditRecord, logged_in};
 use crate::database::pipeline::early_refusal::{EarlyRefusalConfig, RefusalReason, refuse_early};
-use crate::database::pipeline::{Database, read};
+use crate::database::pipeline::read::{self, IfLong, SLICE_BYTES};
+use crate::database::pipeline::{Database, path_of_request};
+use crate::metrics::ClientLimit;
 use crate::wire::proto::{ErrorCode, OpCode, OpKind, RequestHeader};
 
 /// The limit for large requests in flight (TH-07).
@@ -70,6 +72,49 @@ pub fn receive(
     arrival: FrameArrival,
     config: ReceiveConfig,
 ) -> Received {
+    receive_or_refuse(database, connection, state, frame, (arrival, None), config)
+}
+
+/// Handles a request of `length` bytes that exceeds `jute.maxbuffer`, of which `start` has arrived. It gets an error in its turn.
+/// The connection is closed instead if the client would not notice that error.
+pub fn receive_too_long(
+    database: &Database,
+    connection: &Arc<ClientConnection>,
+    state: &mut ConnectionState,
+    (start, length): (&[u8], usize),
+    arrival: FrameArrival,
+    config: ReceiveConfig,
+) {
+    let unnoticed = [OpCode::SET_WATCHES, OpCode::SET_WATCHES2, OpCode::PING, OpCode::CLOSE_SESSION];
+    let is_answered = |op: OpCode| matches!(op.kind(), OpKind::Read | OpKind::Write) && !unnoticed.contains(&op);
+    let (client, path, max) = (connection.address(), path_of_request(start), database.limits().request_bytes_max);
+    let is_logged = database.overload().reach(ClientLimit::Size);
+    if let Some((body, _)) = RequestHeader::decode(start).ok().filter(|(_, header)| is_answered(header.op)) {
+        if is_logged {
+            tracing::warn!(%client, path, bytes = length, max, "refusing a request: it is longer than jute.maxbuffer allows");
+        }
+        let header = &start[..start.len() - body.len()];
+        receive_or_refuse(database, connection, state, header, (arrival, Some(RefusalReason::TooLong)), config);
+        return;
+    }
+    if is_logged {
+        tracing::warn!(
+            %client, path, bytes = length, max,
+            "closing a client's connection: its request is longer than jute.maxbuffer allows"
+        );
+    }
+    state.cut();
+}
+
+#[inline]
+fn receive_or_refuse(
+    database: &Database,
+    connection: &Arc<ClientConnection>,
+    state: &mut ConnectionState,
+    frame: &[u8],
+    (arrival, refusal): (FrameArrival, Option<RefusalReason>),
+    config: ReceiveConfig,
+) -> Received {
     let now_ms = arrival.now_ms;
     if state.phase != ConnectionPhase::Open {
         return Received::Done;
@@ -107,15 +152,15 @@ pub fn receive(
     }
     let identities = Arc::clone(&state.identities);
     let received_ms = now_ms.saturating_sub(arrival.waited_ms);
-    let refusal = refuse_early(database, &identities, (header.op, body), arrival.waited_ms, config.early);
+    let refusal =
+        refusal.or_else(|| refuse_early(database, &identities, (header.op, body), arrival.waited_ms, config.early));
     if refusal == Some(RefusalReason::Throttled) {
         connection.statistics.throttled_ops.fetch_add(1, Relaxed);
     }
     let asks_event_loop = header.op.kind() == OpKind::Write || header.op == OpCode::SYNC;
     if asks_event_loop && refusal.is_none() {
         let queue = state.queue.get_or_insert_default();
-        queue.waiting_bytes += body.len();
-        queue.waiting.push_back(QueuedRequest::Write { bytes: body.len(), size });
+        queue.push_write(body.len(), size);
         if database.audits() {
             let asked = (header.op, header.xid, body);
             queue.audit_records.extend(AuditRecord::new(
@@ -124,6 +169,10 @@ pub fn receive(
                 connection.ip,
                 (database.auth(), &identities),
             ));
+        }
+        // A read that was deferred must not see this write.
+        if state.has_long_read() {
+            let _reads = answer_waiting(database, connection, state, now_ms);
         }
         connection.statistics.outstanding.fetch_add(1, Relaxed);
         return Received::Write(WriteRequest {
@@ -136,18 +185,20 @@ pub fn receive(
             received_ms,
         });
     }
-    match state.queue.as_mut().filter(|queue| queue.out_before_hold.is_some() || !queue.waiting.is_empty()) {
-        Some(queue) => {
-            let body = Bytes::copy_from_slice(body);
-            queue.waiting_bytes += body.len();
-            let read = WaitingRead { header, body, identities, received_ms, refusal, _size: size };
-            queue.waiting.push_back(QueuedRequest::Read(Box::new(read)));
-        }
-        None => {
-            let request = ReadRequest { header, body, identities: &identities, received_ms, refusal };
-            read::answer(database, connection, state, &request, now_ms);
-        }
-    }
+    let expected =
+        match state.queue.as_mut().filter(|queue| queue.out_before_hold.is_some() || !queue.waiting.is_empty()) {
+            Some(queue) => queue.expect(database, header.op, body),
+            None => {
+                let request = ReadRequest { header, body, identities: &identities, received_ms, refusal };
+                if read::answer(database, connection, state, &request, now_ms, IfLong::Defer) {
+                    return Received::Done;
+                }
+                SLICE_BYTES
+            }
+        };
+    let body = Bytes::copy_from_slice(body);
+    let read = WaitingRead { header, body, identities, received_ms, refusal, expected_bytes: 0, _size: size };
+    state.queue.get_or_insert_default().push_read(Box::new(read), expected);
     Received::Done
 }
 

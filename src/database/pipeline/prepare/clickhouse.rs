@@ -101,7 +101,8 @@ impl TxnPreparer {
             // If the znodes exceed the client's limit or do not fit into a record, ClickHouse deletes them in steps.
             let fitting = self.config.record_bytes_max / (PART_BYTES + top.len());
             let znodes_max = fitting.min(remove.znodes_max as usize).max(1);
-            let paths = self.outstanding.subtree(context.tree, top, znodes_max).ok_or(ErrorCode::NOT_EMPTY)?;
+            let room = self.config.record_bytes_max.saturating_sub(out.len());
+            let paths = self.outstanding.subtree(context.tree, top, znodes_max, room).ok_or(ErrorCode::NOT_EMPTY)?;
             parts += paths.len();
             for path in &paths {
                 let Some(znode) = self.outstanding.find(context.tree, path) else { continue };
@@ -110,7 +111,9 @@ impl TxnPreparer {
                     Txn::Delete(path.into()).encode(OpCode::DELETE, out);
                     Ok(OpCode::DELETE)
                 })?;
-                self.check_length(out).map_err(|_| ErrorCode::NOT_EMPTY)?;
+                if !self.fits(out) {
+                    return Err(ErrorCode::NOT_EMPTY);
+                }
                 self.remove(context, path, &znode);
             }
         }

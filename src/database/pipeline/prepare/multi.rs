@@ -2,7 +2,8 @@
 
 use bytes::BytesMut;
 
-use super::{TxnContext, TxnPreparer, layout};
+use super::request_shape::layout;
+use super::{TxnContext, TxnPreparer};
 use crate::wire::jute::JuteWrite;
 use crate::wire::proto::{Condition, ErrorCode, MultiOp, OpCode};
 use crate::wire::txn::CreateKind;
@@ -16,36 +17,42 @@ impl TxnPreparer {
         ops: &[MultiOp<'_>],
         out: &mut BytesMut,
     ) -> Result<Box<[OpCode]>, ErrorCode> {
-        let savepoint = self.outstanding.begin();
+        let (savepoint, pending_bytes) = (self.outstanding.begin(), self.begin_multi());
         let list = out.len();
         out.length(ops.len());
-        let mut records = 0;
+        let (mut records, mut failure) = (0, None);
         for (at, op) in ops.iter().enumerate() {
             let start = out.len();
+            self.limits.part = Some(at);
             match self.part(context, op, out) {
                 Ok(added) => records += added,
                 Err(error) => {
-                    self.outstanding.roll_back(&savepoint);
-                    if error == ErrorCode::MARSHALLING {
-                        // A part that cannot be encoded makes the whole multi an error txn.
-                        return Err(error);
-                    }
-                    if records == at {
-                        out.truncate(start);
-                    } else {
-                        // The response has one result for each operation, so the record needs one part for each.
-                        out.truncate(list + 4);
-                        (0..at).for_each(|_| put_error(ErrorCode::OK, out));
-                    }
-                    put_errors(ops.len() - at, error, out);
-                    self.check_length(out)?;
-                    return Ok(Box::default());
+                    out.truncate(start);
+                    failure = Some((at, error));
+                    break;
                 }
             }
         }
-        put_number(records, list, out);
-        self.outstanding.keep();
-        Ok(ops.iter().map(layout).collect())
+        self.limits.part = None;
+        let path_of = |at: usize| ops[at].path().unwrap_or_default();
+        let Some((at, error)) = failure.or_else(|| self.end_multi(context.tree, pending_bytes, path_of)) else {
+            put_number(records, list, out);
+            self.outstanding.keep();
+            return Ok(ops.iter().map(layout).collect());
+        };
+        self.outstanding.roll_back(&savepoint);
+        if error == ErrorCode::MARSHALLING {
+            // A part that cannot be encoded makes the whole multi an error txn.
+            return Err(error);
+        }
+        if records != at {
+            // The response has one result for each operation, so the record needs one part for each.
+            out.truncate(list + 4);
+            (0..at).for_each(|_| put_error(ErrorCode::OK, out));
+        }
+        put_errors(ops.len() - at, error, out);
+        self.check_length(path_of(at), out)?;
+        Ok(Box::default())
     }
 
     /// Prepares one operation. Appends its parts of the record, and returns their number: one, except for removeRecursive.

@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 
 use super::{ReadContext, ReadResponse};
 use crate::database::pipeline::client_connection::ConnectionState;
+use crate::database::pipeline::early_refusal::log_too_large;
 use crate::database::tree::{TtlEncoding, ZnodeOwner, ZnodeRef};
 use crate::database::watch::WatchKind;
 use crate::wire::jute::JuteWrite;
@@ -20,6 +21,8 @@ use crate::wire::proto::{
 /// The maximum size of a list that includes data or Stats, or is recursive, bytes. The database is locked while the response is
 /// encoded.
 pub(super) const LIST_BYTES_MAX: usize = 32 << 20;
+/// What the log says about it.
+pub(super) const LIST_LIMIT: &str = "ClickHouse's recursive, filtered or detailed lists may have 32 MiB in one request";
 /// Bytes of an encoded Stat.
 const STAT_BYTES: usize = 68;
 
@@ -72,7 +75,7 @@ impl<'a> ReadContext<'a> {
     /// ClickHouse's form from now on, where that differs from Apache's.
     #[inline]
     pub(super) fn system_znode(&self, state: &mut ConnectionState, path: &str) -> Option<Vec<u8>> {
-        if !path.starts_with("/keeper/") {
+        if !path.starts_with("/keeper/") || !(self.sets_watches || state.is_clickhouse) {
             return None;
         }
         let data = match path {
@@ -131,9 +134,10 @@ impl<'a> ReadContext<'a> {
         let (with_stat, with_data) = (list.with_stat, list.with_data);
         let children = Children { op: list.op, parent, children, has_more, with_stat, with_data };
         if (with_stat || with_data) && children.size().0 > LIST_BYTES_MAX {
+            log_too_large(self.database.overload(), &list.path, children.size().0, LIST_LIMIT);
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
-        self.watch_if(state, list.watch, WatchKind::Child, &list.path);
+        self.try_watch(state, list.watch, WatchKind::Child, &list.path)?;
         Ok(ReadResponse::List(children))
     }
 
@@ -168,6 +172,7 @@ impl<'a> ReadContext<'a> {
                 }
                 bytes += path.len() + 4;
                 if bytes > LIST_BYTES_MAX {
+                    log_too_large(self.database.overload(), top, bytes, LIST_LIMIT);
                     return Err(ErrorCode::BAD_ARGUMENTS);
                 }
                 if child.num_children() > 0 {

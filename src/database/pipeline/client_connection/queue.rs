@@ -1,0 +1,155 @@
+//! The requests of one connection that are not answered yet.
+
+use std::collections::VecDeque;
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+
+use super::long_read::OutputPieces;
+use crate::database::auth::Identities;
+use crate::database::pipeline::audit::AuditRecord;
+use crate::database::pipeline::early_refusal::RefusalReason;
+use crate::database::pipeline::read::expected_response_bytes;
+use crate::database::pipeline::{Database, ServerStatistics};
+use crate::wire::proto::{OpCode, RequestHeader};
+
+/// The size of the response is looked up for one in this many waiting reads, and is taken to hold for the others.
+const SAMPLED_READS: usize = 8;
+
+/// What admits writes. It is dropped when they are answered, or when their connection closes.
+#[derive(Debug)]
+pub struct WritePermit {
+    _guard: Box<dyn Debug + Send>,
+}
+
+impl WritePermit {
+    /// A permit that drops `guard`.
+    pub fn new(guard: impl Debug + Send + 'static) -> Self {
+        Self { _guard: Box::new(guard) }
+    }
+}
+
+/// Requests that are not answered yet, in order.
+#[derive(Debug, Default)]
+pub(super) struct RequestQueue {
+    pub(super) waiting: VecDeque<QueuedRequest>,
+    /// Bytes of the waiting requests.
+    pub(super) waiting_bytes: usize,
+    /// The approximate size of the responses to the waiting reads. They are answered together, after the write before them.
+    pub(super) expected_bytes: usize,
+    /// The number of reads that have waited, and the size of the largest write, since the queue was empty.
+    reads: usize,
+    largest_write: usize,
+    /// Audit records of the writes that the event loop is handling. They are logged even if the client disconnects. Empty
+    /// without an audit log.
+    pub(super) audit_records: VecDeque<AuditRecord>,
+    /// Set while the connection is held: the output from before, which is still sent.
+    pub(super) out_before_hold: Option<Vec<u8>>,
+    /// Output from before that.
+    pub(super) pieces: OutputPieces,
+}
+
+#[derive(Debug)]
+pub(super) enum QueuedRequest {
+    /// The event loop handles this write.
+    Write { bytes: usize, _size: LargeRequest, permit: Option<WritePermit> },
+    /// A request that this server answers itself, after the ones before it. Boxed, because the queue keeps its capacity after
+    /// the first write.
+    Read(Box<WaitingRead>),
+}
+
+#[derive(Debug)]
+pub(super) struct WaitingRead {
+    pub(super) header: RequestHeader,
+    pub(super) body: Bytes,
+    pub(super) identities: Identities,
+    pub(super) received_ms: u64,
+    pub(super) refusal: Option<RefusalReason>,
+    /// Its part of [`RequestQueue::expected_bytes`].
+    pub(super) expected_bytes: usize,
+    pub(super) _size: LargeRequest,
+}
+
+/// While this value exists, the request counts towards the bytes of large requests in flight (TH-07). `None` if the
+/// request is not large.
+#[derive(Debug, Default)]
+pub(super) struct LargeRequest(pub(super) Option<(Arc<ServerStatistics>, i64)>);
+
+impl Drop for LargeRequest {
+    fn drop(&mut self) {
+        if let Some((statistics, bytes)) = &self.0 {
+            statistics.large_request_bytes.fetch_sub(*bytes, Relaxed);
+        }
+    }
+}
+
+impl RequestQueue {
+    #[inline]
+    pub(super) fn push_write(&mut self, bytes: usize, size: LargeRequest) {
+        if self.waiting.is_empty() {
+            (self.reads, self.largest_write) = (0, 0);
+        }
+        self.largest_write = self.largest_write.max(bytes);
+        self.waiting_bytes += bytes;
+        self.waiting.push_back(QueuedRequest::Write { bytes, _size: size, permit: None });
+    }
+
+    pub(super) fn push_read(&mut self, mut read: Box<WaitingRead>, expected_bytes: usize) {
+        read.expected_bytes = expected_bytes;
+        self.expected_bytes += expected_bytes;
+        self.waiting_bytes += read.body.len();
+        self.waiting.push_back(QueuedRequest::Read(read));
+    }
+
+    /// What a read that has to wait adds to the expected responses. It may read what a write before it writes.
+    pub(super) fn expect(&mut self, database: &Database, op: OpCode, body: &[u8]) -> usize {
+        self.reads += 1;
+        if op == OpCode::MULTI_READ {
+            expected_response_bytes(database, op, body)
+        } else if self.reads.is_multiple_of(SAMPLED_READS) {
+            SAMPLED_READS * expected_response_bytes(database, op, body).max(self.largest_write)
+        } else {
+            0
+        }
+    }
+
+    /// Gives `permit` to the last write.
+    pub(super) fn attach(&mut self, new: WritePermit) {
+        let is_write = |request: &&mut QueuedRequest| matches!(request, QueuedRequest::Write { .. });
+        if let Some(QueuedRequest::Write { permit, .. }) = self.waiting.iter_mut().rev().find(is_write) {
+            *permit = Some(new);
+        }
+    }
+
+    /// Takes the next request if it is a read.
+    #[inline]
+    pub(super) fn pop_read(&mut self) -> Option<Box<WaitingRead>> {
+        let next = self.waiting.pop_front_if(|next| matches!(next, QueuedRequest::Read(_)));
+        let Some(QueuedRequest::Read(read)) = next else { return None };
+        self.waiting_bytes -= read.body.len();
+        self.expected_bytes -= read.expected_bytes;
+        Some(read)
+    }
+
+    /// Removes the next request if it is a write.
+    #[inline]
+    pub(super) fn pop_write(&mut self) -> bool {
+        let next = self.waiting.pop_front_if(|next| matches!(next, QueuedRequest::Write { .. }));
+        let Some(QueuedRequest::Write { bytes, .. }) = next else { return false };
+        self.waiting_bytes -= bytes;
+        true
+    }
+
+    /// Drops the waiting requests.
+    pub(super) fn clear(&mut self) {
+        self.waiting.clear();
+        (self.waiting_bytes, self.expected_bytes) = (0, 0);
+    }
+
+    /// Whether it holds nothing that is still needed.
+    pub(super) fn is_unused(&self) -> bool {
+        self.waiting.is_empty() && self.audit_records.is_empty() && self.pieces.bytes == 0
+    }
+}

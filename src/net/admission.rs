@@ -1,0 +1,65 @@
+//! What the requests of all connections wait for, so that none takes the memory or the time of the others (docs/overload.md).
+
+mod rate_limits;
+mod write_window;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use self::rate_limits::RateLimits;
+pub(super) use self::write_window::WriteTurn;
+use self::write_window::WriteWindow;
+use crate::config::{MemoryBudget, RateLimitConfig};
+
+/// The limits that all connections of a server share. Those that wait are served in the order of their arrival.
+#[derive(Debug)]
+pub struct AdmissionControl {
+    pub(super) rates: RateLimits,
+    pub(super) writes: Arc<WriteWindow>,
+    /// One permit for each byte of the large requests that are being received, or wait for their turn.
+    request_room: Arc<Semaphore>,
+    request_bytes_max: usize,
+    /// How many connections wait for that room.
+    waiting_for_room: AtomicUsize,
+    /// One long multiRead is prepared at a time.
+    pub(super) long_reads: Semaphore,
+}
+
+/// Counts a connection as waiting, until it is dropped.
+struct WaitsForRoom<'a>(&'a AtomicUsize);
+
+impl Drop for WaitsForRoom<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
+}
+
+impl AdmissionControl {
+    /// Nothing is in flight.
+    #[must_use]
+    pub fn new(budget: &MemoryBudget, rates: RateLimitConfig) -> Self {
+        Self {
+            rates: RateLimits::new(rates),
+            writes: WriteWindow::new(budget.writes),
+            request_room: Arc::new(Semaphore::new(budget.requests)),
+            request_bytes_max: budget.requests,
+            waiting_for_room: AtomicUsize::new(0),
+            long_reads: Semaphore::new(1),
+        }
+    }
+
+    /// Waits for the memory to receive a request of `bytes`.
+    pub(super) async fn request_room(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.waiting_for_room.fetch_add(1, Relaxed);
+        let _waits = WaitsForRoom(&self.waiting_for_room);
+        let permits = u32::try_from(bytes.min(self.request_bytes_max)).ok()?;
+        Arc::clone(&self.request_room).acquire_many_owned(permits).await.ok()
+    }
+
+    /// Whether a connection waits for the memory to receive a request.
+    pub(super) fn is_request_room_wanted(&self) -> bool {
+        self.waiting_for_room.load(Relaxed) > 0
+    }
+}

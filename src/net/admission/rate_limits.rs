@@ -1,0 +1,132 @@
+//! Delays the requests of users and addresses that exceed their `rateLimit`.
+//!
+//! Each rate is a token bucket that holds one second's worth, kept as the time at which it is full again.
+
+use std::collections::HashMap;
+
+use parking_lot::Mutex;
+
+use crate::config::{LimitedClients, RateLimitConfig, RateLimitRule};
+use crate::database::auth::{AuthConfig, Identity};
+
+const SECOND_NS: u64 = 1_000_000_000;
+const MS_NS: u64 = 1_000_000;
+
+#[derive(Debug)]
+pub(in crate::net) struct RateLimits {
+    rules: Vec<(String, RateLimitRule, Mutex<RateBuckets>)>,
+    pub(in crate::net) only_reports: bool,
+}
+
+/// The buckets of one rule.
+#[derive(Debug, Default)]
+struct RateBuckets {
+    /// By user or address: when the buckets for requests, writes and their bytes are full again, ns.
+    full_at_ns: HashMap<Box<str>, [u64; 3]>,
+    /// When there are this many, the full ones are dropped.
+    prune_at: usize,
+}
+
+impl RateLimits {
+    pub(super) fn new(config: RateLimitConfig) -> Self {
+        let rules = config.rules.into_iter().map(|(name, rule)| (name, rule, Mutex::default())).collect();
+        Self { rules, only_reports: config.only_reports }
+    }
+
+    pub(in crate::net) const fn is_empty(&self) -> bool {
+        self.rules.is_empty()
+    }
+
+    /// Counts a request, with its size if it is a write. If it exceeds a rate, returns how long it has to wait, ms, and the name of
+    /// the rule. No request waits for longer than `wait_max_ms`, and no debt grows beyond that.
+    pub(in crate::net) fn charge(
+        &self,
+        (auth, identities): (&AuthConfig, &[Identity]),
+        write_bytes: Option<usize>,
+        (now_ms, wait_max_ms): (u64, u64),
+    ) -> Option<(u64, &str)> {
+        let costs = [Some(1), write_bytes.map(|_| 1), write_bytes.map(|bytes| bytes as u64)];
+        let waits = self.rules.iter().filter_map(|(name, rule, buckets)| {
+            let client = identities.iter().find_map(|identity| limited_as(rule, auth, identity))?;
+            let rates = [rule.requests, rule.writes, rule.write_bytes];
+            Some((buckets.lock().charge(client, rates, costs, (now_ms * MS_NS, wait_max_ms * MS_NS)) / MS_NS, &**name))
+        });
+        waits.max().filter(|(wait_ms, _)| *wait_ms > 0)
+    }
+}
+
+/// The key of the buckets that an identity uses, if the rule applies to it.
+fn limited_as<'a>(rule: &RateLimitRule, auth: &AuthConfig, identity: &'a Identity) -> Option<&'a str> {
+    if *identity.scheme != *rule.scheme {
+        return None;
+    }
+    match &rule.clients {
+        LimitedClients::Each => Some(auth.user(identity)),
+        LimitedClients::User(user) => (auth.user(identity) == user).then_some(""),
+        LimitedClients::Network(network) => network.contains(&identity.id).then_some(""),
+    }
+}
+
+impl RateBuckets {
+    /// Returns the wait, ns.
+    fn charge(
+        &mut self,
+        client: &str,
+        rates: [Option<u64>; 3],
+        costs: [Option<u64>; 3],
+        (now_ns, wait_max_ns): (u64, u64),
+    ) -> u64 {
+        if !self.full_at_ns.contains_key(client) {
+            if self.full_at_ns.len() >= self.prune_at {
+                self.full_at_ns.retain(|_, full_at| full_at.iter().any(|at_ns| *at_ns > now_ns));
+                self.prune_at = 2 * self.full_at_ns.len() + 64;
+            }
+            self.full_at_ns.insert(client.into(), [0; 3]);
+        }
+        let empty_at_ns = now_ns + SECOND_NS;
+        let mut wait_ns = 0;
+        for (full_at, charged) in
+            self.full_at_ns.get_mut(client).into_iter().flatten().zip(rates.into_iter().zip(costs))
+        {
+            let (Some(rate), Some(cost)) = charged else { continue };
+            let refill_ns = cost.saturating_mul(SECOND_NS) / rate;
+            *full_at = now_ns.max(*full_at).saturating_add(refill_ns).min(empty_at_ns + wait_max_ns);
+            wait_ns = wait_ns.max(full_at.saturating_sub(empty_at_ns));
+        }
+        wait_ns
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Config;
+
+    fn limits(rule: &str) -> RateLimits {
+        let config = Config::parse_embedded(&[("rateLimit.a".to_owned(), rule.to_owned())]).expect("a rule");
+        RateLimits::new(config.rate_limits)
+    }
+
+    fn wait_ms(limits: &RateLimits, address: &str, write_bytes: Option<usize>, now_ms: u64) -> u64 {
+        let client = (&AuthConfig::default(), &[Identity::new("ip", address)][..]);
+        limits.charge(client, write_bytes, (now_ms, 3000)).map_or(0, |(wait_ms, _)| wait_ms)
+    }
+
+    #[test]
+    fn a_network_shares_its_rate_and_others_are_not_limited() {
+        let limits = limits("writes=2 for ip:10.0.0.0/8");
+        let waits =
+            ["10.0.0.1", "10.0.0.2", "10.0.0.3", "11.0.0.1", "10.0.0.1"].map(|from| wait_ms(&limits, from, Some(9), 0));
+        assert_eq!(waits, [0, 0, 500, 0, 1000]);
+        assert_eq!(wait_ms(&limits, "10.0.0.1", None, 0), 0, "a read");
+        assert_eq!(wait_ms(&limits, "10.0.0.1", Some(9), 1500), 0);
+    }
+
+    #[test]
+    fn each_address_has_its_own_rate_and_no_wait_ends_a_session() {
+        let limits = limits("writeBytes=1000 for ip:*");
+        assert_eq!([wait_ms(&limits, "10.0.0.1", Some(1500), 0), wait_ms(&limits, "10.0.0.2", Some(900), 0)], [500, 0]);
+        assert_eq!(wait_ms(&limits, "10.0.0.1", Some(1 << 20), 0), 3000);
+        assert_eq!(wait_ms(&limits, "10.0.0.1", Some(1), 4000), 0);
+    }
+}

@@ -1,0 +1,265 @@
+//! What one connection waits for before its next request: its rate limit, memory, or its turn among the writers.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::yield_now;
+use tokio::time::{Instant, Sleep, sleep, timeout};
+
+use crate::database::pipeline::{
+    ClientConnection, ConnectionState, Database, LongRead, UNREAD_COUNTED_BYTES_MIN, WritePermit,
+    expected_response_bytes, path_of_request,
+};
+use crate::metrics::ClientLimit;
+use crate::net::ClientContext;
+use crate::net::admission::WriteTurn;
+use crate::wire::proto::{OpCode, OpKind, RequestHeader};
+
+/// A connection may have this many bytes of requests in flight without waiting for a turn.
+pub(super) const LIGHT_BYTES: usize = 16 << 10;
+/// How often a read asks whether there is room for its response.
+const ROOM_RETRY: Duration = Duration::from_millis(5);
+/// While others wait for the memory, a client has this long for each MiB of a request.
+const TIME_PER_MIB: Duration = Duration::from_secs(3);
+
+type BoxedFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// What a wait has brought.
+enum Granted {
+    Nothing,
+    Turn(WriteTurn),
+    Room(RequestRoom),
+}
+
+/// The memory for the large request that is being received.
+struct RequestRoom {
+    _permit: Option<OwnedSemaphorePermit>,
+    deadline: Pin<Box<Sleep>>,
+}
+
+/// The state of a connection whose next request is not simply read and handled. Most connections have none.
+#[derive(Default)]
+pub(super) struct Waiting {
+    wait: Option<BoxedFuture<Granted>>,
+    /// When the next request may be handled, once the rate limits have counted it, ms.
+    not_before_ms: Option<u64>,
+    /// When the next request stops waiting for room for its response, ms.
+    room_until_ms: Option<u64>,
+    turn: Option<WriteTurn>,
+    /// The bytes of the writes in this turn.
+    turn_bytes: usize,
+    room: Option<RequestRoom>,
+    long_read: Option<BoxedFuture<()>>,
+    /// How many more bytes belong to a request that is too long.
+    pub(super) skip: usize,
+}
+
+/// A complete request that is next in its connection.
+pub(super) struct NextRequest<'a> {
+    pub(super) frame: &'a [u8],
+    /// Its size with all that has arrived after it, bytes.
+    pub(super) arrived: usize,
+    pub(super) now_ms: u64,
+}
+
+/// The longest wait of one request. Clients give up a connection after two thirds of their session timeout, and their pings wait too.
+fn wait_max_ms(state: &ConnectionState) -> u64 {
+    u64::from(state.timeout_ms().unsigned_abs()) / 3
+}
+
+impl Waiting {
+    /// Whether the next request may be handled now. If not, [`Waiting::poll`] tells when to ask again.
+    pub(super) fn admits(
+        &mut self,
+        context: &ClientContext,
+        (database, connection, state): (&Database, &ClientConnection, &ConnectionState),
+        next: &NextRequest<'_>,
+    ) -> bool {
+        let Ok((body, RequestHeader { op, .. })) = RequestHeader::decode(next.frame) else { return true };
+        if op.kind() == OpKind::Connection || [OpCode::PING, OpCode::CLOSE_SESSION].contains(&op) {
+            return true;
+        }
+        let (is_write, now_ms) = (op.kind() == OpKind::Write, next.now_ms);
+        let charge = || now_ms + rate_delay_ms(context, (database, connection, state), is_write, next);
+        let not_before_ms = *self.not_before_ms.get_or_insert_with(charge);
+        if now_ms < not_before_ms {
+            return self.sleep(Duration::from_millis(not_before_ms - now_ms));
+        }
+        if is_write && !self.take_turn(context, state, next) {
+            return false;
+        }
+        if !is_write && context.statistics.unread.is_tight() {
+            let bytes = expected_response_bytes(database, op, body);
+            let until_ms = *self.room_until_ms.get_or_insert(now_ms + wait_max_ms(state));
+            if bytes >= UNREAD_COUNTED_BYTES_MIN && now_ms < until_ms && !context.statistics.unread.find_room(bytes) {
+                return self.sleep(ROOM_RETRY);
+            }
+        }
+        true
+    }
+
+    fn sleep(&mut self, time: Duration) -> bool {
+        self.wait = Some(Box::pin(async move {
+            sleep(time).await;
+            Granted::Nothing
+        }));
+        false
+    }
+
+    /// One turn covers all writes that have arrived together.
+    fn take_turn(&mut self, context: &ClientContext, state: &ConnectionState, next: &NextRequest<'_>) -> bool {
+        let window = &context.admission.writes;
+        if self.turn.is_none() && next.frame.len() + state.waiting_bytes() > LIGHT_BYTES {
+            self.turn = window.try_turn(next.arrived);
+            if self.turn.is_none() {
+                let turn = Arc::clone(window).turn(next.arrived, Duration::from_millis(wait_max_ms(state)));
+                self.wait = Some(Box::pin(async move { Granted::Turn(turn.await) }));
+                return false;
+            }
+        }
+        true
+    }
+
+    pub(super) const fn has_turn(&self) -> bool {
+        self.turn.is_some()
+    }
+
+    /// The next request is handled; `write_bytes` is 0 unless it has gone to the event loop.
+    pub(super) fn handled(&mut self, write_bytes: usize) {
+        (self.not_before_ms, self.room_until_ms, self.room) = (None, None, None);
+        if self.turn.is_some() {
+            self.turn_bytes += write_bytes;
+        }
+    }
+
+    /// The connection has handled all that it can for now. Its turn lasts until its writes are answered.
+    pub(super) fn end_turn(&mut self, state: &mut ConnectionState) {
+        let bytes = std::mem::take(&mut self.turn_bytes);
+        if let Some(mut turn) = self.turn.take().filter(|_| bytes > 0) {
+            turn.begin(bytes);
+            state.keep_until_written(WritePermit::new(turn));
+        }
+    }
+
+    /// The connection takes no request for now, so it must not keep others from their turns.
+    pub(super) fn give_way(&mut self) {
+        (self.wait, self.turn) = (None, None);
+    }
+
+    pub(super) const fn waits(&self) -> bool {
+        self.wait.is_some()
+    }
+
+    /// Whether nothing has to be remembered.
+    pub(super) const fn is_idle(&self) -> bool {
+        self.wait.is_none()
+            && self.not_before_ms.is_none()
+            && self.room.is_none()
+            && self.long_read.is_none()
+            && self.skip == 0
+    }
+
+    /// Ready when the wait is over.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if let Some(wait) = &mut self.wait {
+            match ready!(wait.as_mut().poll(cx)) {
+                Granted::Nothing => {}
+                Granted::Turn(turn) => self.turn = Some(turn),
+                Granted::Room(room) => self.room = Some(room),
+            }
+            self.wait = None;
+        }
+        Poll::Ready(())
+    }
+
+    /// Ready when there is memory to receive the next request, which has `bytes`.
+    pub(super) fn poll_room(&mut self, context: &Arc<ClientContext>, bytes: usize, cx: &mut Context<'_>) -> Poll<()> {
+        if self.room.is_none() {
+            let context = Arc::clone(context);
+            self.wait = Some(Box::pin(async move {
+                let _permit = context.admission.request_room(bytes).await;
+                let deadline = Box::pin(sleep(TIME_PER_MIB * bytes.div_ceil(1 << 20) as u32));
+                Granted::Room(RequestRoom { _permit, deadline })
+            }));
+        }
+        self.poll(cx)
+    }
+
+    /// Whether the client is too slow to send its large request, while others wait for that memory.
+    pub(super) fn is_holding_up_others(&mut self, context: &ClientContext, cx: &mut Context<'_>) -> bool {
+        let Some(RequestRoom { deadline, .. }) = &mut self.room else { return false };
+        while deadline.as_mut().poll(cx).is_ready() {
+            if context.admission.is_request_room_wanted() {
+                return true;
+            }
+            deadline.as_mut().reset(Instant::now() + Duration::from_secs(1));
+        }
+        false
+    }
+
+    /// Ready when the connection's deferred multiRead is answered.
+    pub(super) fn poll_long_read(
+        &mut self,
+        context: &Arc<ClientContext>,
+        connection: &Arc<ClientConnection>,
+        cx: &mut Context<'_>,
+    ) -> Poll<()> {
+        let begin = || -> BoxedFuture<()> { Box::pin(answer_long_read(Arc::clone(context), Arc::clone(connection))) };
+        ready!(self.long_read.get_or_insert_with(begin).as_mut().poll(cx));
+        self.long_read = None;
+        Poll::Ready(())
+    }
+
+    /// Frees what a deferred multiRead holds. It begins again later.
+    pub(super) fn drop_long_read(&mut self) {
+        self.long_read = None;
+    }
+}
+
+/// Counts a request towards the rate limits. Returns how long it has to wait.
+fn rate_delay_ms(
+    context: &ClientContext,
+    (database, connection, state): (&Database, &ClientConnection, &ConnectionState),
+    is_write: bool,
+    next: &NextRequest<'_>,
+) -> u64 {
+    let rates = &context.admission.rates;
+    // What is not delayed runs up no debt, so the count ends as soon as the client slows down.
+    let times = (next.now_ms, if rates.only_reports { 1 } else { wait_max_ms(state) });
+    let Some((delay_ms, rule)) =
+        rates.charge((database.auth(), state.identities()), is_write.then_some(next.frame.len()), times)
+    else {
+        return 0;
+    };
+    let delay_ms = if rates.only_reports { 0 } else { delay_ms };
+    if database.overload().reach(ClientLimit::Rate) {
+        tracing::warn!(
+            client = %connection.address(), session = %state.session(), path = path_of_request(next.frame), rule, delay_ms,
+            "a client exceeds its rateLimit"
+        );
+    }
+    delay_ms
+}
+
+async fn answer_long_read(context: Arc<ClientContext>, connection: Arc<ClientConnection>) {
+    let _only_one = context.admission.long_reads.acquire().await;
+    let (bytes, wait_ms) = {
+        let (database, state) = (context.database.read(), connection.lock());
+        (state.long_read_bytes(&database), wait_max_ms(&state))
+    };
+    let room = async {
+        while !context.statistics.unread.find_room(bytes) {
+            sleep(ROOM_RETRY).await;
+        }
+    };
+    let _goes_ahead_anyway = timeout(Duration::from_millis(wait_ms), room).await;
+    let mut read = LongRead::default();
+    let mut advance = || read.advance(&context.database.read(), &connection, context.clock.now().steady_ms);
+    while !advance() {
+        yield_now().await;
+    }
+}
