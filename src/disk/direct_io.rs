@@ -107,7 +107,8 @@ impl Write for DirectWriter {
         room[..taken].copy_from_slice(&bytes[..taken]);
         self.filled += taken;
         if self.filled == PIECE_BYTES {
-            self.write_piece()?;
+            // After an error the caller can write the same bytes again.
+            self.write_piece().inspect_err(|_| self.filled -= taken)?;
         }
         Ok(taken)
     }

@@ -161,7 +161,8 @@ impl Disk for RealDisk {
     fn replace(&self, dir: Dir, name: &str, fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<u64> {
         if SnapshotFile::parse(name).is_some() {
             let mut loan = self.reserve.lend();
-            return replace(self.dir(dir), name, &mut |out| fill(&mut SpendingWriter { out, loan: &mut loan }));
+            let written = replace(self.dir(dir), name, &mut |out| fill(&mut SpendingWriter { out, loan: &mut loan }));
+            return written.inspect_err(|_| loan.repay());
         }
         match replace(self.dir(dir), name, fill) {
             // Another program has taken the space that the log leaves for small files.

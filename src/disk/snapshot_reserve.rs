@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 use rustix::fs::FallocateFlags;
 
-use super::volume::{Volume, allocated_bytes};
+use super::volume::{Volume, allocated_bytes, is_out_of_space};
 
 /// The file has this name only for a moment. If the process is killed just then, the next start removes it as unfinished.
 const FILE_NAME: &str = "tmp.snapshot.reserve";
@@ -103,7 +103,7 @@ impl SnapshotReserve {
 
     /// Lets a snapshot spend the reserve until the result is dropped.
     pub(super) const fn lend(&self) -> ReserveLoan<'_> {
-        ReserveLoan { reserve: self, covered: 0, wait_left: PURGE_WAIT }
+        ReserveLoan { reserve: self, covered: 0, spent: 0, wait_left: PURGE_WAIT }
     }
 
     fn announce(&self) {
@@ -124,24 +124,43 @@ pub(super) struct ReserveLoan<'r> {
     reserve: &'r SnapshotReserve,
     /// How many more bytes may be written before the next step.
     covered: u64,
+    /// How many bytes of the reserve were freed.
+    spent: u64,
     /// How much longer the snapshot may wait for a purge.
     wait_left: Duration,
 }
 
 impl ReserveLoan<'_> {
+    /// Takes the space back from a snapshot that has failed and is removed, before the log can take it.
+    pub(super) fn repay(self) {
+        let bytes = self.spent.min(Volume::of(&self.reserve.dir).room());
+        let _next_check_tries_again = self.reserve.resize(self.reserve.bytes() + bytes);
+    }
+
     /// Makes room for the next step of the snapshot.
     fn cover_step(&mut self) {
         self.covered = STEP_BYTES;
         let free = || Volume::of(&self.reserve.dir).free;
-        if free() >= AMPLE_BYTES || self.reserve.release_step() {
+        if free() >= AMPLE_BYTES {
             return;
         }
-        while free() < STEP_BYTES && !self.wait_left.is_zero() {
-            let began = Instant::now();
-            self.reserve.announce();
-            std::thread::sleep(PURGE_CHECK_INTERVAL);
-            self.wait_left = self.wait_left.saturating_sub(began.elapsed());
+        if self.reserve.release_step() {
+            self.spent += STEP_BYTES;
+            return;
         }
+        while free() < STEP_BYTES && self.wait_for_purge() {}
+    }
+
+    /// Waits for a moment. Returns false if the snapshot has waited long enough.
+    fn wait_for_purge(&mut self) -> bool {
+        if self.wait_left.is_zero() {
+            return false;
+        }
+        let began = Instant::now();
+        self.reserve.announce();
+        std::thread::sleep(PURGE_CHECK_INTERVAL);
+        self.wait_left = self.wait_left.saturating_sub(began.elapsed());
+        true
     }
 }
 
@@ -159,12 +178,24 @@ pub(super) struct SpendingWriter<'w, 'r> {
 
 impl Write for SpendingWriter<'_, '_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.loan.covered == 0 {
-            self.loan.cover_step();
+        loop {
+            if self.loan.covered == 0 {
+                self.loan.cover_step();
+            }
+            match self.out.write(&bytes[..bytes.len().min(self.loan.covered as usize)]) {
+                Ok(count) => {
+                    self.loan.covered -= count as u64;
+                    return Ok(count);
+                }
+                // Another file may have taken the space, or the file system may need a moment to reuse it.
+                Err(error) if is_out_of_space(&error) && self.loan.wait_for_purge() => {
+                    if Volume::of(&self.loan.reserve.dir).free < STEP_BYTES {
+                        self.loan.covered = 0;
+                    }
+                }
+                Err(error) => return Err(error),
+            }
         }
-        let count = self.out.write(&bytes[..bytes.len().min(self.loan.covered as usize)])?;
-        self.loan.covered -= count as u64;
-        Ok(count)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -190,5 +221,42 @@ mod tests {
         assert!(reserve.state.lock().has_news);
         reserve.resize(STEP_BYTES).expect("shrinks");
         assert!(reserve.release_step() && !reserve.release_step());
+    }
+
+    /// Has no space for this many writes.
+    struct FullAtFirst(usize);
+
+    impl Write for FullAtFirst {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.checked_sub(1).map_or(Ok(bytes.len()), |left| {
+                self.0 = left;
+                Err(io::ErrorKind::StorageFull.into())
+            })
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_snapshot_waits_for_space_but_not_for_ever() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let reserve = SnapshotReserve::new(dir.path().to_owned());
+        let mut loan = reserve.lend();
+        assert!(SpendingWriter { out: &mut FullAtFirst(1), loan: &mut loan }.write_all(b"data").is_ok());
+        loan.wait_left = PURGE_CHECK_INTERVAL;
+        assert!(SpendingWriter { out: &mut FullAtFirst(2), loan: &mut loan }.write_all(b"data").is_err());
+    }
+
+    #[test]
+    fn a_failed_snapshot_gives_back_what_it_has_spent() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let reserve = SnapshotReserve::new(dir.path().to_owned());
+        reserve.resize(STEP_BYTES).expect("allocates");
+        let mut loan = reserve.lend();
+        loan.spent = 2 * STEP_BYTES;
+        loan.repay();
+        assert_eq!(reserve.bytes(), 3 * STEP_BYTES);
     }
 }

@@ -28,8 +28,9 @@ impl Volume {
     pub fn of(dir: &Path) -> Self {
         let (Ok(stats), Ok(metadata)) = (rustix::fs::statvfs(dir), fs::metadata(dir)) else { return Self::UNLIMITED };
         let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize).min(Self::UNLIMITED.total);
-        // Some file systems keep blocks that only root may use.
-        let free = if rustix::process::geteuid().is_root() { stats.f_bfree } else { stats.f_bavail };
+        let is_root = rustix::process::geteuid().is_root();
+        let free =
+            if is_root { blocks_for_root(stats.f_blocks, stats.f_bfree, stats.f_bavail) } else { stats.f_bavail };
         match bytes(stats.f_blocks) {
             0 => Self::UNLIMITED,
             total => Self { free: bytes(free), total, device: metadata.dev() },
@@ -55,6 +56,12 @@ impl Volume {
     }
 }
 
+/// The blocks that root can write. Of the `free` blocks that are not `available` to everybody, ext4 keeps 2 % of the volume, at
+/// most 4096, for its own metadata. That is more than the [`floor`](Volume::floor).
+fn blocks_for_root(total: u64, free: u64, available: u64) -> u64 {
+    free.saturating_sub((total / 50).min(4096)).max(available)
+}
+
 /// Whether an error says that a volume or a quota is full.
 pub(super) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
@@ -63,4 +70,16 @@ pub(super) fn is_out_of_space(error: &io::Error) -> bool {
 /// The space that a file takes, bytes. Holes take none.
 pub(super) fn allocated_bytes(metadata: &fs::Metadata) -> u64 {
     metadata.blocks().saturating_mul(512)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn root_cannot_use_the_blocks_that_ext4_keeps_for_itself() {
+        assert_eq!(blocks_for_root(250_000, 4096, 0), 0);
+        assert_eq!(blocks_for_root(50_000, 3000, 0), 2000, "the blocks that are kept for root");
+        assert_eq!(blocks_for_root(50_000, 3000, 3000), 3000, "a file system that keeps none");
+    }
 }

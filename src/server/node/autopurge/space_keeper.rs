@@ -67,6 +67,8 @@ pub(super) struct SpaceKeeper {
     urgent_snapshot: LastAttempt<Option<Zxid>>,
     /// [`DiskUsage::next_log`], and when it was first seen.
     next_log: Option<(Zxid, Instant)>,
+    /// The log gets the space of the reserve, because only a commit can make old files removable.
+    yields_reserve: bool,
     /// [`Metrics::logged_bytes`] at the last check.
     logged_bytes: u64,
     warnings: SpaceWarnings,
@@ -87,6 +89,7 @@ impl SpaceKeeper {
             futile_giving_up: LastAttempt(None),
             urgent_snapshot: LastAttempt(None),
             next_log: None,
+            yields_reserve: false,
             logged_bytes: 0,
             warnings: SpaceWarnings::new(Arc::clone(&snapshots.metrics)),
         }
@@ -128,6 +131,8 @@ impl SpaceKeeper {
         let Ok((usage, facts)) = self.measure() else { return Ok(IDLE_INTERVAL) };
         // Directories with very many files are listed less often.
         let rest = began.elapsed().saturating_mul(10).min(IDLE_INTERVAL);
+        // This comes before all that takes time: a log with a backlog takes any free space at once.
+        self.grow_reserve(&usage, &facts, false);
         let newest =
             (usage.snapshots.last().map(|file| file.zxid), usage.next_log.max(usage.logs.last().map(|log| log.zxid)));
         if facts.keep.is_some() && facts.is_tight() && !self.early_purge.is_recent(&newest) {
@@ -151,12 +156,20 @@ impl SpaceKeeper {
         self.metrics.disk_space.is_short.store(is_short, Relaxed);
         // The beginning of an epoch is not a txn, and the history before it is committed.
         let is_committed = |zxid: Zxid| zxid <= applied && (zxid <= committed || zxid.counter() == 0);
+        // Only a leader can tell a member that a snapshot is committed, and it looks for one only once its log is written.
+        let awaits_commit = usage.unfinished_snapshot_bytes == 0 && newest.0.is_some_and(|zxid| !is_committed(zxid));
+        self.yields_reserve &= awaits_commit;
         if is_short && facts.keep.is_some() && self.give_up_oldest(&usage, newest, is_committed) {
+            if let Ok((usage, facts)) = self.measure() {
+                let committed = usage.snapshots.iter().filter(|file| is_committed(file.zxid));
+                self.grow_reserve(&usage, &facts, committed.count() > 1);
+            }
             return Ok(Duration::ZERO);
         }
+        self.yields_reserve |= awaits_commit && facts.keep.is_some() && log_waits && self.metrics.pulse.disk_is_full();
         let wanted = facts.reserve_wanted();
-        if facts.reserved < wanted && facts.reserve_fits() {
-            self.resize_reserve(wanted - usage.unfinished_snapshot_bytes);
+        if self.yields_reserve {
+            self.resize_reserve(0);
         } else if self.disk.reserve().bytes() > wanted + wanted / 4 {
             self.resize_reserve(wanted);
         }
@@ -233,6 +246,13 @@ impl SpaceKeeper {
             }
         }
         Ok(())
+    }
+
+    fn grow_reserve(&self, usage: &DiskUsage, facts: &SpaceFacts, can_give_up: bool) {
+        let target = facts.reserve_target(can_give_up);
+        if facts.reserved < target && !self.yields_reserve {
+            self.resize_reserve(target - usage.unfinished_snapshot_bytes);
+        }
     }
 
     fn resize_reserve(&self, bytes: u64) {

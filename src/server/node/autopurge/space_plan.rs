@@ -39,12 +39,23 @@ impl SpaceFacts {
         (self.next_snapshot + self.next_snapshot / 8 + MIB).next_multiple_of(MIB)
     }
 
-    /// Whether the reserve can have that size and still leave the log some room. If not, it does not grow at all: a part of a
-    /// reserve stops the log earlier, and makes no snapshot possible.
+    /// Whether the reserve can have that size and still leave the log some room.
     pub(super) fn reserve_fits(&self) -> bool {
         let missing = self.reserve_wanted().saturating_sub(self.reserved);
         let for_log = if self.is_shared() { self.log_volume.floor() } else { 0 };
         missing == 0 || missing + for_log <= self.snapshot_volume.room()
+    }
+
+    /// The size to which the reserve grows now. A part of a reserve stops the log earlier. So it is taken only with autopurge,
+    /// and only if it holds the snapshot, or `can_give_up` says that old snapshots will make way for the rest.
+    pub(super) fn reserve_target(&self, can_give_up: bool) -> u64 {
+        if self.reserve_fits() {
+            self.reserve_wanted()
+        } else if self.keep.is_some() && (self.snapshot_fits() || can_give_up) {
+            (self.next_snapshot + MIB).min(self.reserved + self.snapshot_volume.room())
+        } else {
+            0
+        }
     }
 
     /// Whether the next snapshot can be written.
@@ -206,13 +217,22 @@ mod tests {
     }
 
     #[test]
-    fn the_reserve_grows_to_its_full_size_or_not_at_all() {
+    fn a_snapshot_may_fit_although_the_whole_reserve_does_not() {
         let spent = SpaceFacts { reserved: 0, ..shared(256, 40, 120, 0) };
         assert!(with_free(spent, 60 * MIB).reserve_fits());
         let cramped = with_free(spent, 45 * MIB);
         assert!(!cramped.reserve_fits() && cramped.is_short() && cramped.snapshot_fits());
         assert!(!with_free(spent, 30 * MIB).snapshot_fits());
         assert!(with_free(shared(256, 40, 120, 0), 0).snapshot_fits());
+    }
+
+    #[test]
+    fn the_log_cannot_take_the_space_that_the_next_snapshot_needs() {
+        let spent = SpaceFacts { reserved: 0, ..shared(256, 40, 120, 0) };
+        let target = |facts, free, can_give_up| with_free(facts, free * MIB).reserve_target(can_give_up) / MIB;
+        assert_eq!([60, 45, 30].map(|free| target(spent, free, false)), [46, 41, 0]);
+        assert_eq!(target(spent, 30, true), 28);
+        assert_eq!([60, 45].map(|free| target(SpaceFacts { keep: None, ..spent }, free, true)), [46, 0]);
     }
 
     #[test]
