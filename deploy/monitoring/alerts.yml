@@ -87,3 +87,72 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot write snapshots"
+      - alert: ZooKeeperDataNearLimit
+        # A limit that is off is reported as 0.
+        expr: data_bytes / (data_max_bytes > 0) > 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its limit for data"
+      - alert: ZooKeeperWritesRefused
+        expr: increase(refused_for_memory[5m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes that add data: the tree has reached dataMaxBytes"
+      - alert: ZooKeeperWatchesNearLimit
+        expr: watch_memory_bytes / (watch_memory_max_bytes > 0) > 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory for watches"
+      - alert: ZooKeeperSequenceNumbersRunningOut
+        expr: increase(sequence_number_warnings[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a znode that has used 90% of its sequence numbers"
+      - alert: ZooKeeperDiskNeedsPurge
+        expr: disk_needs_purge == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is filling its disk with snapshots and logs, and autopurge is off"
+      - alert: ZooKeeperNoRoomForSnapshot
+        expr: disk_lacks_snapshot_room == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no room on its disk for another snapshot"
+      - alert: ZooKeeperFewerSnapshotsRetained
+        expr: disk_retains_fewer_snapshots == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps fewer snapshots than autopurge.snapRetainCount, for lack of space"
+      - alert: ZooKeeperRepairWaiting
+        expr: self_repair_in_progress == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is damaged, and is still waiting for the database of a leader"
+      - alert: ZooKeeperMemberRepaired
+        expr: self_repairs_last_day > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has repaired itself in the last 24 hours: check its disk and memory"
+      - alert: ZooKeeperTreeStillDiffers
+        expr: tree_digest_differs == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has a tree that differs from the others, and has not repaired it"
+      - alert: ZooKeeperFileDamageFound
+        expr: file_damage_found > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found a damaged file since it started: check its disk"
+      - alert: ZooKeeperFileDamageUnrepaired
+        expr: file_damage_unrepaired == 1
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} would need a damaged file at its next start"

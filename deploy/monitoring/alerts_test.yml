@@ -158,3 +158,124 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: zookeeper, instance: b}
             exp_annotations: {summary: 'b cannot write snapshots'}
+
+  - name: a member within its limits raises no alert, even if it refused writes earlier
+    interval: 15s
+    input_series:
+      - {series: 'data_bytes{job="zookeeper",instance="a"}', values: '50x80'}
+      - {series: 'data_max_bytes{job="zookeeper",instance="a"}', values: '100x80'}
+      - {series: 'refused_for_memory{job="zookeeper",instance="a"}', values: '7x80'}
+      - {series: 'watch_memory_bytes{job="zookeeper",instance="a"}', values: '50x80'}
+      - {series: 'watch_memory_max_bytes{job="zookeeper",instance="a"}', values: '100x80'}
+      - {series: 'sequence_number_warnings{job="zookeeper",instance="a"}', values: '0x80'}
+      - {series: 'disk_needs_purge{job="zookeeper",instance="a"}', values: '0x80'}
+      - {series: 'disk_lacks_snapshot_room{job="zookeeper",instance="a"}', values: '0x80'}
+      - {series: 'disk_retains_fewer_snapshots{job="zookeeper",instance="a"}', values: '0x80'}
+      - {series: 'self_repair_in_progress{job="zookeeper",instance="a"}', values: '0x80'}
+      - {series: 'self_repairs_last_day{job="zookeeper",instance="a"}', values: '0x80'}
+      - {series: 'tree_digest_differs{job="zookeeper",instance="a"}', values: '0x80'}
+      - {series: 'file_damage_found{job="zookeeper",instance="a"}', values: '0x80'}
+      - {series: 'file_damage_unrepaired{job="zookeeper",instance="a"}', values: '0x80'}
+    alert_rule_test:
+      - {eval_time: 18m, alertname: ZooKeeperDataNearLimit}
+      - {eval_time: 18m, alertname: ZooKeeperWritesRefused}
+      - {eval_time: 18m, alertname: ZooKeeperWatchesNearLimit}
+      - {eval_time: 18m, alertname: ZooKeeperSequenceNumbersRunningOut}
+      - {eval_time: 18m, alertname: ZooKeeperDiskNeedsPurge}
+      - {eval_time: 18m, alertname: ZooKeeperNoRoomForSnapshot}
+      - {eval_time: 18m, alertname: ZooKeeperFewerSnapshotsRetained}
+      - {eval_time: 18m, alertname: ZooKeeperRepairWaiting}
+      - {eval_time: 18m, alertname: ZooKeeperMemberRepaired}
+      - {eval_time: 18m, alertname: ZooKeeperTreeStillDiffers}
+      - {eval_time: 18m, alertname: ZooKeeperFileDamageFound}
+      - {eval_time: 18m, alertname: ZooKeeperFileDamageUnrepaired}
+
+  - name: limits that are off raise no alert
+    interval: 15s
+    input_series:
+      - {series: 'data_bytes{job="zookeeper",instance="a"}', values: '90x80'}
+      - {series: 'data_max_bytes{job="zookeeper",instance="a"}', values: '0x80'}
+      - {series: 'watch_memory_bytes{job="zookeeper",instance="a"}', values: '90x80'}
+      - {series: 'watch_memory_max_bytes{job="zookeeper",instance="a"}', values: '0x80'}
+    alert_rule_test:
+      - {eval_time: 18m, alertname: ZooKeeperDataNearLimit}
+      - {eval_time: 18m, alertname: ZooKeeperWatchesNearLimit}
+
+  - name: a member at its limits, with a small and damaged disk
+    interval: 15s
+    input_series:
+      - {series: 'data_bytes{job="zookeeper",instance="b"}', values: '90x80'}
+      - {series: 'data_max_bytes{job="zookeeper",instance="b"}', values: '100x80'}
+      - {series: 'refused_for_memory{job="zookeeper",instance="b"}', values: '0+5x80'}
+      - {series: 'watch_memory_bytes{job="zookeeper",instance="b"}', values: '90x80'}
+      - {series: 'watch_memory_max_bytes{job="zookeeper",instance="b"}', values: '100x80'}
+      - {series: 'sequence_number_warnings{job="zookeeper",instance="b"}', values: '0x40 1x40'}
+      - {series: 'disk_needs_purge{job="zookeeper",instance="b"}', values: '1x80'}
+      - {series: 'disk_lacks_snapshot_room{job="zookeeper",instance="b"}', values: '1x80'}
+      - {series: 'disk_retains_fewer_snapshots{job="zookeeper",instance="b"}', values: '1x80'}
+      - {series: 'self_repair_in_progress{job="zookeeper",instance="b"}', values: '1x80'}
+      - {series: 'self_repairs_last_day{job="zookeeper",instance="b"}', values: '1x80'}
+      - {series: 'tree_digest_differs{job="zookeeper",instance="b"}', values: '1x80'}
+      - {series: 'file_damage_found{job="zookeeper",instance="b"}', values: '1x80'}
+      - {series: 'file_damage_unrepaired{job="zookeeper",instance="b"}', values: '1x80'}
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: ZooKeeperDataNearLimit
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b uses 90% of its limit for data'}
+      - eval_time: 18m
+        alertname: ZooKeeperWritesRefused
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b refuses writes that add data: the tree has reached dataMaxBytes'}
+      - eval_time: 18m
+        alertname: ZooKeeperWatchesNearLimit
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b uses 90% of its memory for watches'}
+      - eval_time: 18m
+        alertname: ZooKeeperSequenceNumbersRunningOut
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b has a znode that has used 90% of its sequence numbers'}
+      - eval_time: 18m
+        alertname: ZooKeeperDiskNeedsPurge
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b is filling its disk with snapshots and logs, and autopurge is off'}
+      - eval_time: 18m
+        alertname: ZooKeeperNoRoomForSnapshot
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b has no room on its disk for another snapshot'}
+      - eval_time: 18m
+        alertname: ZooKeeperFewerSnapshotsRetained
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b keeps fewer snapshots than autopurge.snapRetainCount, for lack of space'}
+      - eval_time: 18m
+        alertname: ZooKeeperRepairWaiting
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b is damaged, and is still waiting for the database of a leader'}
+      - eval_time: 18m
+        alertname: ZooKeeperMemberRepaired
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b has repaired itself in the last 24 hours: check its disk and memory'}
+      - eval_time: 18m
+        alertname: ZooKeeperTreeStillDiffers
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b has a tree that differs from the others, and has not repaired it'}
+      - eval_time: 18m
+        alertname: ZooKeeperFileDamageFound
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b has found a damaged file since it started: check its disk'}
+      - eval_time: 18m
+        alertname: ZooKeeperFileDamageUnrepaired
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b would need a damaged file at its next start'}
