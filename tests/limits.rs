@@ -147,6 +147,25 @@ fn hard_quotas_are_exact_and_a_znode_may_always_shrink() {
     assert_eq!(pipeline(&mut server, &mut client, [exchange, persistent("/t/0", 0)]), [OK, REFUSED]);
 }
 
+#[test]
+fn the_ephemerals_of_a_closing_session_are_gone_for_the_writes_behind_it() {
+    let mut server = Server::with(|config| config.limits.data_bytes_max = Some(DATA_BYTES_MAX));
+    let (mut owner, mut other) = (connect(&mut server), connect(&mut server));
+    let large = create("/p/a", &"x".repeat(900_000), 1);
+    let writes = [persistent("/p", 0), persistent("/q", 0), large, create("/p/b", "", 1), create("/q/c", "", 1)];
+    assert_eq!(pipeline(&mut server, &mut owner, writes), [OK; 5]);
+    other.write(&mut server, OpCode::SET_DATA, &set("/p/b", "changed"));
+    owner.write(&mut server, OpCode::CLOSE_SESSION, &[]);
+    let mut remove_one = Vec::new();
+    remove_one.ustring("/q");
+    remove_one.int(1);
+    let writes =
+        [resize("/p/a", 1), resize("/p/b", 1), persistent("/p/a", 900_000), (OpCode::REMOVE_RECURSIVE, remove_one)];
+    assert_eq!(pipeline(&mut server, &mut other, writes), [OK, ErrorCode::NO_NODE, ErrorCode::NO_NODE, OK, OK]);
+    let writes = [resize("/p/a", 1), delete("/p/a"), delete("/p"), persistent("/q", 0)];
+    assert_eq!(pipeline(&mut server, &mut other, writes), [OK; 4]);
+}
+
 /// How many of these watches on missing znodes are set.
 fn watch(server: &Server, client: &mut Client, paths: impl Iterator<Item = String>) -> usize {
     for path in paths {

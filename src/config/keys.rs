@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
 
 use super::hash::algorithm;
-use super::memory::{data_limit, memory_limit};
+use super::memory::{bytes, data_limit, memory_limit};
 use super::prometheus::is_prometheus;
 use super::quorum::{COMMITTED_LOG_MIN, ELECTION_BIND_TRIES, LOG_SYNC_FACTOR};
 use super::rate_limit::{RateLimitRule, only_reports};
@@ -34,7 +34,9 @@ const KEYS: &[(&str, Apply)] = &[
     ("globalOutstandingLimit", |c, v| number(v, POSITIVE).map(|v| c.outstanding_max = v)),
     ("largeRequestMaxBytes", |c, v| number(v, POSITIVE).map(|v| c.large_request_bytes_max = v)),
     ("largeRequestThreshold", |c, v| limit(v, 1).map(|v| c.large_request_threshold = v.map(|v| v as usize))),
-    ("unreadAnswersMaxBytes", |c, v| number(v, 1..=i64::MAX).map(|v| c.memory.unread_bytes_max = Some(v))),
+    ("unreadAnswersMaxBytes", |c, v| {
+        bytes(v).map_or_else(|| number(v, 1..=i64::MAX), Ok).map(|v| c.memory.unread_bytes_max = Some(v))
+    }),
     ("memoryMaxBytes", |c, v| memory_limit(v).map(|v| c.memory.memory_bytes_max = v)),
     ("dataMaxBytes", |c, v| data_limit(v).map(|v| c.memory.data = v)),
     ("maxWatchesPerSession", |c, v| positive(v).map(|v| c.memory.session_watches_max = v)),

@@ -1,20 +1,23 @@
 //! The changes of txns that are proposed and not applied yet. Together with the tree they show the znodes as they will
 //! be: new writes are checked against these. ZooKeeper calls them outstandingChanges.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::hash_map::EntryRef;
 use hashbrown::{HashMap, HashSet};
 
-use super::pending_usage::{PendingUsage, UsageChange};
+use super::pending_usage::{PendingUsage, UsageChange, memory_growth};
 use crate::database::tree::{
     AclId, ContentCrc, QuotaUsage, StoredStat, Tree, ZnodeId, ZnodeOwner, ZnodeRef, digest_covers,
 };
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::path::is_inside;
 use crate::wire::proto::{AclBytes, AclSummary, OPEN_ACL, Stat, StoredAcl};
+
+/// After a large txn, the table of changes keeps room for at most about this many.
+const ROOM_KEPT: usize = 1 << 15;
 
 /// The ACL of a znode that may not be in the tree yet.
 #[derive(Clone, Debug)]
@@ -121,6 +124,10 @@ pub struct OutstandingChanges {
     by_zxid: VecDeque<(Zxid, Arc<str>)>,
     /// The paths of znodes that will have an owner, by owner. This index makes it cheap to end many sessions at once.
     owned: HashMap<i64, HashSet<Arc<str>, FixedState>, FixedState>,
+    /// The sessions that a txn closes. Their ephemerals in the tree count as deleted without a record: there can be so many that
+    /// the records would take several times the memory of the tree.
+    closed: HashSet<i64, FixedState>,
+    closed_by_zxid: VecDeque<(Zxid, SessionId)>,
     /// The tree digest after all these changes.
     digest: u64,
     /// The old values of what the current multi has changed, in case it fails. Empty outside of a multi.
@@ -158,6 +165,8 @@ impl OutstandingChanges {
             by_path: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
             by_zxid: VecDeque::new(),
             owned: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
+            closed: HashSet::with_hasher(FixedState::with_seed(hash_seed)),
+            closed_by_zxid: VecDeque::new(),
             digest,
             undo: Vec::new(),
             in_multi: false,
@@ -178,7 +187,36 @@ impl OutstandingChanges {
         if let Some(record) = self.by_path.get(path) {
             return record.znode.clone();
         }
-        tree.find(path).map(FutureZnode::present)
+        tree.find(path).filter(|znode| !self.is_closed(*znode)).map(FutureZnode::present)
+    }
+
+    /// Whether a znode of the tree is an ephemeral of a session that a proposed txn closes.
+    #[inline]
+    fn is_closed(&self, znode: ZnodeRef<'_>) -> bool {
+        !self.closed.is_empty() && matches!(znode.owner(), ZnodeOwner::Session(owner) if self.closed.contains(&owner.0))
+    }
+
+    /// Deletes `paths`, which are all ephemerals of a session. It does not change their parents.
+    pub(super) fn close_session(&mut self, zxid: Zxid, tree: &Tree, session: SessionId, paths: &[String]) {
+        let mut freed: BTreeMap<Option<&str>, (QuotaUsage, i64)> = BTreeMap::new();
+        for path in paths {
+            if let Some(record) = self.by_path.get(path.as_str()) {
+                let before = record.znode.clone();
+                self.change(zxid, tree, path, before.as_ref(), None);
+            } else if let Some(znode) = tree.find(path) {
+                self.digest = self.digest.wrapping_sub(znode.digest(path));
+                let added = QuotaUsage { count: -1, bytes: -(znode.data().map_or(0, <[u8]>::len) as i64) };
+                let (sum, memory_bytes) = freed.entry(tree.quota_subject(path)).or_default();
+                (sum.count, sum.bytes) = (sum.count + added.count, sum.bytes + added.bytes);
+                *memory_bytes += memory_growth(added, path.len());
+            }
+        }
+        if !freed.is_empty() && self.closed.insert(session.0) {
+            self.closed_by_zxid.push_back((zxid, session));
+        }
+        for (quota, (added, memory_bytes)) in freed {
+            self.usage.add(UsageChange { zxid, added, memory_bytes, quota: quota.map(Arc::from), owner: None });
+        }
     }
 
     /// How many znodes have changes that are not applied yet.
@@ -189,8 +227,12 @@ impl OutstandingChanges {
     /// The paths of a znode and of everything below it, as they will be, children before their parents. `None` if there
     /// are more than `paths_max`, or if they are longer than `bytes_max` together.
     pub(super) fn subtree(&self, tree: &Tree, top: &str, paths_max: usize, bytes_max: usize) -> Option<Vec<String>> {
-        let stays = |path: &String| self.by_path.get(path.as_str()).is_none_or(|record| record.znode.is_some());
-        let present = tree.find(top).into_iter().flat_map(ZnodeRef::subtree).map(ZnodeRef::path).filter(stays);
+        let staying = |znode: ZnodeRef<'_>| {
+            let path = znode.path();
+            let record = self.by_path.get(path.as_str());
+            record.map_or_else(|| !self.is_closed(znode), |record| record.znode.is_some()).then_some(path)
+        };
+        let present = tree.find(top).into_iter().flat_map(ZnodeRef::subtree).filter_map(staying);
         let is_new = |(path, record): &(&Arc<str>, &ChangeRecord)| {
             record.znode.is_some() && is_inside(path, top) && tree.find(path).is_none()
         };
@@ -205,12 +247,6 @@ impl OutstandingChanges {
         }
         paths.sort_unstable_by(|a, b| b.cmp(a));
         Some(paths)
-    }
-
-    /// Reserves room for many changes at once: growing step by step would copy all entries each time.
-    pub(super) fn reserve(&mut self, changes: usize) {
-        self.by_path.reserve(changes);
-        self.by_zxid.reserve(changes);
     }
 
     /// Adds the change of a znode by a txn: from `before` to `after`.
@@ -261,7 +297,13 @@ impl OutstandingChanges {
             Some(_) | None => None,
         };
         let (added, quota) = (QuotaUsage { count, bytes: length(after) - length(before) }, tree.quota_subject(path));
-        self.usage.add(UsageChange { zxid, added, path_length: path.len(), quota: quota.map(Arc::from), owner });
+        self.usage.add(UsageChange {
+            zxid,
+            added,
+            memory_bytes: memory_growth(added, path.len()),
+            quota: quota.map(Arc::from),
+            owner,
+        });
     }
 
     /// A session has at most this many ephemerals after all proposed txns.
@@ -317,6 +359,9 @@ impl OutstandingChanges {
     pub fn applied(&mut self, zxid: Zxid) -> ChangeCounts {
         let before = self.by_zxid.len();
         self.usage.applied(zxid);
+        while let Some((_, session)) = self.closed_by_zxid.pop_front_if(|(of, _)| *of <= zxid) {
+            self.closed.remove(&session.0);
+        }
         while let Some((_, path)) = self.by_zxid.pop_front_if(|(of, _)| *of <= zxid) {
             if let EntryRef::Occupied(entry) = self.by_path.entry_ref(&*path)
                 && entry.get().zxid <= zxid
@@ -326,6 +371,9 @@ impl OutstandingChanges {
             }
         }
         let left = self.by_zxid.len();
+        if before > left && self.by_path.capacity() > ROOM_KEPT.max(8 * left) {
+            self.by_path.shrink_to(ROOM_KEPT / 2);
+        }
         let added = before.saturating_sub(std::mem::replace(&mut self.left, left));
         ChangeCounts { added, removed: before - left }
     }
@@ -341,7 +389,8 @@ impl OutstandingChanges {
             |znode: &FutureZnode| ZnodeOwner::from_stored(znode.stat.owner, marks) == ZnodeOwner::Session(session);
         // After its deletion, a znode may be created again by another session.
         let stays = |record: &ChangeRecord| record.znode.as_ref().is_some_and(is_mine);
-        paths.retain(|path| self.by_path.get(path.as_str()).is_none_or(stays));
+        let is_open = !self.closed.contains(&session.0);
+        paths.retain(|path| self.by_path.get(path.as_str()).map_or(is_open, stays));
         let will_be = self.owned.get(&session.0).into_iter().flatten();
         let is_new = |path: &&Arc<str>| {
             let was = tree.find(path).map(ZnodeRef::owner);

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use crate::database::tree::{QuotaUsage, ZNODE_BYTES};
 use crate::wire::ids::{SessionId, Zxid};
 
-/// A change of one znode's size.
+/// A change of one znode's size, or the deletion of a session's ephemerals.
 #[derive(Debug)]
 pub(super) struct UsageChange {
     pub(super) zxid: Zxid,
     /// The number of znodes and the bytes of data that it adds.
     pub(super) added: QuotaUsage,
-    pub(super) path_length: usize,
+    /// By how much the memory of the tree grows.
+    pub(super) memory_bytes: i64,
     /// The path of the quota that it counts towards.
     pub(super) quota: Option<Arc<str>>,
     /// The owner of an ephemeral that is created or deleted, if ephemerals are counted.
@@ -58,7 +59,7 @@ impl PendingUsage {
     }
 
     fn count(&mut self, change: &UsageChange, sign: i64) {
-        self.memory_bytes += sign * memory_growth(change.added, change.path_length);
+        self.memory_bytes += sign * change.memory_bytes;
         if let Some(quota) = &change.quota {
             let sum = self.quotas.entry(Arc::clone(quota)).or_default();
             (sum.count, sum.bytes) = (sum.count + sign * change.added.count, sum.bytes + sign * change.added.bytes);

@@ -553,16 +553,11 @@ impl TxnPreparer {
             out.length(named.len());
             named.iter().for_each(|path| out.ustring(path));
         }
-        self.outstanding.reserve(paths.len());
+        self.outstanding.close_session(context.header.zxid, context.tree, context.header.session, &paths);
         // A session can have a hundred thousand ephemerals: each parent is changed only once.
         let mut parents: BTreeMap<&str, i32> = BTreeMap::new();
-        for path in &paths {
-            if let Some(znode) = self.outstanding.find(context.tree, path) {
-                self.outstanding.change(context.header.zxid, context.tree, path, Some(&znode), None);
-                if let Some((parent, _)) = path::split(path) {
-                    *parents.entry(parent).or_default() -= 1;
-                }
-            }
+        for (parent, _) in paths.iter().filter_map(|path| path::split(path)) {
+            *parents.entry(parent).or_default() -= 1;
         }
         for (path, children) in parents {
             if let Some(parent) = self.outstanding.find(context.tree, path) {

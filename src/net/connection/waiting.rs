@@ -47,8 +47,8 @@ pub(super) struct Waiting {
     wait: Option<BoxedFuture<Granted>>,
     /// When the next request may be handled, once the rate limits have counted it, ms.
     not_before_ms: Option<u64>,
-    /// When the next request stops waiting for room for its response, ms.
-    room_until_ms: Option<u64>,
+    /// When the next request stops waiting for its turn, or for room for its response, ms.
+    until_ms: Option<u64>,
     turn: Option<WriteTurn>,
     /// The bytes of the writes in this turn.
     turn_bytes: usize,
@@ -86,15 +86,15 @@ impl Waiting {
         let (is_write, now_ms) = (op.kind() == OpKind::Write, next.now_ms);
         let charge = || now_ms + rate_delay_ms(context, (database, connection, state), is_write, next);
         let not_before_ms = *self.not_before_ms.get_or_insert_with(charge);
+        let until_ms = *self.until_ms.get_or_insert_with(|| now_ms + wait_max_ms(state));
         if now_ms < not_before_ms {
             return self.sleep(Duration::from_millis(not_before_ms - now_ms));
         }
-        if is_write && !self.take_turn(context, state, next) {
+        if is_write && !self.take_turn(context, state, next, until_ms) {
             return false;
         }
         if !is_write && context.statistics.unread.is_tight() {
             let bytes = expected_response_bytes(database, op, body);
-            let until_ms = *self.room_until_ms.get_or_insert(now_ms + wait_max_ms(state));
             if bytes >= UNREAD_COUNTED_BYTES_MIN && now_ms < until_ms && !context.statistics.unread.find_room(bytes) {
                 return self.sleep(ROOM_RETRY);
             }
@@ -111,12 +111,19 @@ impl Waiting {
     }
 
     /// One turn covers all writes that have arrived together.
-    fn take_turn(&mut self, context: &ClientContext, state: &ConnectionState, next: &NextRequest<'_>) -> bool {
+    fn take_turn(
+        &mut self,
+        context: &ClientContext,
+        state: &ConnectionState,
+        next: &NextRequest<'_>,
+        until_ms: u64,
+    ) -> bool {
         let window = &context.admission.writes;
         if self.turn.is_none() && next.frame.len() + state.waiting_bytes() > LIGHT_BYTES {
             self.turn = window.try_turn(next.arrived);
             if self.turn.is_none() {
-                let turn = Arc::clone(window).turn(next.arrived, Duration::from_millis(wait_max_ms(state)));
+                let turn =
+                    Arc::clone(window).turn(next.arrived, Duration::from_millis(until_ms.saturating_sub(next.now_ms)));
                 self.wait = Some(Box::pin(async move { Granted::Turn(turn.await) }));
                 return false;
             }
@@ -130,7 +137,7 @@ impl Waiting {
 
     /// The next request is handled; `write_bytes` is 0 unless it has gone to the event loop.
     pub(super) fn handled(&mut self, write_bytes: usize) {
-        (self.not_before_ms, self.room_until_ms, self.room) = (None, None, None);
+        (self.not_before_ms, self.until_ms, self.room) = (None, None, None);
         if self.turn.is_some() {
             self.turn_bytes += write_bytes;
         }

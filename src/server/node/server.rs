@@ -14,6 +14,7 @@ use super::ensemble_ports::EnsemblePorts;
 use super::event_loop::{EventLoop, EventLoopHandle};
 use super::http_ports::HttpPorts;
 use super::log_files::{LogFiles, log_reports};
+use super::memory::fit_allocator_to;
 use super::memory_watch::watch_memory;
 use super::oracle_file::watch_oracle;
 use super::output_executor::OutputExecutor;
@@ -60,6 +61,7 @@ impl Server {
         let (metrics, clock) = (Arc::<Metrics>::default(), Arc::<SystemClock>::default());
         let started_ms = clock.now().steady_ms;
 
+        fit_allocator_to(settings.budget.total);
         let tls_keys = TlsKeys::load(settings)?;
         let http_ports = HttpPorts::open(settings, &tls_keys)?;
         let disk = lock_data_directories(settings)?;

@@ -27,7 +27,7 @@ pub const SEQUENCE_WARNING: i32 = i32::MAX / 10 * 9;
 
 /// What a write needs memory for. That decides how much of the reserve it may use.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Purpose {
+enum GrowthPurpose {
     /// An ephemeral of a session that has few: all of the reserve.
     Lock,
     /// Any other ephemeral, a container, an ACL, or a znode that grows a little: half of the reserve.
@@ -47,7 +47,7 @@ pub(super) struct WriteLimits {
     /// Within a multi: the number of the part that is being prepared.
     pub(super) part: Option<usize>,
     /// The first part of this multi that exceeds the limit on data, and the least urgent purpose of all that do.
-    excess: Option<(usize, Purpose)>,
+    excess: Option<(usize, GrowthPurpose)>,
 }
 
 impl TxnPreparer {
@@ -86,24 +86,24 @@ impl TxnPreparer {
         }
         self.check_memory(context, path, memory_growth(added, path.len()), |this| match kind {
             CreateKind::Ephemeral if this.outstanding.ephemerals_at_most(context.tree, session) < FEW_EPHEMERALS => {
-                Purpose::Lock
+                GrowthPurpose::Lock
             }
-            CreateKind::Ephemeral | CreateKind::Container => Purpose::Upkeep,
-            CreateKind::Persistent | CreateKind::Ttl(_) => Purpose::Data,
+            CreateKind::Ephemeral | CreateKind::Container => GrowthPurpose::Upkeep,
+            CreateKind::Persistent | CreateKind::Ttl(_) => GrowthPurpose::Data,
         })
     }
 
     /// Checks that there is memory for a znode's data to grow by `bytes`.
     #[inline]
     pub(super) fn check_new_data(&mut self, context: &TxnContext<'_>, path: &str, bytes: i64) -> Result<(), ErrorCode> {
-        let purpose = if bytes <= SMALL_GROWTH_BYTES { Purpose::Upkeep } else { Purpose::Data };
+        let purpose = if bytes <= SMALL_GROWTH_BYTES { GrowthPurpose::Upkeep } else { GrowthPurpose::Data };
         self.check_memory(context, path, bytes, |_| purpose)
     }
 
     /// Checks that there is memory for a znode's new ACL. An operator may need it to lock out the client that leaks.
     pub(super) fn check_new_acl(&mut self, context: &TxnContext<'_>, path: &str, acl: &[u8]) -> Result<(), ErrorCode> {
         let bytes = if context.tree.has_acl(acl) { 0 } else { acl.len() as i64 };
-        self.check_memory(context, path, bytes, |_| Purpose::Upkeep)
+        self.check_memory(context, path, bytes, |_| GrowthPurpose::Upkeep)
     }
 
     #[inline]
@@ -112,7 +112,7 @@ impl TxnPreparer {
         context: &TxnContext<'_>,
         path: &str,
         growth: i64,
-        purpose: impl FnOnce(&Self) -> Purpose,
+        purpose: impl FnOnce(&Self) -> GrowthPurpose,
     ) -> Result<(), ErrorCode> {
         let Some(bytes_max) = self.limits.data_bytes_max.filter(|_| growth > 0) else { return Ok(()) };
         let needed = self.future_bytes(context.tree).saturating_add_signed(growth);
@@ -147,14 +147,16 @@ impl TxnPreparer {
 
     /// Decides about a txn that adds `growth` bytes, so that the tree takes `needed` bytes.
     #[cold]
-    fn use_reserve(&self, path: &str, (needed, growth): (u64, i64), purpose: Purpose) -> Result<(), ErrorCode> {
+    fn use_reserve(&self, path: &str, (needed, growth): (u64, i64), purpose: GrowthPurpose) -> Result<(), ErrorCode> {
         let max = self.limits.data_bytes_max.unwrap_or(u64::MAX);
         let allowed = match purpose {
-            Purpose::Lock if growth <= SMALL_TXN_BYTES => self.limits.reserve_from.saturating_add(max / RESERVE_PART),
-            Purpose::Upkeep if growth <= SMALL_TXN_BYTES => {
+            GrowthPurpose::Lock if growth <= SMALL_TXN_BYTES => {
+                self.limits.reserve_from.saturating_add(max / RESERVE_PART)
+            }
+            GrowthPurpose::Upkeep if growth <= SMALL_TXN_BYTES => {
                 self.limits.reserve_from.saturating_add(max / RESERVE_PART / 2)
             }
-            Purpose::Lock | Purpose::Upkeep | Purpose::Data => max,
+            GrowthPurpose::Lock | GrowthPurpose::Upkeep | GrowthPurpose::Data => max,
         };
         if growth <= 0 || needed <= allowed {
             return Ok(());
