@@ -319,6 +319,7 @@ impl ConnectionState {
     }
 
     /// Takes the next buffer to be sent. [`ConnectionState::recycle`] gives it back.
+    #[inline]
     pub fn take_out(&mut self) -> Vec<u8> {
         match self.queue.as_deref_mut() {
             Some(queue) if queue.pieces.bytes > 0 => queue.pieces.take_buffer(),
@@ -344,6 +345,7 @@ impl ConnectionState {
 
     /// Bytes of responses and events that [`ConnectionState::take_out`] has not taken yet.
     #[must_use]
+    #[inline]
     pub fn unsent(&self) -> usize {
         self.out.len() + self.queue.as_ref().map_or(0, |queue| queue.pieces.bytes)
     }
@@ -413,6 +415,7 @@ impl ConnectionState {
         self.waker = waker;
     }
 
+    #[inline]
     pub(super) fn push_event(&mut self, frame: &[u8]) {
         if self.phase != ConnectionPhase::Open {
             return;

@@ -154,7 +154,7 @@ pub struct ChangeCounts {
 pub(super) struct Savepoint {
     digest: u64,
     changes: usize,
-    usage: usize,
+    usage: (usize, usize),
 }
 
 impl OutstandingChanges {
@@ -215,7 +215,10 @@ impl OutstandingChanges {
             self.closed_by_zxid.push_back((zxid, session));
         }
         for (quota, (added, memory_bytes)) in freed {
-            self.usage.add(UsageChange { zxid, added, memory_bytes, quota: quota.map(Arc::from), owner: None });
+            self.usage.add_memory(zxid, memory_bytes);
+            if let Some(quota) = quota {
+                self.usage.add(UsageChange { zxid, added, quota: Some(quota.into()), owner: None });
+            }
         }
     }
 
@@ -291,19 +294,17 @@ impl OutstandingChanges {
     ) {
         let length = |znode: Option<&FutureZnode>| znode.map_or(0, |znode| znode.data_length as i64);
         let count = i64::from(after.is_some()) - i64::from(before.is_some());
+        let added = QuotaUsage { count, bytes: length(after) - length(before) };
+        self.usage.add_memory(zxid, memory_growth(added, path.len()));
+        if !self.counts_ephemerals && !tree.has_quotas() {
+            return;
+        }
         let stored_owner = before.xor(after).filter(|_| self.counts_ephemerals).map(|znode| znode.stat.owner);
         let owner = match stored_owner.map(|owner| ZnodeOwner::from_stored(owner, tree.options().ttl_encoding)) {
             Some(ZnodeOwner::Session(session)) => Some(session),
             Some(_) | None => None,
         };
-        let (added, quota) = (QuotaUsage { count, bytes: length(after) - length(before) }, tree.quota_subject(path));
-        self.usage.add(UsageChange {
-            zxid,
-            added,
-            memory_bytes: memory_growth(added, path.len()),
-            quota: quota.map(Arc::from),
-            owner,
-        });
+        self.usage.add(UsageChange { zxid, added, quota: tree.quota_subject(path).map(Arc::from), owner });
     }
 
     /// A session has at most this many ephemerals after all proposed txns.
@@ -330,7 +331,7 @@ impl OutstandingChanges {
     /// Begins a multi: the changes that follow can be rolled back.
     pub(super) fn begin(&mut self) -> Savepoint {
         self.in_multi = true;
-        Savepoint { digest: self.digest, changes: self.by_zxid.len(), usage: self.usage.len() }
+        Savepoint { digest: self.digest, changes: self.by_zxid.len(), usage: self.usage.lengths() }
     }
 
     /// Ends a successful multi: its changes stay.

@@ -6,14 +6,12 @@ use std::sync::Arc;
 use crate::database::tree::{QuotaUsage, ZNODE_BYTES};
 use crate::wire::ids::{SessionId, Zxid};
 
-/// A change of one znode's size, or the deletion of a session's ephemerals.
+/// A change that counts towards a quota, or towards a session's ephemerals.
 #[derive(Debug)]
 pub(super) struct UsageChange {
     pub(super) zxid: Zxid,
     /// The number of znodes and the bytes of data that it adds.
     pub(super) added: QuotaUsage,
-    /// By how much the memory of the tree grows.
-    pub(super) memory_bytes: i64,
     /// The path of the quota that it counts towards.
     pub(super) quota: Option<Arc<str>>,
     /// The owner of an ephemeral that is created or deleted, if ephemerals are counted.
@@ -23,8 +21,10 @@ pub(super) struct UsageChange {
 /// The sums of the changes that are proposed and not applied yet.
 #[derive(Debug, Default)]
 pub(super) struct PendingUsage {
-    changes: VecDeque<UsageChange>,
+    /// By how much each change lets the memory of the tree grow.
+    growths: VecDeque<(Zxid, i64)>,
     memory_bytes: i64,
+    changes: VecDeque<UsageChange>,
     quotas: BTreeMap<Arc<str>, QuotaUsage>,
     ephemerals: BTreeMap<SessionId, i64>,
 }
@@ -35,31 +35,49 @@ pub(super) const fn memory_growth(added: QuotaUsage, path_length: usize) -> i64 
 }
 
 impl PendingUsage {
+    #[inline]
+    pub(super) fn add_memory(&mut self, zxid: Zxid, bytes: i64) {
+        self.memory_bytes += bytes;
+        self.growths.push_back((zxid, bytes));
+    }
+
     pub(super) fn add(&mut self, change: UsageChange) {
         self.count(&change, 1);
         self.changes.push_back(change);
     }
 
     /// Removes the changes up to `zxid`, which the tree now contains.
+    #[inline]
     pub(super) fn applied(&mut self, zxid: Zxid) {
+        while let Some((_, bytes)) = self.growths.pop_front_if(|(of, _)| *of <= zxid) {
+            self.memory_bytes -= bytes;
+        }
+        if !self.changes.is_empty() {
+            self.changes_applied(zxid);
+        }
+    }
+
+    #[inline(never)]
+    fn changes_applied(&mut self, zxid: Zxid) {
         while let Some(change) = self.changes.pop_front_if(|change| change.zxid <= zxid) {
             self.count(&change, -1);
         }
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.changes.len()
+    /// What [`PendingUsage::truncate`] goes back to.
+    pub(super) fn lengths(&self) -> (usize, usize) {
+        (self.growths.len(), self.changes.len())
     }
 
-    /// Removes all changes but the first `len`.
-    pub(super) fn truncate(&mut self, len: usize) {
-        for change in self.changes.split_off(len) {
+    /// Removes the changes that were added since.
+    pub(super) fn truncate(&mut self, (growths, changes): (usize, usize)) {
+        self.memory_bytes -= self.growths.drain(growths..).map(|(_, bytes)| bytes).sum::<i64>();
+        for change in self.changes.split_off(changes) {
             self.count(&change, -1);
         }
     }
 
     fn count(&mut self, change: &UsageChange, sign: i64) {
-        self.memory_bytes += sign * change.memory_bytes;
         if let Some(quota) = &change.quota {
             let sum = self.quotas.entry(Arc::clone(quota)).or_default();
             (sum.count, sum.bytes) = (sum.count + sign * change.added.count, sum.bytes + sign * change.added.bytes);

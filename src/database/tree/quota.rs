@@ -98,6 +98,11 @@ impl Quotas {
         self.usage.remove(subject);
     }
 
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.usage.is_empty()
+    }
+
     pub(crate) fn usage(&self, subject: &str) -> Option<QuotaUsage> {
         self.usage.get(subject).copied()
     }

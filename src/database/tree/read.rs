@@ -215,6 +215,13 @@ impl Tree {
         self.ephemerals.get(&session).map_or(0, BTreeSet::len)
     }
 
+    /// Whether any path has a quota.
+    #[must_use]
+    #[inline]
+    pub fn has_quotas(&self) -> bool {
+        !self.quotas.is_empty()
+    }
+
     /// The path of the nearest quota at or above `path`.
     #[must_use]
     pub fn quota_subject<'a>(&self, path: &'a str) -> Option<&'a str> {

@@ -268,6 +268,7 @@ impl WatchTable {
 
     /// An estimate of the memory that the watches take, bytes.
     #[must_use]
+    #[inline]
     pub fn memory_bytes(&self) -> u64 {
         (self.path_bytes + self.index.len() * PATH_BYTES + self.total * WATCH_BYTES) as u64
     }

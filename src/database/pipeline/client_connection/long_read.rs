@@ -22,6 +22,7 @@ pub(super) struct OutputPieces {
 }
 
 impl OutputPieces {
+    #[cold]
     pub(super) fn take_buffer(&mut self) -> Vec<u8> {
         let length = self.bytes.min(BUFFER_BYTES);
         let mut buffer = Vec::with_capacity(length);
@@ -60,6 +61,7 @@ impl LongRead {
 
 impl ConnectionState {
     /// Only a deferred read stays at the front of the queue, unless the connection is held.
+    #[inline]
     fn deferred_read(&self) -> Option<&WaitingRead> {
         match self.queue.as_ref()?.waiting.front() {
             Some(QueuedRequest::Read(read)) if !self.is_held() => Some(read),
@@ -69,6 +71,7 @@ impl ConnectionState {
 
     /// Whether a multiRead waits for a [`LongRead`].
     #[must_use]
+    #[inline]
     pub fn has_long_read(&self) -> bool {
         self.deferred_read().is_some()
     }

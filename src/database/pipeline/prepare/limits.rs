@@ -184,10 +184,12 @@ impl TxnPreparer {
     }
 
     /// Checks the quota (semantics.md 8). Unlike in Apache, the txns in flight count, and what shrinks is always allowed.
+    #[inline]
     pub(super) fn check_quota(&self, context: &TxnContext<'_>, path: &str, added: QuotaUsage) -> Result<(), ErrorCode> {
-        if !self.config.enforce_quota {
-            return Ok(());
-        }
+        if self.config.enforce_quota { self.enforce_quota(context, path, added) } else { Ok(()) }
+    }
+
+    fn enforce_quota(&self, context: &TxnContext<'_>, path: &str, added: QuotaUsage) -> Result<(), ErrorCode> {
         let Some((subject, limits, applied)) = context.tree.quota_of(path) else { return Ok(()) };
         let pending = self.outstanding.usage.quota(subject);
         let usage = QuotaUsage { count: applied.count + pending.count, bytes: applied.bytes + pending.bytes };
@@ -230,6 +232,7 @@ impl TxnPreparer {
     }
 
     /// Whether other servers accept a record of this length.
+    #[inline]
     pub(super) fn fits(&self, record: &BytesMut) -> bool {
         record.len() + TxnDigest::LENGTH <= self.config.record_bytes_max
     }
@@ -245,6 +248,7 @@ impl TxnPreparer {
     }
 
     /// The ACL to store for one that a client has sent.
+    #[inline]
     pub(super) fn stored_acl<'a>(
         &self,
         context: &TxnContext<'_>,

@@ -104,6 +104,7 @@ fn can_be_kept(read: &Request<'_>) -> bool {
 }
 
 /// Answers a multiRead. Returns false if it is deferred; then nothing has changed.
+#[inline(never)]
 pub(super) fn answer(
     reader: &ReadContext<'_>,
     state: &mut ConnectionState,

@@ -31,13 +31,14 @@ impl ReadContext<'_> {
     }
 
     /// Calls `add` if the connection may watch `path`.
+    #[inline]
     pub(super) fn watch_within_limits(
         &self,
         state: &mut ConnectionState,
         path: &str,
         add: impl FnOnce(&mut WatchTable, WatcherId),
     ) -> Result<(), ErrorCode> {
-        let (limits, session) = (self.database.limits(), state.session());
+        let limits = self.database.limits();
         let added = self.database.watch(self.connection, state, |watches, id| {
             if limits.session_watches_max.is_some() || watches.memory_bytes() > limits.watch_bytes_max {
                 self.check_limits(watches, id, path)?;
@@ -45,15 +46,20 @@ impl ReadContext<'_> {
             add(watches, id);
             Ok(())
         });
-        added.map_err(|(paths, limit): (usize, &str)| {
-            if self.database.overload().reach(ClientLimit::Watches) {
-                tracing::warn!(client = %self.connection.address(), %session, path = cut(path), paths, limit, "refusing a watch");
-            }
-            ErrorCode::QUOTA_EXCEEDED
-        })
+        added.map_err(|reached| self.refuse_watch(state, path, reached))
+    }
+
+    #[cold]
+    fn refuse_watch(&self, state: &ConnectionState, path: &str, (paths, limit): (usize, &str)) -> ErrorCode {
+        if self.database.overload().reach(ClientLimit::Watches) {
+            let (client, session) = (self.connection.address(), state.session());
+            tracing::warn!(%client, %session, path = cut(path), paths, limit, "refusing a watch");
+        }
+        ErrorCode::QUOTA_EXCEEDED
     }
 
     /// The error has the number of paths that the connection watches, and the limit that it has reached.
+    #[inline(never)]
     fn check_limits(&self, watches: &WatchTable, id: WatcherId, path: &str) -> Result<(), (usize, &'static str)> {
         let paths = watches.num_paths_of(id);
         let may_use_reserve = paths < FEW_PATHS && path.len() <= SHORT_PATH_BYTES;
