@@ -5,7 +5,8 @@
     tests/compat/run clients/kazoo_suite.py --download
 
 Runs the tests against one server, without SASL. Some do not pass on Apache either (ENDS_ON_APACHE); they must
-end on zkd in the same way. With --apache they run on Apache 3.8 as well, and the outcomes are compared one by
+end on zkd in the same way. Three must get an error where Apache closes the connection (ENDS_ON_ZKD).
+With --apache they run on Apache 3.8 as well, and the outcomes are compared one by
 one; with --servers 3, on ensembles.
 
 kazoo's tests are only in its source package. If they and what they need are not in the cache directory yet,
@@ -52,6 +53,13 @@ ENDS_ON_APACHE = {
     "kazoo/tests/test_client.py::TestReconfig::test_add_remove_observer": ("failed", "kazoo.exceptions.UnimplementedError"),
     "kazoo/tests/test_client.py::TestReconfig::test_bad_input": ("failed", "kazoo.exceptions.UnimplementedError"),
     "kazoo/tests/test_client.py::TestReconfig::test_no_super_auth": ("failed", "kazoo.exceptions.UnimplementedError"),
+}
+
+# How tests must end on zkd where it differs on purpose. These expect a lost connection for a request above jute.maxbuffer.
+ENDS_ON_ZKD = {
+    "kazoo/tests/%s::test_create_large_value" % suite: ("failed", "kazoo.exceptions.BadArgumentsError")
+    for suite in ("test_client.py::TestClient", "test_eventlet_handler.py::TestEventletClient",
+                  "test_gevent_handler.py::TestGeventClient")
 }
 
 FAILURES = ("failed", "error")
@@ -139,8 +147,10 @@ class Run:
         return "%s: %s, %d left out, in %.0f s" % (self.name, ", ".join(words), len(self.left_out), self.seconds)
 
 
-def is_worse(zkd, apache):
-    """Whether a test does not pass on zkd, and does not end as on Apache either."""
+def is_worse(test, zkd, apache):
+    """Whether a test does not pass on zkd and does not end as on Apache either, or lacks an intended difference."""
+    if test in ENDS_ON_ZKD:
+        return zkd != ENDS_ON_ZKD[test]
     return zkd[0] != "passed" and zkd != apache
 
 
@@ -153,8 +163,8 @@ def compare_runs(zkd, apache, verbose):
             if ours[0] != "passed":
                 print("both     %s: %s %s" % (test, *ours))
             continue
-        worse += is_worse(ours, theirs)
-        print("%s  %s" % ("WORSE  " if is_worse(ours, theirs) else "differs", test))
+        worse += is_worse(test, ours, theirs)
+        print("%s  %s" % ("WORSE  " if is_worse(test, ours, theirs) else "differs", test))
         for run in (zkd, apache):
             print("             %s: %s" % (run.name, " ".join(filter(None, run.outcome(test)))))
             if verbose and run.results.get(test, {}).get("why"):
@@ -164,7 +174,7 @@ def compare_runs(zkd, apache, verbose):
 
 
 def ends_worse_than_known(zkd, test):
-    return is_worse(zkd.outcome(test), ENDS_ON_APACHE.get(test, ("passed", "")))
+    return is_worse(test, zkd.outcome(test), ENDS_ON_APACHE.get(test, ("passed", "")))
 
 
 def has_timed_out(zkd: Run, test: str) -> bool:
