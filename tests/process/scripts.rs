@@ -201,7 +201,7 @@ fn zkd_refuses_to_start_beside_java_data_whose_directory_name_is_encoded_differe
     assert!(text(&refused.stderr).contains("donnÃ©es, because Apache servers"), "{refused:?}");
 }
 
-/// Runs the entry point of the container image with temporary directories, and with the command `ls`.
+/// Runs the entry point of the container image with temporary directories, and with the command `env`.
 fn container(root: &Path, variables: &[(&str, &str)]) -> Output {
     let mut command = zkd();
     command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
@@ -210,7 +210,7 @@ fn container(root: &Path, variables: &[(&str, &str)]) -> Output {
         fs::create_dir_all(&dir).expect("a directory");
         command.env(format!("ZOO_{name}_DIR"), dir);
     }
-    command.envs(variables.iter().copied()).args(["container", "ls"]).output().expect("zkd runs")
+    command.envs(variables.iter().copied()).args(["container", "env"]).output().expect("zkd runs")
 }
 
 #[test]
@@ -232,6 +232,24 @@ fn container_variables_enable_authentication_and_files_stay_private() {
     fs::write(root.path().join("CONF/zoo.cfg"), "clientPort=2181\n").expect("written");
     let other = container(root.path(), &user);
     assert!(!other.status.success() && text(&other.stderr).contains("already exists and does not set it"), "{other:?}");
+}
+
+#[test]
+fn container_passwords_also_apply_to_a_mounted_zoo_cfg() {
+    let user = [("ZOO_ENABLE_AUTH", "yes"), ("ZOO_SERVER_USERS", "app"), ("ZOO_SERVER_PASSWORDS", "s3cret")];
+    for (own, is_used) in [("", true), ("java.security.auth.login.config=/mine", false)] {
+        let root = tempfile::tempdir().expect("a directory");
+        let conf = root.path().join("CONF");
+        fs::create_dir(&conf).expect("a directory");
+        let config = format!("authProvider.1=x\nsessionRequireClientSASLAuth=true\n{own}");
+        fs::write(conf.join("zoo.cfg"), config).expect("written");
+        let started = container(root.path(), &user);
+        assert!(started.status.success(), "{started:?}");
+        let jaas = conf.join("zoo_jaas.conf");
+        let flag = format!("SERVER_JVMFLAGS= -Djava.security.auth.login.config={}\n", jaas.display());
+        assert_eq!(text(&started.stdout).contains(&flag), is_used, "{started:?}");
+        assert_eq!(fs::read_to_string(jaas).is_ok_and(|jaas| jaas.contains("s3cret")), is_used);
+    }
 }
 
 #[test]

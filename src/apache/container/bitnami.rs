@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use super::variables::{ContainerConfig, Variables};
+use crate::config::key_of_variable;
 
 /// Variables that no other image has.
 const OWN: [&str; 18] = [
@@ -162,7 +163,7 @@ pub(super) fn container_config(variables: &Variables) -> Result<ContainerConfig,
     }
     for (name, value) in &variables.all {
         if let Some(key) = name.strip_prefix(KEY_PREFIX).filter(|key| *key != "EXTRA") {
-            lines.set(&key.replace('_', "."), value.clone());
+            lines.set(&key_of(key), value.clone());
         }
     }
     lines.extend(get("ZOO_CFG_EXTRA", "").split_whitespace().map(str::to_owned));
@@ -180,6 +181,12 @@ pub(super) fn container_config(variables: &Variables) -> Result<ContainerConfig,
         logins,
         ..ContainerConfig::default()
     })
+}
+
+/// The key of zoo.cfg for the rest of a variable's name. Some keys have underscores of their own.
+fn key_of(name: &str) -> String {
+    let bare = name.strip_prefix("zookeeper_").unwrap_or(name);
+    key_of_variable(bare).filter(|key| key.contains('_') && key == bare).unwrap_or_else(|| name.replace('_', "."))
 }
 
 /// The settings of a client in the same container. It uses the server's stores, whose certificate need not be for localhost.
@@ -348,6 +355,18 @@ mod tests {
                 .expect_err("refused")
                 .contains("found a:1:2::x")
         );
+    }
+
+    #[test]
+    fn underscores_become_dots_unless_the_key_has_them() {
+        for (name, key) in [
+            ("admin_serverPort", "admin.serverPort"),
+            ("request_throttle_max_requests", "request_throttle_max_requests"),
+            ("zookeeper_connection_throttle_tokens", "connection_throttle_tokens"),
+        ] {
+            let lines = container_config(&[OPEN, (&format!("ZOO_CFG_{name}"), "7")]).expect("understood").lines;
+            assert_eq!(lines.last(), Some(&format!("{key}=7")));
+        }
     }
 
     #[test]

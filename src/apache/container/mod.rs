@@ -15,7 +15,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, lchown};
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::Context;
@@ -42,6 +42,10 @@ pub(crate) fn run(command: &[OsString]) -> ExitCode {
 /// The programs that start the server in other images. They are replaced by the default command.
 const STARTERS: [&str; 3] = ["/run.sh", "/opt/bitnami/scripts/zookeeper/run.sh", "/etc/confluent/docker/run"];
 
+const JAAS_KEY: &str = "java.security.auth.login.config";
+const JAAS_FILE: &str = "zoo_jaas.conf";
+const CLIENT_FILE: &str = "client.cfg";
+
 /// Writes the files and executes the command. Returns only if that fails.
 fn write_files_and_execute(command: &[OsString]) -> anyhow::Result<std::convert::Infallible> {
     let default = ["zkServer.sh".into(), "start-foreground".into()];
@@ -62,6 +66,7 @@ fn write_files_and_execute(command: &[OsString]) -> anyhow::Result<std::convert:
     let conf_dir = conf_dir(image);
     let config = Path::new(&conf_dir).join("zoo.cfg");
     let (data_dir, log_dir) = directories(image);
+    let mut jaas_file = None;
     if config.is_file() {
         let text = crate::server::config_files::read(&config)?;
         if let Some(dir) = setting(&text, "dataDir").filter(|dir| Path::new(dir) != Path::new(&data_dir)) {
@@ -73,6 +78,7 @@ fn write_files_and_execute(command: &[OsString]) -> anyhow::Result<std::convert:
         if image != Image::Official {
             refuse_missing(&config, &text, &settings)?;
         }
+        jaas_file = complete_config(&config, &text, &variables, &settings)?;
     } else {
         write_config(&config, &data_dir, log_dir.as_deref(), &settings)?;
     }
@@ -91,6 +97,10 @@ fn write_files_and_execute(command: &[OsString]) -> anyhow::Result<std::convert:
     command.env("ZOO_DATA_DIR", data_dir).env("ZOO_DATA_LOG_DIR", log_dir.unwrap_or_default());
     if let Some(flags) = settings.flags {
         command.env("JVMFLAGS", format!("{} {flags}", variables.get("JVMFLAGS").unwrap_or_default()));
+    }
+    if let Some(file) = jaas_file {
+        let others = variables.get("SERVER_JVMFLAGS").unwrap_or_default();
+        command.env("SERVER_JVMFLAGS", format!("{others} -D{JAAS_KEY}={}", file.display()));
     }
     // The image sets ZOOCFGDIR to its own directory.
     if env::var_os("ZOOCFGDIR").is_none() || conf_dir != variable("ZOO_CONF_DIR") {
@@ -135,15 +145,34 @@ fn write_config(
     let mut lines = vec![format!("dataDir={data_dir}")];
     lines.extend(log_dir.map(|dir| format!("dataLogDir={dir}")));
     if let Some(logins) = &settings.logins {
-        let file = config.with_file_name("zoo_jaas.conf");
+        let file = config.with_file_name(JAAS_FILE);
         write_private(&file, logins)?;
-        lines.push(format!("java.security.auth.login.config={}", file.display()));
+        lines.push(format!("{JAAS_KEY}={}", file.display()));
     }
     if !settings.client_lines.is_empty() {
-        write_private(&config.with_file_name("client.cfg"), &(settings.client_lines.join("\n") + "\n"))?;
+        write_private(&config.with_file_name(CLIENT_FILE), &(settings.client_lines.join("\n") + "\n"))?;
     }
     lines.extend(settings.lines.iter().cloned());
     write_private(config, &(lines.join("\n") + "\n"))
+}
+
+/// Writes the files that are missing beside an existing zoo.cfg with this `text`. Returns the JAAS configuration with the
+/// variables' passwords, unless zoo.cfg or the JVM flags name another one.
+fn complete_config(
+    config: &Path,
+    text: &str,
+    variables: &Variables,
+    settings: &ContainerConfig,
+) -> anyhow::Result<Option<PathBuf>> {
+    let write_missing = |name, text: &str| {
+        let file = config.with_file_name(name);
+        if file.exists() { Ok(file) } else { write_private(&file, text).map(|()| file) }
+    };
+    if !settings.client_lines.is_empty() {
+        write_missing(CLIENT_FILE, &(settings.client_lines.join("\n") + "\n"))?;
+    }
+    let is_named = setting(text, JAAS_KEY).is_some() || variables.all.values().any(|value| value.contains(JAAS_KEY));
+    settings.logins.as_ref().filter(|_| !is_named).map(|logins| write_missing(JAAS_FILE, logins)).transpose()
 }
 
 fn write_private(path: &Path, text: &str) -> anyhow::Result<()> {
