@@ -38,7 +38,6 @@ backup:
   auth: {key: login}
   tls: {enabled: false, clientCertificate: true}
   snapshotEvery: 24h
-  keepFor: 30d
   persistence: {size: 20Gi, accessModes: [ReadWriteOnce]}
 livenessProbe: {enabled: true, initialDelaySeconds: 10, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6, successThreshold: 1}
 readinessProbe: {enabled: true, initialDelaySeconds: 1, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 2, successThreshold: 1}

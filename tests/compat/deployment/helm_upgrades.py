@@ -91,7 +91,7 @@ def check_members(cluster, version):
     for values, reason in (("replicaCount: 1", "Keep at least 2"), ("voters: 1", "Keep at least 2"), ("replicaCount: 7", "at most two voters"),
                            ("minServerId: 2", "Keep minServerId"), ("zooServers: 'a:1:2::4,b:1:2::5,c:1:2::6'\nminServerId: 4", "Keep minServerId"),
                            ("{replicaCount: 1, zooServers: 'zk-zkd-0:2888:3888,zk-zkd-1:2888:3888,zk-zkd-2:2888:3888'}", "Keep at least 2"),
-                           ("configuration: clientPort=2181", "the members can change only"),
+                           ("{replicaCount: 1, configuration: clientPort=2181}", "the members can change only"),
                            ("{replicaCount: 5, settings: {reconfigEnabled: true}}", "the members can change only")):
         release.expect_refused(values, reason)
     release.expect_refused("replicaCount: 1", "skipChecksInRevision=2", "--set", "skipChecksInRevision=1")
@@ -154,8 +154,9 @@ def check_storage(cluster, version):
                            ("{fullnameOverride: zk-zkd, nameOverride: other}", "selects its pods"),
                            ("service: {headless: {servicenameOverride: other}}", "servicenameOverride"),
                            ("persistence: {enabled: false}", "Keep persistence.enabled"), ("dataLogDir: /logs2", "Keep dataLogDir"),
-                           ("settings: {dataDir: /tmp/data}", "dataDir would change"),
-                           ("extraVolumeMounts: [{name: empty-dir, mountPath: /bitnami/zookeeper}]", "on the volume empty-dir")):
+                           ("settings: {dataDir: /bitnami/zookeeper/other}", "dataDir would change"),
+                           ("{extraVolumes: [{name: other, emptyDir: {}}], extraVolumeMounts: [{name: other, mountPath: /bitnami/zookeeper}]}",
+                            "on the volume other")):
         release.expect_refused(values, reason, "--reuse-values")
     # The way to other claim templates.
     cluster.delete_set(release.namespace, release.name, "Orphan")
@@ -195,6 +196,10 @@ def check_kept(cluster, version):
 def check_earlier(cluster, version):
     release = IdleRelease(cluster, version, "bitnami", "zk-zookeeper")
     release.roll_out("", chart=BITNAMI_CHART)
+    release.expect_refused("replicaCount: 1", "set nameOverride=zookeeper.")
+    # An upgrade to version 0.1.0 that was rolled back leaves such a claim.
+    cluster.create(release.namespace, "persistentvolumeclaims", "data-zk-zkd-0",
+                   spec={"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}})
     release.expect_refused("replicaCount: 1", "set nameOverride=zookeeper.")
     release.expect_refused("{nameOverride: zookeeper, voters: 1}", "replicaCount=1")
     release.roll_out("nameOverride: zookeeper\nimage: {registry: r.example}", "--reuse-values")

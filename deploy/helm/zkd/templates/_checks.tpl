@@ -2,6 +2,10 @@
 {{- define "zkd.checkValues" -}}
 {{- $context := .context -}}
 {{- $values := $context.Values -}}
+{{- /* The label controller-revision-hash adds 11 characters. If it is too long, the StatefulSet is accepted, but gets no pods. */ -}}
+{{- if gt (len (include "zkd.fullname" $context)) 52 -}}
+  {{- fail (printf "the name %s is longer than the 52 characters that a StatefulSet may have; set fullnameOverride" (include "zkd.fullname" $context)) -}}
+{{- end -}}
 {{- range $side := list "client" "quorum" -}}
   {{- if (index $values.tls $side).enabled }}{{ include "zkd.checkTls" (dict "context" $context "side" $side) }}{{ end -}}
   {{- if (index $values.auth $side).enabled }}{{ include "zkd.checkAuth" (dict "context" $context "side" $side) }}{{ end -}}
@@ -15,6 +19,26 @@
 {{- end -}}
 {{- if gt (add $values.minServerId $values.replicaCount) 256 -}}
   {{- fail "server IDs go up to 255; lower minServerId" -}}
+{{- end -}}
+{{- if $persistence.enabled }}{{ include "zkd.checkDirectories" .server }}{{ end -}}
+{{- $members := concat .new.members.voters .new.members.observers -}}
+{{- if and (or .server.config $values.zooServers) (le (len $members) 1) (gt (int $values.replicaCount) 1) (not .server.settings.dynamicConfigFile) -}}
+  {{- fail (printf "your zoo.cfg or zooServers describes a single server, so each of the %d pods would have data of its own. Set replicaCount=1, or add a server.N entry for each pod" (int $values.replicaCount)) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Refuses directories of a server that are on no volume, or on the one that is lost with the pod. */}}
+{{- define "zkd.checkDirectories" -}}
+{{- range $key := list "dataDir" "dataLogDir" -}}
+  {{- with $directory := get $.settings $key -}}
+    {{- $nearest := dict "name" "empty-dir" "mountPath" "" -}}
+    {{- range $.container.volumeMounts -}}
+      {{- if and (hasPrefix (printf "%s/" (clean .mountPath)) (printf "%s/" (clean $directory))) (gt (len .mountPath) (len $nearest.mountPath)) }}{{ $nearest = . }}{{ end -}}
+    {{- end -}}
+    {{- if eq $nearest.name "empty-dir" -}}
+      {{- fail (printf "%s would be %s, which is lost with the pod. Choose a directory below /bitnami/zookeeper, or mount a volume there" $key $directory) -}}
+    {{- end -}}
+  {{- end -}}
 {{- end -}}
 {{- end -}}
 

@@ -27,6 +27,11 @@
 {{- $image := deepCopy .Values.volumePermissions.image -}}
 {{- $own := .Values.image -}}
 {{- $tag := .Chart.AppVersion -}}
+{{- $isExact := or $image.tag $image.digest -}}
+{{- /* Bitnami's chart supplies the tag of its own image. */ -}}
+{{- if and (not $isExact) (regexMatch "(^|/)(os|bitnami)-shell$" (toString $image.repository)) -}}
+  {{- $image = omit $image "registry" "repository" -}}
+{{- end -}}
 {{- /* Version 0.1.0 of this chart had the default zkd. */ -}}
 {{- if or (not $image.repository) (and (eq $image.repository "zkd") (not $image.registry)) -}}
   {{- $_ := set $image "repository" $own.repository -}}
@@ -34,6 +39,8 @@
 {{- if has (base $image.repository) (list "zkd" (base $own.repository)) -}}
   {{- $_ := set $image "registry" (default $own.registry $image.registry) -}}
   {{- $tag = printf "%s-shell" (include "zkd.text" (default $tag $own.tag) | trimAll "\"" | trimSuffix "-shell") -}}
+{{- else if not $isExact -}}
+  {{- fail (printf "volumePermissions.image.repository is %s, so it needs volumePermissions.image.tag" $image.repository) -}}
 {{- end -}}
 {{- include "zkd.imageReference" (dict "context" . "image" $image "tag" $tag) -}}
 {{- end -}}

@@ -7,7 +7,7 @@ Adds to `found` what the cluster has of this ensemble. Under `helm template`, th
   current    the layout that its servers have, or are changing to; missing if there are no servers and no data
   earlier    other layouts that servers may still have, because the last rollout is not finished
   isRunning  whether servers may be running
-  strangers  StatefulSets and claims of this release that the values do not describe, if none of the above exists
+  strangers  StatefulSets and claims of this release that the values do not describe, if it has no servers
 
 `new` is the layout that the values ask for. It supplies what claims do not tell.
 */}}
@@ -56,7 +56,7 @@ Adds to `found` what the cluster has of this ensemble. Under `helm template`, th
 {{- $_ := set $found "earlier" (without (uniq $layouts) $found.current) -}}
 {{- end -}}
 
-{{/* Without servers: adds the `current` layout of claims that were kept, or else the `strangers`, to `found`. */}}
+{{/* Without servers: adds the `current` layout of claims that were kept, and the `strangers`, to `found`. */}}
 {{- define "zkd.findKeptData" -}}
 {{- $context := .context -}}
 {{- $name := include "zkd.fullname" $context -}}
@@ -92,20 +92,22 @@ Adds to `found` what the cluster has of this ensemble. Under `helm template`, th
   {{- end -}}
   {{- $_ := set .found "current" $guess -}}
 {{- else -}}
-  {{- /* A user may have rights in only one namespace, so the others are searched last. */ -}}
-  {{- $sets := list -}}
-  {{- range $place := list $namespace "" -}}
-    {{- if and $context.Release.IsUpgrade (not $sets) (or $place (not $.found.record)) -}}
-      {{- range (lookup "apps/v1" "StatefulSet" $place "").items -}}
-        {{- $notes := default (dict) .metadata.annotations -}}
-        {{- $labels := default (dict) .spec.selector.matchLabels -}}
-        {{- $isOwn := and (eq (get $notes "meta.helm.sh/release-name") $context.Release.Name) (eq (get $notes "meta.helm.sh/release-namespace") $context.Release.Namespace) -}}
-        {{- if and $isOwn (has "zookeeper" (values $labels)) -}}
-          {{- $sets = append $sets (dict "name" .metadata.name "namespace" .metadata.namespace "labels" $labels) -}}
-        {{- end -}}
+  {{- $_ := set .found "strangers" $strangers -}}
+{{- end -}}
+
+{{- /* Claims without a record may be older than a StatefulSet of another name. A user may have rights in only one namespace. */ -}}
+{{- $sets := list -}}
+{{- range $place := list $namespace "" -}}
+  {{- if and $context.Release.IsUpgrade (not $sets) (not (and $.recorded $.found.current)) (or $place (not (or $count $.found.record))) -}}
+    {{- range (lookup "apps/v1" "StatefulSet" $place "").items -}}
+      {{- $notes := default (dict) .metadata.annotations -}}
+      {{- $labels := default (dict) .spec.selector.matchLabels -}}
+      {{- $isOwn := and (eq (get $notes "meta.helm.sh/release-name") $context.Release.Name) (eq (get $notes "meta.helm.sh/release-namespace") $context.Release.Namespace) -}}
+      {{- if and $isOwn (has "zookeeper" (values $labels)) -}}
+        {{- $sets = append $sets (dict "name" .metadata.name "namespace" .metadata.namespace "labels" $labels) -}}
       {{- end -}}
     {{- end -}}
   {{- end -}}
-  {{- $_ := set .found "strangers" (concat $sets $strangers) -}}
 {{- end -}}
+{{- $_ := set .found "strangers" (concat $sets (default (list) .found.strangers)) -}}
 {{- end -}}

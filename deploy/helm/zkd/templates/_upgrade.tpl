@@ -5,7 +5,7 @@ the `new` layout, the `server` that it comes from, and what was `found` in the c
 {{- define "zkd.checkUpgrade" -}}
 {{- $rules := list "zkd.refuseRenaming" -}}
 {{- if .found.current -}}
-  {{- $rules = list "zkd.refuseOtherStorage" "zkd.refuseImmutable" "zkd.refuseOtherMembers" "zkd.refuseLosingOnlyCopy" "zkd.refuseLosingVariable" -}}
+  {{- $rules = list "zkd.refuseRenaming" "zkd.refuseOtherStorage" "zkd.refuseImmutable" "zkd.refuseOtherMembers" "zkd.refuseLosingOnlyCopy" "zkd.refuseLosingVariable" -}}
   {{- /* Servers that start together, and a single one, meet no server of an earlier layout. */ -}}
   {{- $sizes := list -}}
   {{- range list .new .found.current }}{{ $sizes = append $sizes (len (concat .members.voters .members.observers)) }}{{ end -}}
@@ -41,7 +41,7 @@ Delete it with `kubectl --namespace {{ include "zkd.namespace" . }} delete state
 
 {{- define "zkd.refuseRenaming" -}}
 {{- range .found.strangers }}
-this release has its data in {{ with .claim }}the claim {{ . }}{{ else }}the StatefulSet {{ .namespace }}/{{ .name }}{{ end }}, and these values would start an empty ensemble {{ include "zkd.namespace" $.context }}/{{ include "zkd.fullname" $.context }}. To keep the data, set {{ include "zkd.valuesForName" (dict "context" $.context "name" .name "namespace" .namespace "labels" .labels) }}.{{ if .claim }} To discard them, delete the claims.{{ end }}
+this release has its data in {{ with .claim }}the claim {{ . }}{{ else }}the StatefulSet {{ .namespace }}/{{ .name }}{{ end }}, and these values would start the ensemble {{ include "zkd.namespace" $.context }}/{{ include "zkd.fullname" $.context }} without it. To keep the data, set {{ include "zkd.valuesForName" (dict "context" $.context "name" .name "namespace" .namespace "labels" .labels) }}.{{ if .claim }} To discard them, delete the claims.{{ end }}
 {{- end -}}
 {{- end -}}
 

@@ -14,10 +14,11 @@ template calls it first.
 {{- if eq (join " " $values.command) "/scripts/setup.sh" }}{{ $_ := unset $values "command" }}{{ end -}}
 {{- $image := $values.image -}}
 {{- if regexMatch "(^|/)(bitnami|bitnamilegacy|signoz)/zookeeper$" $image.repository -}}
-  {{- if regexMatch "^3\\.|^latest$|^$" (toString (default "" $image.tag)) -}}
+  {{- $tag := toString (default "" $image.tag) -}}
+  {{- if regexMatch "^[03]\\.|^latest$|^$" $tag -}}
     {{- $_ := set $image "repository" "zkd" -}}
     {{- $_ := unset $image "digest" -}}
-    {{- $_ := unset $image "tag" -}}
+    {{- if or (eq $tag .Chart.AppVersion) (not (hasPrefix "0." $tag)) }}{{ $_ := unset $image "tag" }}{{ end -}}
   {{- end -}}
 {{- end -}}
 {{- if and (eq (base $image.repository) "zkd") (regexMatch "^3\\.[5-9]\\.[0-9]" (toString $image.tag)) -}}

@@ -103,15 +103,23 @@
 {{- if .Values.tls.quorum.enabled }}
 {{ include "zkd.tlsVariables" (dict "context" . "side" "quorum") }}
 {{- end }}
-{{- range $key, $value := .Values.settings }}
-{{- if not (kindIs "invalid" $value) }}
-- name: ZOO_CFG_{{ $key | replace "." "_" }}
-  value: {{ include "zkd.text" $value }}
-{{- end }}
-{{- end }}
+{{- include "zkd.settingVariables" (dict "prefix" "ZOO_CFG" "settings" .Values.settings) }}
 {{- with .Values.jvmFlags }}
 - name: JVMFLAGS
   value: {{ . | quote }}
+{{- end }}
+{{- end -}}
+
+{{/* The variables for `settings`. `--set settings.a.b={c,d}` gives a nested map and a list, and means a.b=c,d. */}}
+{{- define "zkd.settingVariables" -}}
+{{- range $key, $value := .settings }}
+{{- $name := printf "%s_%s" $.prefix (replace "." "_" $key) }}
+{{- if kindIs "map" $value }}
+{{- include "zkd.settingVariables" (dict "prefix" $name "settings" $value) }}
+{{- else if not (kindIs "invalid" $value) }}
+- name: {{ $name }}
+  value: {{ if kindIs "slice" $value }}{{ join "," $value | quote }}{{ else }}{{ include "zkd.text" $value }}{{ end }}
+{{- end }}
 {{- end }}
 {{- end -}}
 

@@ -3,17 +3,18 @@
   mountPath: /bitnami/zookeeper
 {{- with .Values.dataLogDir }}
 - name: data-log
-  mountPath: {{ . }}
+  mountPath: {{ clean . }}
 {{- end }}
 {{- end -}}
 
 {{- define "zkd.mounts" -}}
-{{ include "zkd.dataMounts" . }}
 {{- range $path := list "conf" "logs" "tmp" }}
 - name: empty-dir
   mountPath: /{{ $path }}
   subPath: {{ $path }}
 {{- end }}
+{{- /* These come later, so that a dataLogDir of /logs replaces the mount above. */}}
+{{ include "zkd.dataMounts" . }}
 {{- if or .Values.configuration .Values.existingConfigmap }}
 - name: config
   mountPath: /conf/zoo.cfg
