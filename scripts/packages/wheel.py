@@ -9,8 +9,9 @@ from pathlib import Path
 from .contents import Contents
 from .project import MANIFEST, ROOT, VERSION, commit_time
 
-# The static binary needs no C library, so it suits systems with glibc and with musl. Old versions of pip know only the second name.
-PLATFORMS = ("manylinux_2_17", "manylinux2014", "musllinux_1_1")
+# The static binary needs no C library, so it suits systems with glibc and with musl. Old versions of pip know only the first name.
+# The format requires that they are sorted.
+PLATFORMS = ("manylinux2014", "manylinux_2_17", "musllinux_1_1")
 # 1980, the earliest time in a ZIP file.
 ZIP_EPOCH = 315532800
 METADATA = f"""Metadata-Version: 2.1

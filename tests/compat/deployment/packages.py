@@ -270,6 +270,11 @@ def check_deb(zkd: str, release: Release) -> str:
         check_installations(debian, Installer(install, install.replace(" ", " --path-exclude='/usr/share/doc/*' ", 1), install,
                                               "dpkg --purge zkd"))
         check_backup(debian, install)
+        debian.run("""dpkg --purge zkd; rm -rf /var/lib/zookeeper /var/lib/zkd /etc/zookeeper; %s
+            echo 3 >/var/lib/zookeeper/myid; dpkg --purge zkd""" % install)
+        assert_equal("myid after a purge", debian.run("cat /var/lib/zookeeper/myid"), "3")
+        said = debian.run("rm /var/lib/zookeeper; mkdir /var/lib/zookeeper; " + install)
+        assert "Never purge" in said, "expected a warning that the data are not protected, in:\n" + said
     return "deb: the package starts a server only on data and a configuration that it has created"
 
 
@@ -351,6 +356,13 @@ def check_restarts(debian, service):
     debian.run("mv /zoo.cfg /etc/zookeeper/conf/zoo.cfg; systemctl restart zkd")
 
 
+def check_other_files_stay(zkd: str, directory: str) -> None:
+    before = sorted(os.listdir(directory))
+    done = subprocess.run([ROOT / "scripts" / "release", "--binary", zkd, "--output", directory], capture_output=True, text=True, check=False)
+    assert done.returncode == 2 and "not part of a release" in done.stderr, done
+    assert_equal("the output directory", sorted(os.listdir(directory)), before)
+
+
 def main():
     parser = argument_parser(__doc__, with_parts=True)
     options = parser.parse_args()
@@ -368,6 +380,7 @@ def main():
         same, different, missing = filecmp.cmpfiles(release.directory, again.directory, names, shallow=False)
         assert len(same) == len(names) >= 6, "two releases of the same binary differ in %s" % (different + missing or names)
         print("release: %d files, the same in both runs (%.0f s)" % (len(names), time.monotonic() - began), flush=True)
+        check_other_files_stay(zkd, directory)
         parts = {"static": check_static, "debian": check_debian, "deb": check_deb, "rpm": check_rpm, "tarball": check_tarball}
         run_parts(parts, options.only, zkd, release)
 
