@@ -4,7 +4,9 @@ use std::fmt::Write as _;
 use std::io::{self, Read, Write};
 use std::thread;
 
-use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetwinsize, tcsetattr};
+// rustix reads the settings with TCGETS2, which qemu-user 7.2 lacks.
+use nix::sys::termios::{LocalFlags, SetArg, SpecialCharacterIndices, Termios, tcgetattr, tcsetattr};
+use rustix::termios::tcgetwinsize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
@@ -56,10 +58,10 @@ impl Screen {
         write(ENTER)?;
         if let Some(mut single_keys) = screen.saved.clone() {
             // Without ISIG, Ctrl-Z and Ctrl-\ cannot leave the terminal in this state.
-            single_keys.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
-            single_keys.special_codes[SpecialCodeIndex::VMIN] = 1;
-            single_keys.special_codes[SpecialCodeIndex::VTIME] = 0;
-            tcsetattr(io::stdin(), OptionalActions::Now, &single_keys)?;
+            single_keys.local_flags -= LocalFlags::ICANON | LocalFlags::ECHO | LocalFlags::ISIG;
+            single_keys.control_chars[SpecialCharacterIndices::VMIN as usize] = 1;
+            single_keys.control_chars[SpecialCharacterIndices::VTIME as usize] = 0;
+            tcsetattr(io::stdin(), SetArg::TCSANOW, &single_keys)?;
             let read =
                 move || io::stdin().lock().bytes().map_while(Result::ok).try_for_each(|key| sender.blocking_send(key));
             thread::Builder::new().name("keys".to_owned()).spawn(read)?;
@@ -101,7 +103,7 @@ impl Drop for Screen {
         // Both fail only if the terminal is gone.
         let _gone = write(LEAVE);
         if let Some(saved) = &self.saved {
-            let _gone = tcsetattr(io::stdin(), OptionalActions::Now, saved);
+            let _gone = tcsetattr(io::stdin(), SetArg::TCSANOW, saved);
         }
     }
 }
