@@ -24,12 +24,16 @@ jobs:
         include:
           - name: All tests
             command: .ci/run
+          - name: Real clients and Apache servers, with the optimised binary
+            command: scripts/test-peers
           - name: New seeds
             command: scripts/simulate --minutes 120 --from "$((GITHUB_RUN_NUMBER * 100000000))"
           - name: Planted bugs
             command: scripts/planted-bugs
           - name: arm64
             command: scripts/test-arm64
+          - name: macOS, as far as Linux can check it
+            command: scripts/check-macos && scripts/check-macos fallbacks
           - name: Rolling upgrades
             command: scripts/install-test-deps && scripts/test-upgrades "$(scripts/build-static)"
     steps:

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::platform::read_kernel_file;
@@ -31,12 +33,14 @@ impl ProcessUsage {
         })
     }
 
-    /// The usage of this process.
+    /// The CPU time of this process, without its memory. This needs no `/proc`.
     ///
     /// # Errors
-    /// When `/proc` cannot be read.
+    /// When the system refuses the call.
     pub(super) fn of_this_process() -> anyhow::Result<Self> {
-        Self::read("self").context("read the usage of this process")
+        let usage = getrusage(UsageWho::RUSAGE_SELF).context("read the usage of this process")?;
+        let micros = (usage.user_time() + usage.system_time()).num_microseconds();
+        Ok(Self { cpu: Duration::from_micros(micros.unsigned_abs()), resident: 0 })
     }
 
     fn read(pid: &str) -> anyhow::Result<Self> {
@@ -114,7 +118,8 @@ mod tests {
         let stat = "12 (a (b) c) S 1 12 12 0 -1 4194304 100 0 0 0 250 50 0 0 20 0 3 0 1 2 3";
         assert_eq!(parse_ticks(stat), Some(300));
         assert_eq!(parse_resident("Name:\tx\nVmRSS:\t    2048 kB\n"), Some(2 << 20));
-        assert!(ProcessUsage::of_this_process().unwrap().resident > 0);
+        assert!(ProcessUsage::of(&[std::process::id()]).unwrap().resident > 0);
+        assert!(ProcessUsage::of_this_process().unwrap().cpu > Duration::ZERO);
         assert!(thread_time(&[std::process::id()]).unwrap() > Duration::ZERO);
     }
 }
