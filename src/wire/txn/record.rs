@@ -175,7 +175,8 @@ fn decode_multi(input: &[u8]) -> Parsed<'_, Txn<'_>> {
 /// With `closeSessionTxn.enabled=false` there is no list, and the digest follows directly (storage.md 2.3).
 fn decode_close_session(input: &[u8]) -> Parsed<'_, Txn<'_>> {
     let fits = |rest: &[u8]| rest.is_empty() || rest.len() == TxnDigest::LENGTH;
-    match vector(text)(input) {
+    // Apache treats a null list as an empty one. It is kept as a list, because a digest without one can look like one.
+    match vector(text)(input).map(|(rest, paths)| (rest, Some(paths.unwrap_or_default()))) {
         Ok((rest, paths)) if fits(rest) => Ok((rest, Txn::CloseSession(paths))),
         _ if fits(input) => Ok((input, Txn::CloseSession(None))),
         Ok((rest, paths)) => Ok((rest, Txn::CloseSession(paths))),
@@ -333,6 +334,18 @@ mod tests {
                 assert_eq!(LogEntry::decode(&bytes), Ok(entry));
             }
         }
+    }
+
+    #[test]
+    fn a_null_list_of_ephemerals_keeps_its_digest_when_it_is_encoded_again() {
+        let digest = TxnDigest { version: 1, tree: 4 << 32 };
+        let mut bytes = Vec::new();
+        header(OpCode::CLOSE_SESSION).encode(&mut bytes);
+        bytes.int(-1);
+        digest.encode(&mut bytes);
+        let mut again = Vec::new();
+        LogEntry::decode(&bytes).expect("valid").encode(&mut again);
+        assert_eq!(LogEntry::decode(&again).map(|entry| entry.digest), Ok(Some(digest)));
     }
 
     #[test]
