@@ -23,6 +23,10 @@ fn check(packet: &Packet, reader: Recipient) {
         // Such a learner says nothing else that counts, and zkd never sends this.
         return;
     }
+    if let Packet::Unknown(_) = packet {
+        // Its data are discarded, so there is nothing to encode again.
+        return;
+    }
     let bytes = packet.to_bytes();
     let again = Packet::decode(&bytes, reader, FIELD_BYTES_MAX + 64);
     assert_eq!(again, Ok(Some((bytes.len(), packet.clone()))));
