@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rustix::fs::{Mode, OFlags, open};
 use rustix::process::Signal;
+use rustix::termios::{Winsize, tcsetwinsize};
 use serde_json::Value;
 use zkd::wire::ids::Sid;
 
@@ -58,11 +60,12 @@ impl Terminal {
         })
     }
 
-    fn resize(&self, rows: &str, columns: &str) {
+    /// Sets both sizes at once. `stty` sets one after the other, and the program may draw a screen in between.
+    fn resize(&self, rows: u16, columns: u16) {
         let text = self.text();
         let name = text.lines().next().expect("the terminal's name");
-        let resized = Command::new("stty").args(["-F", name, "rows", rows, "cols", columns]).status();
-        assert!(resized.expect("stty runs").success());
+        let terminal = open(name, OFlags::RDONLY | OFlags::NOCTTY | OFlags::CLOEXEC, Mode::empty()).expect("opened");
+        tcsetwinsize(terminal, Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 }).expect("resized");
     }
 
     fn press(&mut self, keys: &str) {
@@ -143,7 +146,7 @@ fn the_screen_fits_the_terminal_and_q_works_while_a_member_hangs() {
         assert!(lines.iter().all(|line| line.chars().count() <= 80), "{lines:#?}");
         terminal.press("5");
         terminal.screen(24, &["Busiest clients", "Largest znodes", "…"]);
-        terminal.resize("5", "50");
+        terminal.resize(5, 50);
         let lines = terminal.screen(5, &["Busiest clients", "127.0.0.1:"]);
         assert!(lines.iter().all(|line| line.chars().count() <= 50), "{lines:#?}");
         ensemble[follower].signal(Signal::STOP);
