@@ -237,17 +237,24 @@ fn container_variables_enable_authentication_and_files_stay_private() {
 #[test]
 fn container_passwords_also_apply_to_a_mounted_zoo_cfg() {
     let user = [("ZOO_ENABLE_AUTH", "yes"), ("ZOO_SERVER_USERS", "app"), ("ZOO_SERVER_PASSWORDS", "s3cret")];
-    for (own, is_used) in [("", true), ("java.security.auth.login.config=/mine", false)] {
+    for (file, own, is_used) in [
+        ("zoo.cfg", "", true),
+        ("zoo.cfg", "java.security.auth.login.config=/mine", false),
+        ("java.env", "JVMFLAGS=-Djava.security.auth.login.config=/mine", false),
+        ("java.env", "# JVMFLAGS=-Djava.security.auth.login.config=/mine", true),
+        ("zookeeper-env.sh", "SERVER_JVMFLAGS=-Djava.security.auth.login.config=/mine", false),
+    ] {
         let root = tempfile::tempdir().expect("a directory");
         let conf = root.path().join("CONF");
         fs::create_dir(&conf).expect("a directory");
-        let config = format!("authProvider.1=x\nsessionRequireClientSASLAuth=true\n{own}");
-        fs::write(conf.join("zoo.cfg"), config).expect("written");
+        fs::write(conf.join("zoo.cfg"), "authProvider.1=x\nsessionRequireClientSASLAuth=true\n").expect("written");
+        let earlier = fs::read_to_string(conf.join(file)).unwrap_or_default();
+        fs::write(conf.join(file), earlier + own).expect("written");
         let started = container(root.path(), &user);
         assert!(started.status.success(), "{started:?}");
         let jaas = conf.join("zoo_jaas.conf");
         let flag = format!("SERVER_JVMFLAGS= -Djava.security.auth.login.config={}\n", jaas.display());
-        assert_eq!(text(&started.stdout).contains(&flag), is_used, "{started:?}");
+        assert_eq!(text(&started.stdout).contains(&flag), is_used, "{file}: {own}: {started:?}");
         assert_eq!(fs::read_to_string(jaas).is_ok_and(|jaas| jaas.contains("s3cret")), is_used);
     }
 }

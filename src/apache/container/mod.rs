@@ -23,7 +23,7 @@ use clap::Args;
 
 use self::image::{Image, container_config, line_protects};
 use self::variables::{ContainerConfig, Variables};
-use super::script::setting;
+use super::script::{setting, settings_beside};
 use super::script_names;
 
 #[derive(Debug, Args)]
@@ -157,7 +157,7 @@ fn write_config(
 }
 
 /// Writes the files that are missing beside an existing zoo.cfg with this `text`. Returns the JAAS configuration with the
-/// variables' passwords, unless zoo.cfg or the JVM flags name another one.
+/// variables' passwords, unless another one is named.
 fn complete_config(
     config: &Path,
     text: &str,
@@ -171,8 +171,16 @@ fn complete_config(
     if !settings.client_lines.is_empty() {
         write_missing(CLIENT_FILE, &(settings.client_lines.join("\n") + "\n"))?;
     }
-    let is_named = setting(text, JAAS_KEY).is_some() || variables.all.values().any(|value| value.contains(JAAS_KEY));
-    settings.logins.as_ref().filter(|_| !is_named).map(|logins| write_missing(JAAS_FILE, logins)).transpose()
+    let logins = settings.logins.as_ref().filter(|_| !names_jaas_file(config, text, variables));
+    logins.map(|logins| write_missing(JAAS_FILE, logins)).transpose()
+}
+
+/// Whether zoo.cfg, the environment, zookeeper-env.sh or java.env names a JAAS configuration. If the last two cannot be read,
+/// they may do so; the server then refuses to start and says why.
+fn names_jaas_file(config: &Path, text: &str, variables: &Variables) -> bool {
+    setting(text, JAAS_KEY).is_some()
+        || variables.all.values().any(|value| value.contains(JAAS_KEY))
+        || settings_beside(config).map_or(true, |(_, properties)| properties.get(JAAS_KEY).is_some())
 }
 
 fn write_private(path: &Path, text: &str) -> anyhow::Result<()> {
