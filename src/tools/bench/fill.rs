@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use super::args::BenchArgs;
 use super::load::single_thread;
-use super::process::ProcessUsage;
+use super::process::{ProcessUsage, own_cpu_time};
 use super::report::BenchReport;
 use super::request;
 use super::shape::Shape;
@@ -20,19 +20,19 @@ use crate::client::Connection;
 /// # Errors
 /// When the root exists or a create fails.
 pub(super) fn fill(args: &BenchArgs) -> anyhow::Result<BenchReport> {
-    let before = (ProcessUsage::of(&args.server_pid)?, ProcessUsage::of_this_process()?);
+    let before = (ProcessUsage::of(&args.server_pid)?, own_cpu_time()?);
     let start = Instant::now();
     let znodes = Arc::new(args.filled_znodes());
     single_thread()?.block_on(fill_all(args, &znodes))?;
     let elapsed = start.elapsed();
-    let after = (ProcessUsage::of(&args.server_pid)?, ProcessUsage::of_this_process()?);
+    let after = (ProcessUsage::of(&args.server_pid)?, own_cpu_time()?);
     let mut report = BenchReport::default();
     report.count("znodes", args.znodes);
     report.count("size_bytes", args.size as u64);
     report.number("seconds", elapsed.as_secs_f64());
     report.number("ops_per_second", args.znodes as f64 / elapsed.as_secs_f64());
     if !args.server_pid.is_empty() {
-        report.cpu("server", before.0, after.0, args.znodes, elapsed);
+        report.cpu("server", before.0.cpu, after.0.cpu, args.znodes, elapsed);
         report.memory(before.0, after.0);
         let grown = after.0.resident.saturating_sub(before.0.resident);
         report.number("server_bytes_per_znode", grown as f64 / args.znodes as f64);

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use super::args::BenchArgs;
 use super::load::single_thread;
-use super::process::{ProcessUsage, raise_descriptors};
+use super::process::{ProcessUsage, own_cpu_time, raise_descriptors};
 use super::report::BenchReport;
 use super::request;
 use crate::client::{Connection, expect_reply};
@@ -38,9 +38,9 @@ async fn hold(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     );
     // Scripts wait for this line, then examine the server.
     writeln!(std::io::stderr().lock(), "holding {} sessions", sessions.len())?;
-    let (holding, own) = (ProcessUsage::of(&args.server_pid)?, ProcessUsage::of_this_process()?);
+    let (holding, own) = (ProcessUsage::of(&args.server_pid)?, own_cpu_time()?);
     let (sessions, pings) = ping_all(sessions, args).await?;
-    let (after, own_after) = (ProcessUsage::of(&args.server_pid)?, ProcessUsage::of_this_process()?);
+    let (after, own_after) = (ProcessUsage::of(&args.server_pid)?, own_cpu_time()?);
     close_all(sessions).await?;
     let mut report = BenchReport::default();
     report.count("sessions", args.connections as u64);
@@ -49,7 +49,7 @@ async fn hold(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     report.count("pings", pings);
     if !args.server_pid.is_empty() {
         let time = args.measure_time();
-        report.cpu("server", holding, after, pings, time);
+        report.cpu("server", holding.cpu, after.cpu, pings, time);
         report.memory(before, after);
         let grown = after.resident.saturating_sub(before.resident);
         report.number("server_bytes_per_session", grown as f64 / args.connections as f64);

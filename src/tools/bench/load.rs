@@ -10,7 +10,7 @@ use anyhow::{Context, bail};
 use tokio::runtime::Runtime;
 
 use super::args::BenchArgs;
-use super::process::{ProcessUsage, raise_descriptors};
+use super::process::{ProcessUsage, own_cpu_time, raise_descriptors};
 use super::report::BenchReport;
 use super::tally::Tally;
 use super::worker::{ConnectionPlan, Event, LoadPhase, LoadPlan, run_thread};
@@ -105,7 +105,7 @@ fn watch(args: &BenchArgs, plan: &LoadPlan, events: &Receiver<Event>, threads: u
         watch.expect(SETTLE_MAX, |event| matches!(event, Event::Ready)).context("open the connections")?;
     }
     watch.pass_time(Duration::from_secs_f64(args.warmup)).context("warm up")?;
-    let before = (ProcessUsage::of(&args.server_pid)?, ProcessUsage::of_this_process()?);
+    let before = (ProcessUsage::of(&args.server_pid)?, own_cpu_time()?);
     let (start, began) = (Instant::now(), SystemTime::now());
     if args.per_second {
         plan.seconds_since.get_or_init(|| start);
@@ -120,7 +120,7 @@ fn watch(args: &BenchArgs, plan: &LoadPlan, events: &Receiver<Event>, threads: u
     }
     plan.phase.store(LoadPhase::Stop as u8, Ordering::Relaxed);
     let elapsed = start.elapsed();
-    let after = (ProcessUsage::of(&args.server_pid)?, ProcessUsage::of_this_process()?);
+    let after = (ProcessUsage::of(&args.server_pid)?, own_cpu_time()?);
     while watch.ended < threads {
         watch.expect(SETTLE_MAX, |event| matches!(event, Event::Done(_))).context("stop")?;
     }
@@ -169,8 +169,8 @@ fn report(
     args: &BenchArgs,
     tally: &Tally,
     elapsed: Duration,
-    before: (ProcessUsage, ProcessUsage),
-    after: (ProcessUsage, ProcessUsage),
+    before: (ProcessUsage, Duration),
+    after: (ProcessUsage, Duration),
 ) -> BenchReport {
     let mut report = BenchReport::default();
     report.text("mix", args.ops.to_string());
@@ -183,7 +183,7 @@ fn report(
         tally.report_histogram(&mut report);
     }
     if !args.server_pid.is_empty() {
-        report.cpu("server", before.0, after.0, tally.count(), elapsed);
+        report.cpu("server", before.0.cpu, after.0.cpu, tally.count(), elapsed);
         report.memory(before.0, after.0);
     }
     report.cpu("bench", before.1, after.1, tally.count(), elapsed);

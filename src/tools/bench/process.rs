@@ -33,16 +33,6 @@ impl ProcessUsage {
         })
     }
 
-    /// The CPU time of this process, without its memory. This needs no `/proc`.
-    ///
-    /// # Errors
-    /// When the system refuses the call.
-    pub(super) fn of_this_process() -> anyhow::Result<Self> {
-        let usage = getrusage(UsageWho::RUSAGE_SELF).context("read the usage of this process")?;
-        let micros = (usage.user_time() + usage.system_time()).num_microseconds();
-        Ok(Self { cpu: Duration::from_micros(micros.unsigned_abs()), resident: 0 })
-    }
-
     fn read(pid: &str) -> anyhow::Result<Self> {
         let stat = read_kernel_file(format!("/proc/{pid}/stat"))?;
         let status = read_kernel_file(format!("/proc/{pid}/status"))?;
@@ -50,6 +40,15 @@ impl ProcessUsage {
         let resident = parse_resident(&status).context("its status file has another format")?;
         Ok(Self { cpu: Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND), resident })
     }
+}
+
+/// CPU time of this process. This needs no `/proc`.
+///
+/// # Errors
+/// When the system refuses the call.
+pub(super) fn own_cpu_time() -> anyhow::Result<Duration> {
+    let usage = getrusage(UsageWho::RUSAGE_SELF).context("read the usage of this process")?;
+    Ok(Duration::from_micros((usage.user_time() + usage.system_time()).num_microseconds().unsigned_abs()))
 }
 
 /// CPU time of these processes, more exact than in [`ProcessUsage`], which counts hundredths of a second. Threads that have ended do not
@@ -119,7 +118,7 @@ mod tests {
         assert_eq!(parse_ticks(stat), Some(300));
         assert_eq!(parse_resident("Name:\tx\nVmRSS:\t    2048 kB\n"), Some(2 << 20));
         assert!(ProcessUsage::of(&[std::process::id()]).unwrap().resident > 0);
-        assert!(ProcessUsage::of_this_process().unwrap().cpu > Duration::ZERO);
+        assert!(own_cpu_time().unwrap() > Duration::ZERO);
         assert!(thread_time(&[std::process::id()]).unwrap() > Duration::ZERO);
     }
 }

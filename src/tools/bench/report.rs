@@ -41,8 +41,8 @@ impl BenchReport {
     }
 
     /// Adds the CPU time between two measurements of `whose` processes: per operation, and as a share of one core.
-    pub(super) fn cpu(&mut self, whose: &str, before: ProcessUsage, after: ProcessUsage, ops: u64, elapsed: Duration) {
-        let spent = after.cpu.saturating_sub(before.cpu).as_secs_f64();
+    pub(super) fn cpu(&mut self, whose: &str, before: Duration, after: Duration, ops: u64, elapsed: Duration) {
+        let spent = after.saturating_sub(before).as_secs_f64();
         self.number(&format!("{whose}_cpu_us_per_op"), spent * 1e6 / ops.max(1) as f64);
         self.number(&format!("{whose}_cpu_cores"), spent / elapsed.as_secs_f64().max(1e-9));
     }
