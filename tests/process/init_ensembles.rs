@@ -56,7 +56,7 @@ impl Site {
     /// Runs a command with the client configuration of `client`, and no other connection option.
     fn run_as(&self, client: &str, line: &str) -> Output {
         let mut zkd = command(&line.split(' ').collect::<Vec<_>>());
-        // Under emulation, the first TLS handshake can take longer than the default timeout.
+        // Under emulation on a busy machine, a command with TLS can take longer than the default timeout.
         zkd.env("ZKD_CLIENT_CONFIGURATION", self.client_file(client)).env("ZKD_TIMEOUT", "20s");
         zkd.current_dir(self.directory.path()).output().expect("zkd runs")
     }

@@ -175,7 +175,7 @@ fn decode_multi(input: &[u8]) -> Parsed<'_, Txn<'_>> {
 /// With `closeSessionTxn.enabled=false` there is no list, and the digest follows directly (storage.md 2.3).
 fn decode_close_session(input: &[u8]) -> Parsed<'_, Txn<'_>> {
     let fits = |rest: &[u8]| rest.is_empty() || rest.len() == TxnDigest::LENGTH;
-    // Apache treats a null list as an empty one. It is kept as a list, because a digest without one can look like one.
+    // A null list becomes an empty one. If it were left out when the txn is encoded again, the digest could be read as the list.
     match vector(text)(input).map(|(rest, paths)| (rest, Some(paths.unwrap_or_default()))) {
         Ok((rest, paths)) if fits(rest) => Ok((rest, Txn::CloseSession(paths))),
         _ if fits(input) => Ok((input, Txn::CloseSession(None))),
