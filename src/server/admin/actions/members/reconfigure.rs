@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::super::{ActionCall, ActionError};
 use super::change::{Liveness, MemberChange, entries};
 use super::instructions::start_observer;
-use super::survey::{committed, liveness};
+use super::survey::{committed, liveness, must_reconnect_to_vote};
 use crate::client::ClientError;
 use crate::client::overview::{Member, MemberInfo};
 use crate::config::ServerSpec;
@@ -148,17 +148,18 @@ fn state(member: Option<&Member>) -> String {
     }
 }
 
-/// Waits until the new configuration has a leader, and the joining server follows it.
+/// Waits until the new configuration has a leader, and the joining server follows it as a voter.
 async fn wait_until_settled(call: &ActionCall, change: &MemberChange, done: &Ensemble) -> Result<(), ActionError> {
     let deadline = Instant::now() + STEP_TIMEOUT;
     let joining = change.joining.as_ref().map(|new| Sid(new.id)).filter(|sid| done.is_voter(*sid));
     loop {
         sleep(POLL_INTERVAL).await;
-        let live = liveness(&call.view, &*call.overview().await);
+        let overview = call.overview().await;
+        let live = liveness(&call.view, &overview);
         let missing = match joining {
             _ if live.leader.is_none_or(|leader| !done.is_voter(leader)) => "no leader was seen".to_owned(),
-            Some(sid) if !live.following.contains(&sid) => {
-                format!("server {} was not seen to follow the leader", sid.0)
+            Some(sid) if !live.following.contains(&sid) || must_reconnect_to_vote(&overview, sid) => {
+                format!("server {} was not seen to follow the leader as a voter", sid.0)
             }
             Some(_) | None => return Ok(()),
         };

@@ -30,3 +30,40 @@ pub(super) fn liveness(view: &ServerView, overview: &Overview) -> Liveness {
     responding.retain(|sid| !infos().any(|(id, info)| id == *sid && info.draining));
     Liveness { leader: leader_id, following, responding, answering: infos().map(|(sid, _)| sid).collect() }
 }
+
+/// Whether a member still lists `sid` as its observer, or `sid` itself reports a role without a vote. An observer that is made a
+/// voter first writes the new configuration to its disk, and only then connects as a follower.
+pub(super) fn must_reconnect_to_vote(overview: &Overview, sid: Sid) -> bool {
+    let mut infos = overview.members.iter().filter_map(|member| member.info.as_ref());
+    infos.any(|info| info.observers.contains(&sid.0))
+        || overview
+            .member(sid.0)
+            .and_then(|member| member.info.as_ref())
+            .is_some_and(|info| !["leader", "follower"].contains(&&*info.role))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::overview::{Level, Member, MemberInfo, Verdict};
+
+    #[test]
+    fn a_new_voter_counts_only_when_it_is_no_longer_connected_as_an_observer() {
+        for (observers, own_role, expected) in [
+            (vec![2], None, true),
+            (vec![2], Some("observer"), true),
+            (vec![], Some("observer"), true),
+            (vec![], Some("looking"), true),
+            (vec![3], Some("follower"), false),
+            (vec![], None, false),
+        ] {
+            let leader = MemberInfo { role: "leader".into(), observers, ..MemberInfo::default() };
+            let new = own_role.map(|role| MemberInfo { role: role.into(), ..MemberInfo::default() });
+            let members =
+                [(1, Some(leader)), (2, new)].map(|(id, info)| Member { id: Some(id), info, ..Member::default() });
+            let verdict = Verdict { level: Level::Unknown, text: String::new() };
+            let overview = Overview { verdict, members: members.into() };
+            assert_eq!(must_reconnect_to_vote(&overview, Sid(2)), expected, "{overview:?}");
+        }
+    }
+}
