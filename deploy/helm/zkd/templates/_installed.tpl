@@ -95,19 +95,29 @@ Adds to `found` what the cluster has of this ensemble. Under `helm template`, th
   {{- $_ := set .found "strangers" $strangers -}}
 {{- end -}}
 
-{{- /* Claims without a record may be older than a StatefulSet of another name. A user may have rights in only one namespace. */ -}}
+{{- /* Claims without a record may be older than a StatefulSet of another name. */ -}}
 {{- $sets := list -}}
-{{- range $place := list $namespace "" -}}
-  {{- if and $context.Release.IsUpgrade (not $sets) (not (and $.recorded $.found.current)) (or $place (not (or $count $.found.record))) -}}
-    {{- range (lookup "apps/v1" "StatefulSet" $place "").items -}}
-      {{- $notes := default (dict) .metadata.annotations -}}
-      {{- $labels := default (dict) .spec.selector.matchLabels -}}
-      {{- $isOwn := and (eq (get $notes "meta.helm.sh/release-name") $context.Release.Name) (eq (get $notes "meta.helm.sh/release-namespace") $context.Release.Namespace) -}}
-      {{- if and $isOwn (has "zookeeper" (values $labels)) -}}
-        {{- $sets = append $sets (dict "name" .metadata.name "namespace" .metadata.namespace "labels" $labels) -}}
-      {{- end -}}
-    {{- end -}}
+{{- if and $context.Release.IsUpgrade (not (and .recorded .found.current)) -}}
+  {{- $sets = include "zkd.setsOfRelease" (dict "context" $context "namespace" $namespace) | fromJsonArray -}}
+  {{- /* A user may have rights in only one namespace, so the others are searched only if this one has no trace. */ -}}
+  {{- if not (or $sets $count .found.record) -}}
+    {{- $sets = include "zkd.setsOfRelease" (dict "context" $context "namespace" "") | fromJsonArray -}}
   {{- end -}}
 {{- end -}}
 {{- $_ := set .found "strangers" (concat $sets (default (list) .found.strangers)) -}}
+{{- end -}}
+
+{{/* This release's StatefulSets for ZooKeeper in `namespace`, or in all namespaces if that is empty, as JSON. */}}
+{{- define "zkd.setsOfRelease" -}}
+{{- $release := .context.Release -}}
+{{- $sets := list -}}
+{{- range (lookup "apps/v1" "StatefulSet" .namespace "").items -}}
+  {{- $notes := default (dict) .metadata.annotations -}}
+  {{- $labels := default (dict) .spec.selector.matchLabels -}}
+  {{- $isOwn := and (eq (get $notes "meta.helm.sh/release-name") $release.Name) (eq (get $notes "meta.helm.sh/release-namespace") $release.Namespace) -}}
+  {{- if and $isOwn (has "zookeeper" (values $labels)) -}}
+    {{- $sets = append $sets (dict "name" .metadata.name "namespace" .metadata.namespace "labels" $labels) -}}
+  {{- end -}}
+{{- end -}}
+{{- toJson $sets -}}
 {{- end -}}
