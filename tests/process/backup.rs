@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::{SocketAddrV4, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;
@@ -22,19 +21,14 @@ use zkd::tools::backup::store::Location;
 use zkd::tools::offline::PointInTime;
 use zkd::wire::ids::Zxid;
 
-use crate::support::{self, Client, Server, TIMEOUT, ask_admin, binary, eventually};
+use crate::support::{self, ADMIN_SERVER, Client, Server, TIMEOUT, admin_address, ask_admin, binary, eventually};
 
 /// A server with an admin server, whose port stays the same after a restart.
 pub(crate) fn with_admin() -> (Server, String) {
-    let mut server = Server::new("");
-    let address = SocketAddrV4::new(*server.client_address().ip(), 0);
-    let port = TcpListener::bind(address).expect("a free port").local_addr().expect("bound").port();
-    server.configure(&format!(
-        "admin.enableServer=true\nadmin.serverAddress={}\nadmin.serverPort={port}\nadmin.rateLimiterIntervalInMS=0\nsnapCount=500\npreAllocSize=64\n",
-        address.ip()
-    ));
-    server.start();
-    (server, format!("{}:{port}", address.ip()))
+    let lines = format!("{ADMIN_SERVER}admin.rateLimiterIntervalInMS=0\nsnapCount=500\npreAllocSize=64\n");
+    let server = Server::standalone(&lines);
+    let address = admin_address(&server).to_string();
+    (server, address)
 }
 
 fn zkd(arguments: &[&str]) -> Output {

@@ -13,7 +13,9 @@ use serde_json::Value;
 use zkd::database::auth::digest_id;
 use zkd::wire::ids::Sid;
 
-use crate::support::{ADMIN_SERVER, Ensemble, Server, admin_address, command, eventually, succeed, zkd};
+use crate::support::{
+    ADMIN_SERVER, Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, command, eventually, succeed, zkd,
+};
 
 const SHORT_LOAD: &str = "--connections 2 --count 5 --znodes 2 --warmup 0";
 
@@ -93,7 +95,7 @@ fn each_kind_of_address_works_with_tls_only() {
     let (ca, own) = (tls_file("ca.pem"), tls_file("server.pem"));
     let stores = |prefix| format!("{prefix}.keyStore.location={own}\n{prefix}.trustStore.location={ca}\n");
     let settings = format!(
-        "{ADMIN_SERVER}admin.forceHttps=true\nadmin.needClientAuth=true\nadmin.rateLimiterIntervalInMS=0\n{}{}",
+        "{LOCALHOST_ADMIN_SERVER}admin.forceHttps=true\nadmin.needClientAuth=true\nadmin.rateLimiterIntervalInMS=0\n{}{}",
         stores("ssl"),
         stores("ssl.quorum")
     );
@@ -131,7 +133,7 @@ fn each_kind_of_address_works_with_tls_only() {
 fn logins_have_both_syntaxes_and_the_earlier_variable_of_backup() {
     let (ca, own) = (tls_file("ca.pem"), tls_file("server.pem"));
     let server = Server::standalone(&format!(
-        "{ADMIN_SERVER}admin.rateLimiterIntervalInMS=0\nadmin.portUnification=true\nadmin.needClientAuth=false\n\
+        "{LOCALHOST_ADMIN_SERVER}admin.rateLimiterIntervalInMS=0\nadmin.portUnification=true\nadmin.needClientAuth=false\n\
          ssl.quorum.keyStore.location={own}\n"
     ));
     let (address, admin) = (server.client_address().to_string(), admin_address(&server).to_string());

@@ -7,7 +7,9 @@ use std::thread;
 use serde_json::{Value, json};
 use zkd::wire::ids::Sid;
 
-use crate::support::{ADMIN_SERVER, EPHEMERAL, Ensemble, Server, admin_address, ask_admin, eventually, zkd};
+use crate::support::{
+    ADMIN_SERVER, EPHEMERAL, Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, ask_admin, eventually, zkd,
+};
 
 const RECONFIG: &str = "reconfigEnabled=true\n";
 
@@ -176,7 +178,7 @@ fn an_ensemble_with_tls_only_grows_from_one_voter_to_two() {
         )
     };
     let lines = format!(
-        "{RECONFIG}{ADMIN_SERVER}initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nsslQuorum=true\nadmin.forceHttps=true\n\
+        "{RECONFIG}{LOCALHOST_ADMIN_SERVER}initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nsslQuorum=true\nadmin.forceHttps=true\n\
          audit.enable=true\nenforce.auth.enabled=true\nenforce.auth.schemes=x509\n{}{}",
         stores("ssl"),
         stores("ssl.quorum")

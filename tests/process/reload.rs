@@ -96,7 +96,7 @@ fn an_invalid_file_changes_nothing() {
     for (line, cause) in [("maxCnxns=many", "expected a whole number"), ("logLevel=debgu", "expected error, warn")] {
         server.configure(&format!("maxClientCnxns=70\n{line}\n"));
         let (has_succeeded, results) = reload(&["--pid", &pid(&server)]);
-        let expected = format!("{}:7: {line}: {cause}", server.config_file().display());
+        let expected = format!("{}:9: {line}: {cause}", server.config_file().display());
         assert!(
             !has_succeeded && results[0]["error"].as_str().is_some_and(|error| error.starts_with(&expected)),
             "{results:?}"

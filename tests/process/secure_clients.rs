@@ -7,7 +7,7 @@ use std::process::Output;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, IsCa, KeyPair, SanType};
 use tempfile::TempDir;
 
-use crate::support::{ADMIN_SERVER, Ensemble, Server, admin_address, command, eventually};
+use crate::support::{Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, command, eventually};
 
 const MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
 
@@ -179,7 +179,7 @@ fn a_uri_identifies_a_client_everywhere_and_a_refused_one_learns_why() {
         format!("{prefix}.keyStore.location={}\n{prefix}.trustStore.location={}\n", path("server.pem"), path("ca.pem"))
     });
     let lines = format!(
-        "{ADMIN_SERVER}{}admin.forceHttps=true\nadmin.needClientAuth=true\nclient.portUnification=true\naudit.enable=true\n\
+        "{LOCALHOST_ADMIN_SERVER}{}admin.forceHttps=true\nadmin.needClientAuth=true\nclient.portUnification=true\naudit.enable=true\n\
          ssl.clientIdentity=uri\nX509AuthenticationProvider.superUser=spiffe://example.com/admin\n",
         stores.concat()
     );

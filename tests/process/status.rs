@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use zkd::wire::ids::Sid;
 
-use crate::support::{ADMIN_SERVER, Ensemble, Server, admin_address, eventually, zkd};
+use crate::support::{ADMIN_SERVER, Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, eventually, zkd};
 
 /// The exit status and the JSON of `zkd status`.
 fn status(arguments: &[&str]) -> (i32, Value) {
@@ -59,7 +59,7 @@ fn ports_with_tls_are_recognised() {
     let (key, ca) = (tls_file("server.pem"), tls_file("ca.pem"));
     let stores = |prefix| format!("{prefix}.keyStore.location={key}\n{prefix}.trustStore.location={ca}\n");
     let server = Server::standalone(&format!(
-        "{ADMIN_SERVER}admin.forceHttps=true\nadmin.needClientAuth=true\nclient.portUnification=true\n{}{}",
+        "{LOCALHOST_ADMIN_SERVER}admin.forceHttps=true\nadmin.needClientAuth=true\nclient.portUnification=true\n{}{}",
         stores("ssl"),
         stores("ssl.quorum")
     ));

@@ -5,8 +5,12 @@ use std::net::{SocketAddr, TcpStream};
 
 use super::{Server, TIMEOUT};
 
-/// The lines of zoo.cfg for an admin server on a free port.
-pub(crate) const ADMIN_SERVER: &str = "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort=0\n";
+/// The line of zoo.cfg for an admin server at the server's own address. Its port stays the same after a restart, and no other
+/// test's server can take it in between.
+pub(crate) const ADMIN_SERVER: &str = "admin.enableServer=true\n";
+/// The lines for an admin server on a free port of 127.0.0.1, the address in the tests' certificates.
+pub(crate) const LOCALHOST_ADMIN_SERVER: &str =
+    "admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort=0\n";
 
 /// An answer over HTTP.
 pub(crate) struct Answer {

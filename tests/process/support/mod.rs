@@ -10,7 +10,7 @@ mod server;
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub(crate) use admin::{ADMIN_SERVER, Answer, admin_address, ask_admin};
+pub(crate) use admin::{ADMIN_SERVER, Answer, LOCALHOST_ADMIN_SERVER, admin_address, ask_admin};
 pub(crate) use client::{Client, EPHEMERAL, PERSISTENT};
 pub(crate) use command::{binary, command, succeed, zkd};
 pub(crate) use ensemble::Ensemble;

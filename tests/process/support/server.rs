@@ -23,6 +23,7 @@ pub(crate) struct Server {
     client_port: u16,
     quorum_port: u16,
     election_port: u16,
+    admin_port: u16,
     environment: Vec<(&'static str, OsString)>,
     process: Option<Child>,
     /// The length of the log when the process was last started.
@@ -33,9 +34,10 @@ impl Server {
     /// Writes the configuration, and starts nothing yet. `lines` are added to zoo.cfg.
     pub(crate) fn new(lines: &str) -> Self {
         let address = unused_address();
-        // All three are held until all are known, so that they differ.
-        let ports = [(); 3].map(|()| TcpListener::bind((address, 0)).expect("a free port"));
-        let [client_port, quorum_port, election_port] = ports.map(|port| port.local_addr().expect("bound").port());
+        // All are held until all are known, so that they differ.
+        let ports = [(); 4].map(|()| TcpListener::bind((address, 0)).expect("a free port"));
+        let [client_port, quorum_port, election_port, admin_port] =
+            ports.map(|port| port.local_addr().expect("bound").port());
         let directory = tempfile::tempdir().expect("a temporary directory");
         let server = Self {
             directory,
@@ -43,6 +45,7 @@ impl Server {
             client_port,
             quorum_port,
             election_port,
+            admin_port,
             environment: Vec::new(),
             process: None,
             earlier_log_bytes: 0,
@@ -63,6 +66,7 @@ impl Server {
     pub(crate) fn configure(&self, lines: &str) {
         let mut text = format!("dataDir={}\n", self.data_dir().display());
         writeln!(text, "clientPortAddress={}\nclientPort={}", self.address, self.client_port).expect("a string");
+        writeln!(text, "admin.serverAddress={}\nadmin.serverPort={}", self.address, self.admin_port).expect("a string");
         text.push_str("admin.enableServer=false\n4lw.commands.whitelist=*\n");
         fs::write(self.config_file(), text + lines).expect("zoo.cfg is written");
     }
