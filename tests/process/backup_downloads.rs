@@ -198,8 +198,9 @@ fn a_backup_can_go_on_with_another_member() {
     }
     // All members have the same txns.
     let last = Zxid(client.get("/19").expect("there").1.czxid);
-    let expected = txns_after(admin_address(&ensemble[leader]), snapshot);
-    assert_eq!(expected.last(), Some(&last));
+    let expected = eventually("the leader has flushed them", || {
+        Some(txns_after(admin_address(&ensemble[leader]), snapshot)).filter(|txns| txns.last() == Some(&last))
+    });
     for sid in [follower, other] {
         eventually("the follower has them as well", || {
             let txns = txns_after(admin_address(&ensemble[sid]), snapshot);

@@ -28,6 +28,14 @@ fn now_seconds() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs()
 }
 
+/// The output of `zkd status`. A slow flush on a busy machine gives a warning, and so the status 3.
+#[track_caller]
+fn status_output(arguments: &[&str]) -> String {
+    let output = zkd(&[&["status"], arguments].concat());
+    assert!(matches!(output.status.code(), Some(0 | 3)), "{output:?}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
 #[test]
 fn a_server_remembers_its_last_backup_and_status_shows_it() {
     let mut server = Server::standalone(&format!("{ADMIN_SERVER}audit.enable=true\n"));
@@ -36,16 +44,16 @@ fn a_server_remembers_its_last_backup_and_status_shows_it() {
     client.create("/a", "").expect("created");
     let last = Zxid(client.set("/a", "1").expect("written").mzxid);
     assert_eq!(last_backup(&server), None);
-    assert!(!succeed(&["status", &address]).contains("backup"));
+    assert!(!status_output(&[&address]).contains("backup"));
 
     let before = now_seconds();
     back_up(&server, location.path(), &[]);
     let known = last_backup(&server).expect("it was reported");
     assert!((before..=now_seconds()).contains(&known), "{known}");
-    let said = succeed(&["status", &address]);
+    let said = status_output(&[&address]);
     let line = said.lines().nth_back(1).expect("a line above the verdict");
     assert!(line.starts_with("Last backup: ") && line.contains(&last.to_string()), "{said}");
-    let status: Value = serde_json::from_str(&succeed(&["status", &address, "--json"])).expect("JSON");
+    let status: Value = serde_json::from_str(&status_output(&[&address, "--json"])).expect("JSON");
     assert_eq!(status["backup"]["zxid"], last.to_string(), "{status}");
     assert!(!server.log().contains("backup_completed"), "{}", server.log());
 

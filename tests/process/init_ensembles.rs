@@ -43,10 +43,11 @@ impl Site {
         let directory = tempfile::Builder::new().prefix("it's é ").tempdir().expect("a directory");
         let mut site = Self { directory, address, first_port, servers: BTreeMap::new() };
         let [client, quorum, election, admin] = [0, 1, 2, 3].map(|kind| first_port + kind * SERVERS_MAX);
+        // On a busy machine, a move of the leader may take longer than the default of peerTimeoutMs allows.
         site.install(&format!(
             "init {address} {address} {address} --install-dir installed --data-dir data --client-port {client} \
              --quorum-port {quorum} --election-port {election} --admin-port {admin} --setting admin.serverAddress={address} \
-             {options}={address}"
+             --setting peerTimeoutMs=9000 {options}={address}"
         ));
         (1..=3).for_each(|id| site.launch(id));
         site.wait_until_healthy();

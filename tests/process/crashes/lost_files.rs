@@ -67,7 +67,13 @@ fn a_member_that_lost_its_log_gets_the_database_from_the_leader() {
 #[test]
 fn two_members_that_lost_their_logs_do_not_elect_a_leader() {
     let mut ensemble = Ensemble::start(3, "dataLogDir=logs\n");
-    ensemble[Sid(1)].connect().create("/a", "1").expect("created");
+    ensemble[Sid(1)].connect().create("/a", "the only copy").expect("created");
+    // The two others can commit it without this one.
+    let logs = ensemble[Sid(3)].data_dir().with_file_name("logs/version-2");
+    eventually("the third member logs the txn", || {
+        let mut files = fs::read_dir(&logs).ok()?.filter_map(|entry| fs::read(entry.ok()?.path()).ok());
+        files.find(|bytes| String::from_utf8_lossy(bytes).contains("the only copy"))
+    });
     lose_log(&mut ensemble[Sid(1)]);
     lose_log(&mut ensemble[Sid(2)]);
     ensemble[Sid(3)].kill();
@@ -87,7 +93,7 @@ fn two_members_that_lost_their_logs_do_not_elect_a_leader() {
     for sid in ensemble.sids() {
         let mut client = ensemble[sid].connect();
         client.sync().expect("the leader answers");
-        assert_eq!(client.get("/a").expect("there").0, "1", "server {}", sid.0);
+        assert_eq!(client.get("/a").expect("there").0, "the only copy", "server {}", sid.0);
     }
 }
 
