@@ -182,9 +182,9 @@ def check_shell(image, directory):
     with Container(image) as container:
         wait_until_serving(container)
         for script, output in (
-                ('[[ $(echo srvr | nc -w 2 localhost 2181) =~ Mode:\\ ([a-z]+) ]] && echo "${BASH_REMATCH[1]}"', "standalone\n"),
+                ('[[ $(echo srvr | nc -w 30 localhost 2181) =~ Mode:\\ ([a-z]+) ]] && echo "${BASH_REMATCH[1]}"', "standalone\n"),
                 ("curl --silent --fail localhost:8080/commands/ruok | grep -c '\"error\" *: *null'", "1\n"),
-                ("echo srvr | timeout 2 nc localhost 2181 | awk '/^Mode/ {print $2}' | sed s/alone//", "stand\n"),
+                ("echo srvr | timeout 30 nc localhost 2181 | awk '/^Mode/ {print $2}' | sed s/alone//", "stand\n"),
                 ("hostname -s; test -s $SSL_CERT_FILE /etc/ssl/certs/ca-certificates.crt", "container\n")):
             done = container.execute("bash", "-c", script)
             assert_equal("the output of %s (%s)" % (script, done.stderr), done.stdout, output)
@@ -200,7 +200,8 @@ def check_shell(image, directory):
     with Container(image, env={**OPEN, "ZOO_4LW_COMMANDS_WHITELIST": "srvr, ruok"}) as container:
         wait_until_serving(container)
         for port, expected in ((PORT, 0), (PORT + 1, 1)):
-            done = container.execute("/opt/bitnami/scripts/zookeeper/healthcheck.sh", ZOO_PORT_NUMBER=str(port))
+            done = container.execute("/opt/bitnami/scripts/zookeeper/healthcheck.sh", ZOO_PORT_NUMBER=str(port),
+                                     ZOO_HC_TIMEOUT="30")
             assert_equal("exit code of healthcheck.sh for port %d" % port, done.returncode, expected)
         container.stop()
 

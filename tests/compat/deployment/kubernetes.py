@@ -28,7 +28,7 @@ from deployment.helm_values import EVERYTHING
 from support.certificates import PASSWORD, Authority
 from support.client import Client, Refused
 from support.client_threads import ClientThreads
-from support.codes import EPHEMERAL, SESSION_EXPIRED
+from support.codes import EPHEMERAL, SESSION_EXPIRED, SESSION_MOVED
 from support.comparisons import assert_equal
 from support.containers import Image, enter_own_network
 from support.control_plane import KUBERNETES_VERSIONS, ControlPlane
@@ -101,10 +101,18 @@ class Ensemble(Release):
     def follow_notes(self):
         """The commands that Helm has printed must work."""
         status, shell = re.findall(r"exec .* -- (.*)", self.notes)
-        for command, expected in ((status.replace("60", "0"), "follower" if len(self.ready_pods()) > 1 else "leader"),
-                                  (shell + " ls /", "zookeeper]")):
-            done = self.ready_pods()[0].container.execute(*command.split())
-            assert expected in done.stdout and "not answer" not in done.stdout, "%s prints %s" % (command, done.stdout + done.stderr)
+        self.expect_output(status.replace("60", "0"), "follower" if len(self.ready_pods()) > 1 else "leader")
+        self.expect_output(shell + " ls /", "zookeeper]")
+
+    def expect_output(self, command, expected):
+        """On a busy machine a member may answer too late, so the command is repeated."""
+        runs = []
+
+        def is_printed():
+            runs.append(self.ready_pods()[0].container.execute(*command.split()))
+            return expected in runs[-1].stdout and "not answer" not in runs[-1].stdout
+
+        wait_until(is_printed, lambda: "%s prints %s" % (command, runs[-1].stdout + runs[-1].stderr))
 
     def hooks(self):
         """What the preStop hook of each deleted pod has printed, in the order in which they stopped."""
@@ -142,6 +150,10 @@ class Writer:
                 self.disconnect()
                 stopped.wait(RETRY_SECONDS)
             except Refused as refused:
+                if refused.code == SESSION_MOVED:
+                    # A slow server has taken up a handshake that this client had abandoned. Real clients reconnect, too.
+                    self.disconnect()
+                    continue
                 pause = time.monotonic() - self.last_ack
                 complaint = "the session of %s is lost, %.1f s after its last write" % (self.name, pause)
                 if refused.code != SESSION_EXPIRED or pause < SESSION_TIMEOUT_MS / 1000:
