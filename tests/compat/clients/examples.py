@@ -266,6 +266,9 @@ def main():
             return 0
         copy_examples()
         subprocess.run([os.path.join(COPY, "make-certificates")], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=True)
+        if args.only in (None, "rust", "all_at_once"):
+            # With other settings or another compiler than at --install, Cargo builds all libraries again. That can take minutes.
+            subprocess.run(["cargo", "build", "--quiet", "--offline"], cwd=os.path.join(COPY, "rust"), check=True)
         languages = [language for language in LANGUAGES if args.only in (None, language)]
         failures = 0
         with ThreadPoolExecutor(len(LANGUAGES)) as pool:
