@@ -3,8 +3,8 @@
     tests/compat/run clients/refused_requests.py --zkd target/release/zkd
 
 The Java client, Curator and kazoo with retry policies, and the C client connect to a follower. A create and a multi above
-dataMaxBytes, and a watch above maxWatchesPerSession, must fail with QuotaExceeded (-125). A setData and a multi above
-jute.maxbuffer must fail with BadArguments (-8), where Apache closes the connection. No client may retry or be disconnected,
+dataMaxBytes, and a watch above maxWatchesPerSession, must fail with BadArguments (-8). So must a setData and a multi above
+jute.maxbuffer, where Apache closes the connection. No client may retry or be disconnected,
 and its later requests must work. Takes about 5 seconds.
 
 Each client program takes HOST:PORT and prints a line `CLIENT STEP: RESULT` for each step.
@@ -16,7 +16,7 @@ import sys
 import tempfile
 
 from support.client_programs import HERE, compile_c, compile_java
-from support.codes import BAD_ARGUMENTS, QUOTA_EXCEEDED
+from support.codes import BAD_ARGUMENTS
 from support.ensemble import PATIENCE_SECONDS, Ensemble, zkd
 from support.program import argument_parser
 
@@ -25,10 +25,10 @@ KAZOO_CLIENT = os.path.join(HERE, "..", "clients", "kazoo_client", "refused_requ
 SETTINGS = {"dataMaxBytes": "256K", "maxWatchesPerSession": "1"}
 EXPECTED = {
     "ephemeral": 0,
-    "large create": QUOTA_EXCEEDED,
-    "large multi": QUOTA_EXCEEDED,
+    "large create": BAD_ARGUMENTS,
+    "large multi": BAD_ARGUMENTS,
     "first watch": 0,
-    "second watch": QUOTA_EXCEEDED,
+    "second watch": BAD_ARGUMENTS,
     "oversized set": BAD_ARGUMENTS,
     "oversized multi": BAD_ARGUMENTS,
     "oversized asynchronous multi": BAD_ARGUMENTS,
