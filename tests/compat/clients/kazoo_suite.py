@@ -1,6 +1,6 @@
 """Do kazoo 2.11.0's own tests end on zkd as they end on Apache ZooKeeper?
 
-    tests/compat/run clients/kazoo_suite.py --zkd target/release/zkd [--only TEST]... [--verbose]
+    tests/compat/run clients/kazoo_suite.py --zkd target/release/zkd [--tls] [--only TEST]... [--verbose]
     tests/compat/run clients/kazoo_suite.py --zkd target/release/zkd --apache [--servers 3] [--serial]
     tests/compat/run clients/kazoo_suite.py --download
 
@@ -45,6 +45,10 @@ LEFT_OUT_WITH_ONE_SERVER = {
     "kazoo/tests/test_eventlet_handler.py::TestEventletClient::test_update_host_list": "likewise",
     "kazoo/tests/test_gevent_handler.py::TestGeventClient::test_update_host_list": "likewise",
 }
+LEFT_OUT_WITH_TLS = {
+    "kazoo/tests/test_utils.py::TestCreateTCPConnection::test_ssl_server":
+        "uses no server, and its mock of the TLS library also records clients that earlier tests have left running",
+}
 
 # How tests end on one Apache 3.8.6 server that do not pass there: (outcome, error).
 ENDS_ON_APACHE = {
@@ -88,14 +92,14 @@ def download(cache):
     return source, packages
 
 
-def left_out_tests(size):
-    return LEFT_OUT if size > 1 else {**LEFT_OUT, **LEFT_OUT_WITH_ONE_SERVER}
+def left_out_tests(size, has_tls):
+    return LEFT_OUT | (LEFT_OUT_WITH_ONE_SERVER if size == 1 else {}) | (LEFT_OUT_WITH_TLS if has_tls else {})
 
 
 class Run:
     """kazoo's tests against servers of one kind: a pytest process and its results."""
 
-    def __init__(self, name, zkd, source, packages, only, size):
+    def __init__(self, name, zkd, source, packages, only, size, has_tls):
         self.name = name
         self.results_file = tempfile.NamedTemporaryFile(prefix="kazoo-results-", suffix=".jsonl")
         self.output = tempfile.TemporaryFile()
@@ -104,11 +108,12 @@ class Run:
         environment.pop("CI", None)
         environment.update(
             KAZOO_SUITE_SERVER=name, KAZOO_SUITE_ZKD=zkd, KAZOO_SUITE_RESULTS=self.results_file.name,
+            KAZOO_SUITE_TLS="1" if has_tls else "",
             ZOOKEEPER_VERSION="3.8.6", ZOOKEEPER_CLUSTER_SIZE=str(size), PYTHONDONTWRITEBYTECODE="1",
             # Apache hashes digest passwords in the JVM's charset, and kazoo in UTF-8.
             JAVA_TOOL_OPTIONS="-Dfile.encoding=UTF-8",
             PYTHONPATH=os.pathsep.join((source, packages, os.path.dirname(HERE), os.path.join(HERE, "kazoo_harness"))))
-        left_out = [arg for test in left_out_tests(size) for arg in ("--deselect", test)]
+        left_out = [arg for test in left_out_tests(size, has_tls) for arg in ("--deselect", test)]
         self.started = time.monotonic()
         self.process = subprocess.Popen(
             [sys.executable, "-m", "pytest", "-p", "own_servers", "-p", "no:cacheprovider", "-o", "addopts=",
@@ -211,6 +216,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--zkd", metavar="PATH", help="the zkd binary to test")
     parser.add_argument("--apache", action="store_true", help="run the tests on Apache ZooKeeper 3.8, too, and compare")
+    parser.add_argument("--tls", action="store_true", help="connect all clients with TLS")
     parser.add_argument("--servers", type=int, default=1, metavar="N",
                         help="how many servers of each kind (default 1); more than one needs --apache")
     parser.add_argument("--only", action="append", default=[], metavar="TEST",
@@ -232,15 +238,15 @@ def main():
 
     runs = []
     for name in ("zkd", "apache-3.8") if args.apache else ("zkd",):
-        runs.append(Run(name, os.path.abspath(args.zkd), source, packages, args.only, args.servers))
+        runs.append(Run(name, os.path.abspath(args.zkd), source, packages, args.only, args.servers, args.tls))
         if args.serial:
             runs[-1].wait()
     if not args.serial:
         for run in runs:
             run.wait()
     if not args.apache:
-        repeat_timeouts(runs[0], lambda tests: Run("zkd", os.path.abspath(args.zkd), source, packages, tests, args.servers))
-    unknown = [test for test in left_out_tests(args.servers)
+        repeat_timeouts(runs[0], lambda tests: Run("zkd", os.path.abspath(args.zkd), source, packages, tests, args.servers, args.tls))
+    unknown = [test for test in left_out_tests(args.servers, args.tls)
                if not args.only and not any(name.startswith(test) for name in runs[0].left_out)]
     for test in unknown:
         print("the test is wrong: it leaves out %s, which does not exist" % test)

@@ -8,6 +8,7 @@ Environment:
     KAZOO_SUITE_SERVER      "zkd" or "apache-3.8"
     KAZOO_SUITE_ZKD         the zkd binary
     KAZOO_SUITE_RESULTS     a file that gets one JSON object for every test as soon as the test has ended
+    KAZOO_SUITE_TLS         if it is not empty, all clients connect with TLS
     ZOOKEEPER_CLUSTER_SIZE  the number of servers; kazoo reads this itself
 """
 import json
@@ -22,12 +23,15 @@ import types
 for _name in ("OpenSSL", "jks"):
     sys.modules.setdefault(_name, types.ModuleType(_name))
 
+import kazoo.handlers.utils as utils  # noqa: E402
 import kazoo.testing.common as common  # noqa: E402
 import kazoo.testing.harness as harness  # noqa: E402
+from kazoo.client import KazooClient  # noqa: E402
 
 from support import certificates, ensemble, servers  # noqa: E402
 from support.ports import reserve_port  # noqa: E402
 
+ALL_USE_TLS = bool(os.environ.get("KAZOO_SUITE_TLS"))
 # How pytest reports that a wait of a test has ended too early: an exception of kazoo's, or an event that is not set yet.
 TIMED_OUT = re.compile(r"[\w.]*\.(\w*TimeoutError|LockTimeout|Timeout)\b|"
                        r"(AssertionError: )?assert False( is True)?\n \+  where False = (is_set|wait)\(")
@@ -86,7 +90,7 @@ class OwnServer:
 
     @property
     def address(self):
-        return "%s:%d" % (self.member.host, self.member.port)
+        return self.secure_address if ALL_USE_TLS else "%s:%d" % (self.member.host, self.member.port)
 
     @property
     def client_port(self):
@@ -119,6 +123,9 @@ class OwnCluster:
         self.client = self.authority.issue("client", "/CN=client")
         key_store = self.authority.jks(self.authority.issue("server", "/CN=server"))
         stores = certificates.store_settings(key_store, self.authority.trust_store("JKS"))
+        if ALL_USE_TLS:
+            # A shared certificate would give all clients one identity, which the tests of ACLs do not expect.
+            stores["ssl.clientAuth"] = "none"
         for member in self.members:
             member.member.server.extra.update(secureClientPort=str(reserve_port()), **stores)
 
@@ -166,6 +173,27 @@ def kind(**kwargs):
     return ApacheWithNetty(**kwargs)
 
 
+def with_tls(construct):
+    """Wraps the constructor of KazooClient, because many tests make clients without the harness."""
+    def construct_with_tls(self, *args, **options):
+        if (cluster := harness.CLUSTER) is not None:
+            options = {"use_ssl": True, "ca": cluster.authority.pem, **options}
+        construct(self, *args, **options)
+    return construct_with_tls
+
+
+def with_host_name(connect):
+    """For a four-letter word, kazoo 2.11.0 passes the port as the host name, which fails with TLS."""
+    def connect_with_host_name(*args, hostname=None, **options):
+        return connect(*args, hostname=None if isinstance(hostname, int) else hostname, **options)
+    return connect_with_host_name
+
+
+if ALL_USE_TLS:
+    # kazoo would parse all of the system's CAs for each attempt to connect.
+    os.environ["SSL_CERT_FILE"] = os.devnull
+    utils.create_tcp_connection = with_host_name(utils.create_tcp_connection)
+    KazooClient.__init__ = with_tls(KazooClient.__init__)
 common.ManagedZooKeeper = OwnServer
 common.ZookeeperCluster = harness.ZookeeperCluster = OwnCluster
 
