@@ -26,6 +26,12 @@ jobs:
             command: .ci/run
           - name: Real clients and Apache servers, with the optimised binary
             command: scripts/test-peers
+          - name: Client matrix
+            command: >-
+              scripts/install-test-deps --all-clients && zkd=$(scripts/build-static) &&
+              tests/compat/run clients/matrix.py --zkd "$zkd" && tests/compat/run clients/matrix.py --zkd "$zkd" --apache
+          - name: kazoo's tests over TLS
+            command: scripts/install-test-deps && tests/compat/run clients/kazoo_suite.py --tls --zkd "$(scripts/build-static)"
           - name: New seeds
             command: scripts/simulate --minutes 120 --from "$((GITHUB_RUN_NUMBER * 100000000))"
           - name: Planted bugs
