@@ -193,7 +193,7 @@ impl ConnectionIo {
                 return Pin::new(&mut self.stream).poll_flush(cx);
             }
             let unsent = &self.output[self.sent..];
-            match ready!(Pin::new(&mut self.stream).poll_write(cx, unsent))? {
+            match ready!(self.stream.poll_write_frames(cx, unsent))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 sent => {
                     self.sent += sent;

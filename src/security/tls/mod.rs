@@ -7,6 +7,7 @@ mod certificate_serial;
 mod client_tls;
 mod config;
 mod der;
+mod frame_ends;
 mod handshake_errors;
 pub mod inspection;
 mod key_selection;

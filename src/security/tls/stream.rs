@@ -1,10 +1,10 @@
 //! A connection with or without TLS. The choice costs one branch for each call, not for each byte.
 
-use std::io;
+use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use rustls::client::danger::ServerCertVerifier;
@@ -18,12 +18,15 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::certificate_names;
 use super::certificate_path::{CertificateFault, ShownBy};
+use super::frame_ends::FrameEnds;
 use super::handshake_errors::{explain, is_refusal, with_fault, with_own_fault};
 use super::verifier::CertificateVerifier;
 use crate::config::ClientIdentity;
 
 /// When this side ends a connection, how long the other side may take to end it as well.
 const CLOSE_MAX: Duration = Duration::from_secs(1);
+/// How much is encrypted for one system call, bytes. A connection keeps that much while its client does not read.
+const BATCH_BYTES: usize = 32 << 10;
 
 /// A connection.
 #[derive(Debug)]
@@ -42,6 +45,7 @@ pub struct SecureStream {
     io: TlsStream<TcpStream>,
     /// Set if this side has initiated the connection. With TLS 1.3, it learns only by reading that its certificate was refused.
     outgoing: Option<OutgoingTls>,
+    frames: FrameEnds,
 }
 
 /// How this side connects, and what it needs to explain a refusal.
@@ -57,7 +61,7 @@ impl OutgoingTls {
     /// Performs the handshake.
     pub(super) async fn connect(self, name: ServerName<'static>, socket: TcpStream) -> io::Result<Stream> {
         match with_fault(TlsConnector::from(Arc::clone(&self.config)).connect(name, socket)).await {
-            (Ok(io), _) => Ok(Stream::Tls(Box::new(SecureStream { io: io.into(), outgoing: Some(self) }))),
+            (Ok(io), _) => Ok(Stream::Tls(SecureStream::new(io.into(), Some(self)))),
             (Err(_), Some(fault)) => Err(fault),
             (Err(error), None) => Err(with_own_fault(error, || self.own_fault())),
         }
@@ -71,6 +75,29 @@ impl OutgoingTls {
 }
 
 impl SecureStream {
+    fn new(io: TlsStream<TcpStream>, outgoing: Option<OutgoingTls>) -> Box<Self> {
+        Box::new(Self { io, outgoing, frames: FrameEnds::default() })
+    }
+
+    fn poll_write_frames(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if self.io.get_ref().1.wants_write() {
+            ready!(Pin::new(&mut self.io).poll_flush(cx))?;
+        }
+        let mut records = match &mut self.io {
+            TlsStream::Server(io) => io.get_mut().1.writer(),
+            TlsStream::Client(io) => io.get_mut().1.writer(),
+        };
+        let (batch, mut done) = (&bytes[..bytes.len().min(BATCH_BYTES)], 0);
+        while done < batch.len() {
+            let (mut ahead, rest) = (self.frames, &batch[done..]);
+            match records.write(&rest[..ahead.advance(rest)])? {
+                0 => break,
+                written => done += self.frames.advance(&rest[..written]),
+            }
+        }
+        Poll::Ready(Ok(done))
+    }
+
     /// Adds the cause to the error of a read, if the other side has refused this side's certificate.
     fn explained(&self, error: io::Error) -> io::Error {
         let Some(outgoing) = &self.outgoing else { return error };
@@ -90,13 +117,25 @@ impl Stream {
     /// Performs the handshake on an incoming connection.
     pub(super) async fn accept(config: Arc<ServerConfig>, socket: TcpStream) -> io::Result<Self> {
         match with_fault(TlsAcceptor::from(config).accept(socket).into_fallible()).await {
-            (Ok(io), _) => Ok(Self::Tls(Box::new(SecureStream { io: io.into(), outgoing: None }))),
+            (Ok(io), _) => Ok(Self::Tls(SecureStream::new(io.into(), None))),
             (Err((error, socket)), fault) => {
                 // The alert tells the other side why the handshake has failed. It would be lost if the socket were closed
                 // while it has unread data.
                 shut_down_and_drain(socket).await;
                 Err(fault.unwrap_or(error))
             }
+        }
+    }
+
+    /// Writes a part of a stream of length-prefixed frames. It may stay buffered until the next write or flush.
+    ///
+    /// Each frame ends a TLS record. kazoo and Apache's C client read one frame and then poll the socket, so they would not
+    /// notice a second one that their TLS library has already decrypted.
+    #[inline]
+    pub(crate) fn poll_write_frames(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        match self {
+            Self::Tls(stream) => stream.poll_write_frames(cx, bytes),
+            Self::Plain(_) | Self::Local(_) => Pin::new(self).poll_write(cx, bytes),
         }
     }
 
