@@ -39,12 +39,18 @@ fn cgroup_bytes(read: ReadFile<'_>) -> Option<u64> {
     let (groups, mounts) = (read(Path::new("/proc/self/cgroup"))?, read(Path::new("/proc/self/mountinfo"))?);
     let mut limits = Vec::new();
     for (mount_point, own) in mounts.lines().filter_map(|mount| own_directory(mount, &groups)) {
+        limits.extend(read(&own.join("memory.stat")).and_then(|stat| inherited_bytes(&stat)));
         for dir in own.ancestors().take_while(|dir| dir.starts_with(&mount_point)) {
             let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
             limits.extend(files.iter().filter_map(|file| read(&dir.join(file))?.trim().parse::<u64>().ok()));
         }
     }
     limits.into_iter().min()
+}
+
+/// The limit in version 1's `memory.stat`. It includes the parent groups that a container cannot see, such as an ECS task's.
+fn inherited_bytes(stat: &str) -> Option<u64> {
+    stat.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit ")?.parse().ok())
 }
 
 /// If a line of `mountinfo` is a cgroup file system with the memory controller: its mount point, and this process's directory.
@@ -101,5 +107,15 @@ mod tests {
         ];
         assert_eq!(limit(groups, &mounts("/"), &files), Some(600));
         assert_eq!(limit(groups, &mounts("/docker/ab"), &files), Some(700));
+    }
+
+    #[test]
+    fn version_1_has_the_limit_of_a_parent_that_is_not_mounted() {
+        let mounts = "35 30 0:31 /ecs/task/ab /sys/fs/cgroup/memory ro - cgroup cgroup rw,memory";
+        let files = [
+            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712"),
+            ("/sys/fs/cgroup/memory/memory.stat", "rss 5\nhierarchical_memory_limit 600\nhierarchical_memsw_limit 900"),
+        ];
+        assert_eq!(limit("4:memory:/ecs/task/ab", mounts, &files), Some(600));
     }
 }
