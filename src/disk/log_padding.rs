@@ -30,6 +30,9 @@ pub fn free_padding(dir: &Path, logs: &[LogFile]) -> u64 {
 
 fn free_padding_of(path: &Path) -> io::Result<u64> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
+    if platform::frees_only_whole_extents(&file) {
+        return Ok(0);
+    }
     file.try_lock()?;
     let metadata = file.metadata()?;
     let length = metadata.len();

@@ -11,7 +11,7 @@ use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
-use rustix::io::{Errno, pwritev};
+use rustix::io::{Errno, pwritev, retry_on_intr};
 
 use super::atomic_file::sync_open_dir;
 use super::direct_io::{AlignedBuffer, BLOCK_BYTES, is_unsupported};
@@ -91,24 +91,11 @@ impl OpenLogFile for RealLogFile {
     }
 
     fn allocate(&mut self, from: u64, to: u64) -> io::Result<()> {
-        loop {
-            match platform::allocate(&self.file, from, to - from) {
-                Ok(()) => break,
-                Err(Errno::INTR) => {}
-                // Extends the file without allocating space, as Apache always does.
-                Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-                    self.file.set_len(to)?;
-                    break;
-                }
-                // There may be enough space for the txns themselves. The small part that was allocated is given back,
-                // because other files need it.
-                Err(Errno::NOSPC | Errno::DQUOT) => {
-                    self.file.set_len(from)?;
-                    self.file.set_len(to)?;
-                    break;
-                }
-                Err(error) => return Err(error.into()),
-            }
+        if platform::frees_only_whole_extents(&self.file) {
+            // The unused space would stay allocated until the log is purged.
+            self.file.set_len(to)?;
+        } else {
+            preallocate(&self.file, from, to)?;
         }
         if let Some(blocks) = &mut self.blocks {
             blocks.file_bytes = to;
@@ -133,6 +120,18 @@ impl RealLogFile {
             set_direct(&self.file, false)?;
         }
         Ok(())
+    }
+}
+
+/// Extends a file, with allocated space if possible.
+fn preallocate(file: &File, from: u64, to: u64) -> io::Result<()> {
+    match retry_on_intr(|| platform::allocate(file, from, to - from)) {
+        // Extends the file without allocating space, as Apache always does.
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.set_len(to),
+        // There may be enough space for the txns themselves. The small part that was allocated is given back, because other
+        // files need it.
+        Err(Errno::NOSPC | Errno::DQUOT) => file.set_len(from).and_then(|()| file.set_len(to)),
+        allocated => Ok(allocated?),
     }
 }
 

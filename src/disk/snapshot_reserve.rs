@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 
 use super::volume::{Volume, allocated_bytes, is_out_of_space};
+use crate::platform;
 
 /// The file has this name only for a moment. If the process is killed just then, the next start removes it as unfinished.
 const FILE_NAME: &str = "tmp.snapshot.reserve";
@@ -81,7 +82,7 @@ impl SnapshotReserve {
             Some(file) => file,
             none => none.insert(unnamed_file(&self.dir)?),
         };
-        let allocated = crate::platform::allocate(file, length, bytes - length);
+        let allocated = grow(file, length, bytes);
         Ok(allocated.inspect_err(|_| state.shrink_to(length))?)
     }
 
@@ -109,6 +110,14 @@ impl SnapshotReserve {
         self.state.lock().has_news = true;
         self.changed.notify_all();
     }
+}
+
+/// Allocates space in such a way that each step of it can be freed alone.
+fn grow(file: &File, from: u64, to: u64) -> rustix::io::Result<()> {
+    if !platform::frees_only_whole_extents(file) {
+        return platform::allocate(file, from, to - from);
+    }
+    (from..to).step_by(STEP_BYTES as usize).try_for_each(|at| platform::allocate(file, at, STEP_BYTES.min(to - at)))
 }
 
 fn unnamed_file(dir: &Path) -> io::Result<File> {

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{
-    Advice, CWD, FallocateFlags, OFlags, RenameFlags, fadvise, fallocate, fcntl_getfl, fcntl_setfl, renameat_with,
+    Advice, CWD, FallocateFlags, OFlags, RenameFlags, fadvise, fallocate, fcntl_getfl, fcntl_setfl, fstatfs,
+    renameat_with,
 };
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, PidfdFlags, Resource, Rlimit, getrlimit, pidfd_open, setpriority_process, setrlimit};
@@ -32,6 +33,13 @@ pub(crate) fn set_direct(file: &File, direct: bool) -> io::Result<()> {
 /// Allocates disk space for a range of a file, and extends the file to its end.
 pub(crate) fn allocate(file: &File, offset: u64, bytes: u64) -> rustix::io::Result<()> {
     fallocate(file, FallocateFlags::empty(), offset, bytes)
+}
+
+/// Whether the file system frees the space of one [`allocate`] only as a whole, when the file uses no part of it any more.
+pub(crate) fn frees_only_whole_extents(file: &File) -> bool {
+    /// From statfs(2).
+    const BTRFS_SUPER_MAGIC: u32 = 0x9123_683e;
+    fstatfs(file).is_ok_and(|stats| stats.f_type as u32 == BTRFS_SUPER_MAGIC)
 }
 
 /// Frees the disk space of a range, which then reads as zeros. The file keeps its length.

@@ -25,6 +25,10 @@ pub(crate) fn allocate(_: &File, _offset: u64, _bytes: u64) -> rustix::io::Resul
     Err(Errno::OPNOTSUPP)
 }
 
+pub(crate) fn frees_only_whole_extents(_: &File) -> bool {
+    false
+}
+
 pub(crate) fn punch_hole(_: &File, _offset: u64, _bytes: u64) -> io::Result<()> {
     Err(Errno::OPNOTSUPP.into())
 }

@@ -44,6 +44,11 @@ macro_rules! tests_of {
             }
 
             #[test]
+            fn another_file_system_is_not_taken_for_btrfs() {
+                assert!(!platform::frees_only_whole_extents(&File::open("/dev/null").expect("opens")));
+            }
+
+            #[test]
             fn an_exit_is_noticed_before_the_child_is_reaped() {
                 let mut child = Command::new("cat").stdin(Stdio::piped()).spawn().expect("starts");
                 let pid = Pid::from_child(&child);

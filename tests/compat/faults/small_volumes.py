@@ -8,6 +8,7 @@ warn and delete nothing, and zkCleanup.sh must get writes going again. Takes abo
 import contextlib
 import errno
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -33,6 +34,23 @@ def volume(mib: int) -> Iterator[str]:
             yield path
         finally:
             subprocess.run(["umount", path], check=True)
+
+
+@contextlib.contextmanager
+def btrfs_volume() -> Iterator[str]:
+    with tempfile.NamedTemporaryFile() as image, tempfile.TemporaryDirectory() as path:
+        image.truncate(4 << 30)
+        subprocess.run(["mkfs.btrfs", "--quiet", image.name], check=True, capture_output=True)
+        subprocess.run(["mount", "-o", "loop", image.name, path], check=True)
+        try:
+            yield path
+        finally:
+            subprocess.run(["umount", path], check=True)
+
+
+def used_mib(path: str) -> int:
+    subprocess.run(["sync", "--file-system", path], check=True)
+    return shutil.disk_usage(path).used >> 20
 
 
 @contextlib.contextmanager
@@ -185,9 +203,37 @@ def ensemble_without_autopurge(zkd: str) -> str:
     return "zkCleanup.sh brings back an ensemble whose volumes are all full"
 
 
+def btrfs(zkd: str) -> str:
+    with open("/proc/filesystems") as known:
+        if "btrfs" not in known.read() or not shutil.which("mkfs.btrfs") or not os.path.exists("/dev/loop-control"):
+            return "skipped: this needs btrfs in the kernel, mkfs.btrfs and loop devices"
+    with btrfs_volume() as path, servers.Zkd(zkd, data_dir=path) as server:
+        before = used_mib(path)
+        for number, end in enumerate((server.stop, server.kill)):
+            Client(server.port).create(f"/log{number}", b"")
+            end()
+            server.start()
+        assert (taken := used_mib(path) - before) < 16, f"two short logs take {taken} MiB"
+
+        def reserve_mib() -> int:
+            return int(servers.mntr(server.port)["disk_reserve_bytes"]) >> 20
+        create_tree(Client(server.port), 32)
+        # After a start, the whole reserve is allocated at once.
+        server.stop()
+        snapshots = len(files(server, "snapshot."))
+        client = Client(server.start().port)
+        wait_until(lambda: len(files(server, "snapshot.")) > snapshots, "expected a snapshot after the start")
+        wait_until(lambda: reserve_mib() >= 32, "expected a reserve for the tree")
+        before = used_mib(path)
+        for number in range(64):
+            client.set(f"/n{number}", b"")
+        wait_until(lambda: used_mib(path) < before - 24, "expected that a smaller reserve frees space")
+    return "on btrfs, closed logs, the log of a killed server and the reserve keep no unused space"
+
+
 def main() -> int:
     args = argument_parser(__doc__, with_parts=True).parse_args()
-    parts = (flooded_ensemble, two_volumes, filled_by_others, large_tree, without_autopurge, ensemble_without_autopurge)
+    parts = (flooded_ensemble, two_volumes, filled_by_others, large_tree, without_autopurge, ensemble_without_autopurge, btrfs)
     run_parts({part.__name__: part for part in parts}, args.only, os.path.abspath(args.zkd))
     return 0
 
