@@ -270,6 +270,12 @@ impl ConnectionState {
         self.is_cut
     }
 
+    /// Whether the client has asked for the features of ClickHouse Keeper.
+    #[must_use]
+    pub const fn is_clickhouse(&self) -> bool {
+        self.is_clickhouse
+    }
+
     /// The session; [`SessionId::NONE`] before there is one.
     #[must_use]
     pub const fn session(&self) -> SessionId {
