@@ -1,7 +1,7 @@
 //! The state of a drain: whether this server is sending its clients to other members, and what has become of each of them.
 //!
-//! A drain must not cost a session. So it refuses only new sessions, and sessions whose connection it has closed a moment ago,
-//! because only those are known to have time for another attempt.
+//! A drain must not cost a session that can be resumed. So it refuses only new sessions, and sessions whose connection it has
+//! closed a moment ago, because only those are known to have time for another attempt.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -58,6 +58,8 @@ pub struct Departure {
     pub closings: u8,
     /// Whether its client was refused since then, and so has had a reason to try its other servers.
     pub was_refused: bool,
+    /// Whether its client is expected to resume it. If not, nobody waits for that, but it is still allowed.
+    pub is_awaited: bool,
 }
 
 impl Departure {
@@ -164,7 +166,8 @@ mod tests {
         assert_eq!((drain.begin(), drain.begin()), (Some(1), None));
         let address = ([127, 0, 0, 1], 1).into();
         let state = DepartureState::Leaving;
-        let departure = Departure { address, closed_ms: 100, timeout_ms, state, closings, was_refused: false };
+        let departure =
+            Departure { address, closed_ms: 100, timeout_ms, state, closings, was_refused: false, is_awaited: true };
         drain.with_departures(|departures| departures.insert(CLOSED, departure));
         drain
     }

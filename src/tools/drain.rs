@@ -16,6 +16,8 @@ The member fails /readyz, hands over the leadership, refuses new sessions, and c
 they reconnect to other members. A client that finds no other server is let back in before its session expires, and is named in
 the result. The drain goes on if you interrupt this command; a restart or `zkd member resume` ends it.
 
+ClickHouse cannot resume a session, and opens a new one at another member. --dry-run says how many sessions that will cost.
+
 Exits with status 0 when the server may be stopped, and with 1 if it may not.
 
 Example, one step of a rolling restart:

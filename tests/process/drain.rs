@@ -216,3 +216,39 @@ fn a_drain_before_a_stop_waits_for_a_restarting_member_within_its_time() {
     eventually("the client has moved", || (clients(&ensemble[b]) == 1).then_some(()));
     roamer.finish();
 }
+
+/// Sessions that outlast a test, although their clients send no pings.
+const LONG_SESSIONS: &str = "minSessionTimeout=600000\nmaxSessionTimeout=600000\n";
+
+/// A ClickHouse server that asks for Keeper's features, and one that only has a replicated table.
+fn clickhouse_servers(server: &Server) -> [Client; 2] {
+    let [mut new, mut old] = [server.connect(), server.connect()];
+    new.get("/keeper/feature_flags").expect("the flags");
+    for path in ["/table", "/table/replicas", "/table/replicas/r1"] {
+        old.create(path, "").expect("created");
+    }
+    old.create_with("/table/replicas/r1/is_active", "", EPHEMERAL, OPEN_ACL).expect("created");
+    [new, old]
+}
+
+#[test]
+fn a_drain_announces_the_sessions_of_clickhouse_and_does_not_wait_for_them() {
+    let (ensemble, [_, a, b]) = start(LONG_SESSIONS);
+    let clickhouse = clickhouse_servers(&ensemble[a]);
+    let roamer = Roamer::start(&ensemble, &[a, b]);
+    let mut other = ensemble[a].connect();
+    other.create_with("/table/is_active", "", EPHEMERAL, OPEN_ACL).expect("created");
+    expect(&member(&ensemble, "drain", a, &["--dry-run"]), 0, "The drain will cost 2 sessions");
+    other.close().expect("closed");
+
+    let drained = member(&ensemble, "drain", a, &["--over", "0"]);
+    expect(&drained, 0, "The drain will cost 2 sessions");
+    expect(&drained, 0, "Moved 1 client. The drain has cost 2 sessions");
+    for mut client in clickhouse {
+        assert_eq!(client.get("/").err(), Some(ErrorCode::CONNECTION_LOSS));
+        client
+            .reconnect(ensemble[b].client_address())
+            .expect("a client that only looks like ClickHouse keeps its session");
+    }
+    roamer.finish();
+}

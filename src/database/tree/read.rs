@@ -104,6 +104,12 @@ impl<'a> ZnodeRef<'a> {
         if self.id == ROOT { self.tree.len() - 1 } else { self.tree.nodes.subtree(self.id).count() - 1 }
     }
 
+    /// The last part of its path.
+    #[must_use]
+    pub fn name(self) -> &'a str {
+        self.tree.nodes.get(self.id).name()
+    }
+
     /// Its path.
     #[must_use]
     pub fn path(self) -> String {

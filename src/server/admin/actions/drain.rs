@@ -73,10 +73,11 @@ async fn drain(call: &ActionCall) -> ActionResult {
     };
     let destinations = destinations(view, &overview);
     let plan = plan(view, clients, over, &destinations);
+    let tally = DrainTally::of(view);
+    let cost = cost("will cost", tally.cannot_resume);
     if call.dry_run {
-        let tally = DrainTally::of(view);
         let message =
-            format!("Dry run: nothing was changed. Draining {name} would {plan}.{warning}{}", remaining(&tally));
+            format!("Dry run: nothing was changed. Draining {name} would {plan}.{cost}{warning}{}", remaining(&tally));
         return Ok(report(&tally, false, message));
     }
     let Some(number) = view.connections.drain.begin() else {
@@ -93,7 +94,7 @@ async fn drain(call: &ActionCall) -> ActionResult {
     announce(view);
     tracing::info!(clients, ?over, "draining: this server refuses new sessions and sends its clients to other members");
     tokio::spawn(task::run(view.clone(), number, ClosingPace::new(clients, over), !destinations.is_empty()));
-    call.progress(format!("Draining {name} will {plan}.{warning}"));
+    call.progress(format!("Draining {name} will {plan}.{cost}{warning}"));
     wait(call, number, deadline).await
 }
 
@@ -121,6 +122,15 @@ fn plan(view: &ServerView, clients: u64, over: Duration, destinations: &[u8]) ->
         _ => format!("send {} {place} over {}", counted(clients, "client"), about(over)),
     };
     format!("make /readyz fail{leadership} and {clients}")
+}
+
+/// A sentence about the sessions that a drain ends, if there are any.
+fn cost(verb: &str, sessions: u64) -> String {
+    if sessions == 0 {
+        return String::new();
+    }
+    let sessions = counted(sessions, "session");
+    format!(" The drain {verb} {sessions}, as a stop would: ClickHouse cannot resume a session, and opens a new one.")
 }
 
 /// Waits until the drain with this number can get no further. A caller with a `deadline` stops the server anyway, so it does not
@@ -155,7 +165,8 @@ async fn wait(call: &ActionCall, number: u64, deadline: Option<Instant>) -> Acti
         match awaited {
             None if deadline.is_some() && tally.waiting == 0 => {
                 let closed = counted(tally.moved + tally.reconnecting + tally.expired, "client");
-                return Ok(report(&tally, tally.remaining == 0, format!("Sent {closed} away.{}", remaining(&tally))));
+                let message = format!("Sent {closed} away.{}{}", cost("has cost", tally.abandoned), remaining(&tally));
+                return Ok(report(&tally, tally.remaining == 0, message));
             }
             None if tally.is_settled() => {
                 if let Some(result) = conclude(call, number).await {
@@ -208,9 +219,9 @@ async fn conclude(call: &ActionCall, number: u64) -> Option<Value> {
     if !tally.is_settled() || view.connections.drain.number() != Some(number) {
         return None;
     }
-    let mut message = format!("Moved {}.", counted(tally.moved, "client"));
-    if tally.expired > 0 {
-        let _ = write!(message, " {} did not reconnect in time, and expired.", counted(tally.expired, "session"));
+    let mut message = format!("Moved {}.{}", counted(tally.moved, "client"), cost("has cost", tally.abandoned));
+    if let late @ 1.. = tally.expired - tally.abandoned {
+        let _ = write!(message, " {} did not reconnect in time, and expired.", counted(late, "session"));
     }
     let may_stop = objection.is_none() && tally.remaining == 0;
     let _ = match objection {

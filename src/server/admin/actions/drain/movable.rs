@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep_until};
 use super::super::sessions::{SESSIONS_AT_ONCE, connected_here};
 use super::super::{ActionCall, ActionError};
 use crate::database::pipeline::ClientConnection;
+use crate::database::tree::Tree;
 use crate::server::admin::view::ServerView;
 use crate::wire::ids::SessionId;
 
@@ -17,6 +18,8 @@ const TIMEOUT_MS_MIN: u64 = 2500;
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
 /// After a delay, at most the clients of this much time are closed at once.
 const CATCH_UP_MAX: Duration = Duration::from_millis(100);
+/// This many ephemerals of a session are examined to recognise ClickHouse.
+const EXAMINED_EPHEMERALS_MAX: usize = 64;
 
 /// A client of this member.
 pub(in super::super) struct PresentClient {
@@ -24,6 +27,8 @@ pub(in super::super) struct PresentClient {
     pub(in super::super) session: SessionId,
     pub(in super::super) timeout_ms: u64,
     pub(in super::super) has_ephemerals: bool,
+    /// False for ClickHouse, which opens a new session whenever it has lost its connection.
+    pub(in super::super) resumes_session: bool,
     /// Why closing its connection would lose the session.
     pub(in super::super) obstacle: Option<&'static str>,
 }
@@ -50,16 +55,24 @@ pub(in super::super) fn present_clients(view: &ServerView) -> Vec<PresentClient>
                 Some("it has a local session, which no other server knows")
             };
             let has_ephemerals = database.tree().num_ephemerals_of(*session) > 0;
+            let is_clickhouse = connection.lock().is_clickhouse();
             PresentClient {
                 connection: Arc::clone(connection),
                 session: *session,
                 timeout_ms,
                 has_ephemerals,
+                resumes_session: !is_clickhouse && !is_clickhouse_replica(database.tree(), *session),
                 obstacle,
             }
         }));
     }
     clients
+}
+
+/// Recognises a ClickHouse server that has not asked for Keeper's features: it owns `replicas/NAME/is_active` of its tables.
+fn is_clickhouse_replica(tree: &Tree, session: SessionId) -> bool {
+    let mut ephemerals = tree.ephemeral_znodes_of(session).take(EXAMINED_EPHEMERALS_MAX);
+    ephemerals.any(|znode| znode.name() == "is_active" && znode.path().rsplit('/').nth(2) == Some("replicas"))
 }
 
 /// The parameter `over`, or the default for this many clients.

@@ -1,5 +1,7 @@
 //! How far a drain has come.
 
+use std::collections::HashSet;
+
 use serde::Serialize;
 
 use super::movable::present_clients;
@@ -18,8 +20,12 @@ pub(super) struct DrainTally {
     /// Closed, and not seen at another member yet.
     pub(super) reconnecting: u64,
     pub(super) moved: u64,
-    /// Closed, and never seen again.
+    /// Closed, and never seen again. Includes `abandoned`.
     pub(super) expired: u64,
+    /// The part of `waiting` that will lose its sessions, because it never resumes one.
+    pub(super) cannot_resume: u64,
+    /// Such clients that were closed.
+    pub(super) abandoned: u64,
     /// Those that cannot move.
     pub(super) remaining: u64,
     pub(super) remaining_clients: Vec<RemainingClient>,
@@ -39,17 +45,26 @@ impl DrainTally {
         let clients = present_clients(view);
         // The other connections are being opened or closed.
         let mut tally = Self { waiting: connections.saturating_sub(clients.len() as u64), ..Self::default() };
+        let here: HashSet<_> = clients.iter().map(|client| client.session).collect();
         view.connections.drain.with_departures(|departures| {
             for client in
                 clients.iter().filter(|client| !departures.get(&client.session).is_some_and(Departure::is_open))
             {
                 match client.obstacle {
                     Some(reason) => tally.add_remaining(&client.session, &client.connection.address(), reason),
-                    None => tally.waiting += 1,
+                    None => tally.add_waiting(client.resumes_session),
                 }
             }
             for (session, departure) in departures.iter() {
                 match departure.state {
+                    // Its last requests are still in flight.
+                    DepartureState::Leaving if !departure.is_awaited && here.contains(session) => {
+                        tally.add_waiting(false)
+                    }
+                    DepartureState::Leaving | DepartureState::Expired if !departure.is_awaited => {
+                        tally.abandoned += 1;
+                        tally.expired += 1;
+                    }
                     DepartureState::Leaving => tally.reconnecting += 1,
                     DepartureState::Retrying => {}
                     DepartureState::Left => tally.moved += 1,
@@ -59,6 +74,11 @@ impl DrainTally {
             }
         });
         tally
+    }
+
+    fn add_waiting(&mut self, resumes_session: bool) {
+        self.waiting += 1;
+        self.cannot_resume += u64::from(!resumes_session);
     }
 
     fn add_remaining(&mut self, session: &impl ToString, address: &impl ToString, reason: &'static str) {

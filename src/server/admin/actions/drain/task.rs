@@ -84,6 +84,7 @@ fn close(view: &ServerView, client: &PresentClient) {
             state: DepartureState::Leaving,
             closings: departures.get(&client.session).map_or(1, |earlier| earlier.closings.saturating_add(1)),
             was_refused: false,
+            is_awaited: client.resumes_session,
         };
         departures.insert(client.session, departure);
     });
@@ -157,8 +158,8 @@ async fn settle(view: &ServerView, overview: &Overview, destinations: &[u8]) {
             let is_leaving = departure.state == DepartureState::Leaving;
             let has_outlived = now_ms > departure.closed_ms.max(role_ms) + departure.timeout_ms + slack_ms;
             if ended.contains(session) {
-                let has_expired =
-                    is_leaving && view.clock.now().steady_ms >= departure.closed_ms + departure.timeout_ms;
+                let is_overdue = view.clock.now().steady_ms >= departure.closed_ms + departure.timeout_ms;
+                let has_expired = is_leaving && (is_overdue || !departure.is_awaited);
                 departure.state = if has_expired { DepartureState::Expired } else { DepartureState::Left };
             } else if elsewhere.contains(session) || is_leaving && has_outlived {
                 // A session that outlives its timeout is connected somewhere, even if that member cannot be asked.
