@@ -1,17 +1,20 @@
 //! What a server remembers between rebalancing runs, so that it does not close the same clients again and again.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
+use std::net::IpAddr;
 
 use crate::wire::ids::SessionId;
 
 /// After this time a client is tried again: its connection string or the network may have changed, ms.
 const REMEMBERED_MS: u64 = 600_000;
 
-/// The sessions that came back after rebalancing had closed their connections.
+/// The sessions that came back after rebalancing had closed their connections, and those that were not seen again.
 #[derive(Debug, Default)]
 pub struct Comebacks {
     /// How often, and when last, on the monotonic clock, ms.
     sessions: HashMap<SessionId, (u32, u64)>,
+    /// The sessions that were not resumed: the client's address, and when that was noticed, ms.
+    lost: HashMap<SessionId, (IpAddr, u64)>,
 }
 
 impl Comebacks {
@@ -26,9 +29,26 @@ impl Comebacks {
         self.sessions.get(&session).map_or(0, |(times, _)| *times)
     }
 
+    /// Notes that a client has not resumed its session. Only its address links it to its next one.
+    pub fn add_lost(&mut self, session: SessionId, address: IpAddr, now_ms: u64) {
+        self.lost.insert(session, (address, now_ms));
+    }
+
+    /// Forgets the lost sessions whose clients were only slow.
+    pub fn forget_resumed(&mut self, is_connected: impl Fn(&SessionId) -> bool) {
+        self.lost.retain(|session, _| !is_connected(session));
+    }
+
+    /// The addresses of the clients that have not resumed their sessions.
+    #[must_use]
+    pub fn spared_addresses(&self) -> HashSet<IpAddr> {
+        self.lost.values().map(|(address, _)| *address).collect()
+    }
+
     /// Forgets what happened long ago.
     pub fn expire(&mut self, now_ms: u64) {
         self.sessions.retain(|_, (_, at_ms)| now_ms.saturating_sub(*at_ms) < REMEMBERED_MS);
+        self.lost.retain(|_, (_, at_ms)| now_ms.saturating_sub(*at_ms) < REMEMBERED_MS);
         self.sessions.shrink_to_fit();
     }
 }

@@ -27,6 +27,8 @@ const PASSES_MAX: u32 = 6;
 Each member with more than its share closes some connections, gradually. Their clients keep their sessions, and choose their next
 server themselves, so it takes several rounds. Clients that keep coming back are left alone. Interrupting this command stops it.
 
+ClickHouse cannot resume a session, and is left alone too. A member stops if it loses more sessions than it moves.
+
 Exits with status 0 if no member has more than 5 % above its share in the end, and with 1 otherwise.
 
 Examples:
@@ -53,7 +55,7 @@ pub(crate) fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     );
     let mut after = before.clone();
     // By member: why it has stopped, or its plan. Such a member is not called again.
-    let (mut notes, mut has_failed) = (BTreeMap::new(), false);
+    let (mut notes, mut has_failed, mut lost) = (BTreeMap::new(), false, 0u64);
     for _ in 0..PASSES_MAX {
         let mut members = overloaded(&after);
         members.retain(|member| !notes.contains_key(&member.id));
@@ -62,8 +64,10 @@ pub(crate) fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
         }
         for (member, result) in members.iter().zip(call_all(&remote, &members, args)) {
             has_failed |= result.is_err();
+            let lost_here = result.as_ref().ok().and_then(|result| result["lost"].as_u64()).unwrap_or(0);
+            lost = lost.saturating_add(lost_here);
             let note = match result {
-                Ok(result) if result["even"] == true => continue,
+                Ok(result) if result["even"] == true && lost_here == 0 => continue,
                 Ok(result) => result["message"].as_str().unwrap_or_default().to_owned(),
                 Err(error) => format!("{} has not rebalanced: {error:#}.", member.name()),
             };
@@ -73,6 +77,10 @@ pub(crate) fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
             break;
         }
         after = remote.overview()?;
+        // Such a client may have opened its new session at a member that would close it again.
+        if lost > 0 {
+            break;
+        }
     }
     let is_even = overloaded(&after).is_empty();
     let verdict = match (is_even, overloaded(&before).is_empty(), args.dry_run) {
@@ -82,9 +90,10 @@ pub(crate) fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
         (false, _, false) => "The clients could not be spread evenly.",
     };
     let rows: Vec<_> = after.members.iter().map(|member| row(member, &before, &after)).collect();
-    let notes: String = notes.values().filter(|_| !is_even).map(|note| format!("{}\n", Safe(note))).collect();
+    let notes: String =
+        notes.values().filter(|_| !is_even || lost > 0).map(|note| format!("{}\n", Safe(note))).collect();
     let message = format!("{}\n{notes}{verdict}", table(&rows, args.dry_run));
-    remote.finish(&json!({ "message": message, "even": is_even, "members": rows }))?;
+    remote.finish(&json!({ "message": message, "even": is_even, "lost": lost, "members": rows }))?;
     Ok(if is_even || args.dry_run && !has_failed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

@@ -252,3 +252,41 @@ fn a_drain_announces_the_sessions_of_clickhouse_and_does_not_wait_for_them() {
     }
     roamer.finish();
 }
+
+#[test]
+fn a_rebalance_moves_other_clients_and_leaves_clickhouse_alone() {
+    let (ensemble, [_, a, b]) = start(LONG_SESSIONS);
+    let clickhouse = clickhouse_servers(&ensemble[a]);
+    let roamer = Roamer::start(&ensemble, &[a, b]);
+    expect(&run(&ensemble[a], &["rebalance", "--dry-run"]), 0, "would send 1 of its 3 clients");
+    expect(&run(&ensemble[a], &["rebalance", "--over", "0"]), 1, "leaves 2 clients alone, because ClickHouse");
+    assert_eq!(clients(&ensemble[b]), 1);
+    for mut client in clickhouse {
+        client.get("/").expect("it is still connected");
+    }
+    roamer.finish();
+}
+
+#[test]
+fn a_rebalance_stops_at_the_first_client_that_opens_a_new_session() {
+    let (ensemble, [_, a, b]) = start(LONG_SESSIONS);
+    let (mut connected, mut replaced) = ([(); 6].map(|()| ensemble[a].connect()), Vec::new());
+    for lost in [1, 0] {
+        let result = thread::scope(|scope| {
+            let rebalance = scope.spawn(|| run(&ensemble[a], &["rebalance", "--over", "0", "--json"]));
+            eventually("the rebalance has a result", || {
+                for client in &mut connected {
+                    if client.get("/").is_err() {
+                        replaced.push(std::mem::replace(client, ensemble[a].connect()));
+                    }
+                }
+                rebalance.is_finished().then_some(())
+            });
+            json(&rebalance.join().expect("no panic"))
+        });
+        assert_eq!((replaced.len(), &result["lost"]), (1, &lost.into()), "{result}");
+    }
+    // A client that was only slow clears its address.
+    replaced[0].reconnect(ensemble[b].client_address()).expect("the session is alive");
+    expect(&run(&ensemble[a], &["rebalance", "--dry-run"]), 0, "would send 3 of its 6 clients");
+}

@@ -1,24 +1,27 @@
 //! `rebalance`: this member closes the connections that it has above its share. Clients choose their next server themselves, and
 //! some choose one that has enough, or come back. So it takes rounds.
 
+mod closed;
+
 use std::collections::HashSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use self::closed::{ClosedSessions, SessionFate};
 use super::drain::{
     ClosingPace, PresentClient, about, destinations, duration_parameter, own_id, own_name, present_clients,
     takes_clients,
 };
 use super::sessions::report::counted;
-use super::sessions::{connected_at, connected_here};
 use super::{ActionCall, ActionError, ActionResult, ActionRoute, RouteKind};
 use crate::client::overview::{Member, Overview};
+use crate::database::pipeline::ConnectionPhase;
 use crate::net::Comebacks;
 use crate::replication::peer::Mode;
 use crate::server::admin::view::ServerView;
-use crate::wire::ids::{ConnectionId, SessionId};
 
 pub(super) const ROUTES: &[ActionRoute] = &[ActionRoute {
     name: "rebalance",
@@ -34,8 +37,6 @@ const ROUNDS_IN_VAIN_MAX: u32 = 3;
 const COMEBACKS_MAX: u32 = 2;
 /// A member may have this fraction more than its share.
 const TOLERANCE_FRACTION: u64 = 20;
-/// How long a round waits for its clients to reconnect.
-const RECONNECT_WAIT_MAX: Duration = Duration::from_secs(4);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// While connections are closed, the other members are checked this often.
 const OVERVIEW_INTERVAL: Duration = Duration::from_secs(1);
@@ -75,8 +76,13 @@ async fn run(call: &ActionCall) -> ActionResult {
     if let Some(why) = hindrance(view, &overview) {
         return Err(ActionError::refused(format!("{name} cannot rebalance: {why}")));
     }
-    let mut run =
-        Rebalancing { call, comebacks: &mut comebacks, pace: ClosingPace::new(surplus, over), gone: HashSet::new() };
+    let mut run = Rebalancing {
+        call,
+        comebacks: &mut comebacks,
+        pace: ClosingPace::new(surplus, over),
+        closed: ClosedSessions::new(view),
+    };
+    run.closed.look(call, run.comebacks).await;
     let message = if surplus == 0 {
         format!("Nothing to do: {name} has {}, and its share is {}.", counted(before, "client"), share.0)
     } else if call.dry_run {
@@ -88,10 +94,12 @@ async fn run(call: &ActionCall) -> ActionResult {
         let counts = format!("{name} had {} and has {after}; its share is {}", counted(before, "client"), share.0);
         format!("Rebalanced: {counts}.{}", end.unwrap_or_default())
     };
-    let after = view.connections.num_clients();
+    let (after, lost) = (view.connections.num_clients(), run.closed.count(SessionFate::Lost));
+    let moved = run.closed.count(SessionFate::Moved) + run.closed.count(SessionFate::Unknown);
+    let message = if surplus == 0 { message } else { message + &run.remarks() };
     Ok(json!({
-        "message": message, "before": before, "after": after, "share": share.0, "surplus": surplus, "moved": run.gone.len(),
-        "even": share.surplus(after) == 0,
+        "message": message, "before": before, "after": after, "share": share.0, "surplus": surplus, "moved": moved,
+        "even": share.surplus(after) == 0, "lost": lost,
     }))
 }
 
@@ -109,12 +117,21 @@ fn hindrance(view: &ServerView, overview: &Overview) -> Option<&'static str> {
     }
 }
 
+/// Whether a client can be expected to resume its session if its connection is closed now.
+fn may_close(client: &PresentClient, spared: &HashSet<IpAddr>, now_ms: u64) -> bool {
+    let is_open = client.connection.lock().phase() == ConnectionPhase::Open;
+    is_open
+        && client.resumes_session
+        && client.obstacle.is_none()
+        && !spared.contains(&client.connection.address().ip())
+        && !client.is_silent(now_ms)
+}
+
 struct Rebalancing<'a> {
     call: &'a ActionCall,
     comebacks: &'a mut Comebacks,
     pace: ClosingPace,
-    /// The sessions whose connections were closed, and that have not come back.
-    gone: HashSet<SessionId>,
+    closed: ClosedSessions,
 }
 
 impl Rebalancing<'_> {
@@ -124,14 +141,14 @@ impl Rebalancing<'_> {
         let (view, mut in_vain) = (&call.view, 0);
         for round in 1.. {
             let clients = view.connections.num_clients();
-            let (surplus, gone_before) = (share.surplus(clients), self.gone.len());
+            let (surplus, moved_before) = (share.surplus(clients), self.closed.count(SessionFate::Moved));
             let candidates = self.candidates(surplus);
             match () {
                 () if surplus == 0 => break,
                 () if in_vain == ROUNDS_IN_VAIN_MAX => return Some("its clients keep coming back"),
                 () if candidates.is_empty() => {
                     return Some(
-                        "its other clients keep coming back, are silent, or have local sessions or very short timeouts",
+                        "its other clients keep coming back, are silent, cannot resume a session, or have local sessions or very short timeouts",
                     );
                 }
                 () if round > ROUNDS_MAX => return Some("it has reached its limit of rounds"),
@@ -143,11 +160,14 @@ impl Rebalancing<'_> {
                 counted(clients, "client"),
                 candidates.len()
             ));
-            if let Err(why) = self.close(&candidates).await {
-                return Some(why);
+            // One client goes ahead, so that an application that cannot resume its sessions does not lose them all.
+            let (ahead, others) = candidates.split_at(usize::from(round == 1));
+            for clients in [ahead, others] {
+                if let Err(why) = self.close(clients).await {
+                    return Some(why);
+                }
             }
-            self.await_reconnections(&candidates).await;
-            in_vain = if self.gone.len() > gone_before { 0 } else { in_vain + 1 };
+            in_vain = if self.closed.count(SessionFate::Moved) > moved_before { 0 } else { in_vain + 1 };
             // Clients that other members have just closed are counted nowhere, which must not lower the share.
             *share = ClientShare::of(&*call.overview().await).max(first_share);
         }
@@ -159,9 +179,9 @@ impl Rebalancing<'_> {
     fn candidates(&self, count: u64) -> Vec<PresentClient> {
         let now_ms = self.call.view.clock.now().steady_ms;
         let mut clients = present_clients(&self.call.view);
-        clients.retain(|client| {
-            client.obstacle.is_none() && self.comebacks.of(client.session) < COMEBACKS_MAX && !client.is_silent(now_ms)
-        });
+        let spared = self.comebacks.spared_addresses();
+        clients
+            .retain(|client| self.comebacks.of(client.session) < COMEBACKS_MAX && may_close(client, &spared, now_ms));
         // Neighbours in time often belong to one application, which should not lose all its connections at once.
         fastrand::shuffle(&mut clients);
         clients.sort_by_cached_key(|client| (self.comebacks.of(client.session), client.has_ephemerals));
@@ -169,7 +189,7 @@ impl Rebalancing<'_> {
         clients
     }
 
-    /// Closes the connections gradually, for as long as that is safe and wanted.
+    /// Closes the connections gradually, for as long as that is safe and wanted, and waits for their clients.
     async fn close(&mut self, clients: &[PresentClient]) -> Result<(), &'static str> {
         let (call, mut clients) = (self.call, clients.iter().peekable());
         while clients.peek().is_some() {
@@ -177,39 +197,51 @@ impl Rebalancing<'_> {
                 return Err("the caller has disconnected");
             }
             hindrance(&call.view, &*call.overview().await).map_or(Ok(()), Err)?;
+            self.look().await?;
+            let spared = self.comebacks.spared_addresses();
             let deadline = Instant::now() + OVERVIEW_INTERVAL;
             while clients.peek().is_some() && self.pace.wait(deadline).await {
                 let now_ms = call.view.clock.now().steady_ms;
-                if let Some(client) = clients.next().filter(|client| !client.is_silent(now_ms)) {
+                if let Some(client) = clients.next().filter(|client| may_close(client, &spared, now_ms)) {
                     call.view.connections.dismiss(&client.connection);
-                    self.gone.insert(client.session);
+                    self.closed.add(client, now_ms);
                     self.pace.count();
                 }
             }
         }
+        while self.closed.count(SessionFate::Unknown) > 0 {
+            sleep(CHECK_INTERVAL).await;
+            self.look().await?;
+        }
         Ok(())
     }
 
-    /// Waits until these clients are connected again, here or elsewhere, and notes those that have come back.
-    async fn await_reconnections(&mut self, clients: &[PresentClient]) {
-        let view = &self.call.view;
-        let closed: HashSet<ConnectionId> = clients.iter().map(|client| client.connection.id).collect();
-        let deadline = Instant::now() + RECONNECT_WAIT_MAX;
-        loop {
-            sleep(CHECK_INTERVAL).await;
-            let overview = self.call.overview().await;
-            let elsewhere = connected_at(view, &overview, &destinations(view, &overview)).await.sessions;
-            for (session, connection) in connected_here(view) {
-                if !closed.contains(&connection.id) && self.gone.remove(&session) {
-                    self.comebacks.add(session, view.clock.now().steady_ms);
-                }
-            }
-            let is_away =
-                |client: &PresentClient| self.gone.contains(&client.session) && !elsewhere.contains(&client.session);
-            if !clients.iter().any(is_away) || Instant::now() >= deadline {
-                return;
-            }
+    /// Fails if rebalancing ends more sessions than it moves.
+    async fn look(&mut self) -> Result<(), &'static str> {
+        self.closed.look(self.call, self.comebacks).await;
+        let does_harm = self.closed.count(SessionFate::Lost) > self.closed.count(SessionFate::Moved);
+        if does_harm { Err("its clients do not resume their sessions") } else { Ok(()) }
+    }
+
+    /// Sentences about the clients that cannot resume a session, if there are any.
+    fn remarks(&self) -> String {
+        let mut text = String::new();
+        if let lost @ 1.. = self.closed.count(SessionFate::Lost) {
+            text += &format!(" {} did not reconnect in time, and may be lost.", counted(lost, "session"));
         }
+        let spared = self.comebacks.spared_addresses();
+        if let Some(first) = spared.iter().min() {
+            let more = if spared.len() > 1 { format!(" and {} more", spared.len() - 1) } else { String::new() };
+            text +=
+                &format!(" For now it leaves alone the addresses of clients that did not reconnect: {first}{more}.");
+        }
+        if let count @ 1.. = present_clients(&self.call.view).iter().filter(|client| !client.resumes_session).count() {
+            text += &format!(
+                " It leaves {} alone, because ClickHouse cannot resume a session.",
+                counted(count as u64, "client")
+            );
+        }
+        text
     }
 }
 
