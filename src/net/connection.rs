@@ -3,6 +3,7 @@
 //!
 //! Complete frames are handled in [`requests`].
 
+mod report;
 mod requests;
 mod waiting;
 
@@ -82,6 +83,8 @@ pub(super) struct ConnectionIo {
     stall: Option<Box<Stall>>,
     /// Set while the next request waits for anything else, or is large.
     waiting: Option<Box<Waiting>>,
+    /// Set while a four-letter word is answered in slices.
+    report: Option<Box<report::ReportOutput>>,
     /// Runs while the connection is to be closed and the client does not read the remaining output.
     last_output_timer: Option<Pin<Box<Sleep>>>,
 }
@@ -116,11 +119,15 @@ impl ConnectionIo {
             is_counted: false,
             stall: None,
             waiting: None,
+            report: None,
             last_output_timer: None,
         }
     }
 
     fn step(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<StepResult>> {
+        if self.report.is_some() {
+            return self.send_report(cx);
+        }
         let is_all_sent = self.flush(cx)?.is_ready();
         self.report_unread(is_all_sent);
         if is_all_sent && self.is_finished() {

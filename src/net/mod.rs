@@ -79,7 +79,12 @@ pub enum WordResponse {
     Text(String),
     /// A four-letter word whose response takes time: it may wait for locks and for the event loop.
     Deferred(DeferredResponse),
+    /// A four-letter word whose response can be too large to keep in memory.
+    Sliced(ResponseSlices),
 }
+
+/// Computes the response to a four-letter word in slices, which may be empty. Runs on a thread that may block.
+pub type ResponseSlices = Box<dyn Iterator<Item = Vec<u8>> + Send>;
 
 /// Computes the response to a four-letter word. Runs on a thread that may block.
 pub type DeferredResponse = Box<dyn FnOnce() -> String + Send>;

@@ -1,17 +1,25 @@
-//! The thread that runs slow four-letter words, one at a time. It may block, for instance while it queries the event loop.
+//! The thread that runs slow four-letter words, one word or slice at a time. It may block, for instance while it queries the event
+//! loop, but never waits for a client.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 
-use super::DeferredResponse;
+use tokio::sync::oneshot;
+
+use super::{DeferredResponse, ResponseSlices};
 use crate::database::pipeline::ClientConnection;
+
+type WordJob = Box<dyn FnOnce() + Send>;
+
+/// A slice that is being computed, and those after it. `None` at the end of the response.
+pub(super) type NextSlice = oneshot::Receiver<Option<(Vec<u8>, ResponseSlices)>>;
 
 /// Sends work to that thread, which ends when the last clone of this value is dropped.
 #[derive(Clone, Debug)]
 pub(super) struct WordThread {
-    work: Sender<(Arc<ClientConnection>, DeferredResponse)>,
+    work: Sender<WordJob>,
 }
 
 impl WordThread {
@@ -20,9 +28,8 @@ impl WordThread {
     /// # Errors
     /// When the system refuses to start a thread.
     pub(super) fn start() -> io::Result<Self> {
-        let (work, waiting) = channel::<(Arc<ClientConnection>, DeferredResponse)>();
-        let answer_all =
-            move || waiting.iter().for_each(|(connection, compute)| send_and_close(&connection, &compute()));
+        let (work, waiting) = channel::<WordJob>();
+        let answer_all = move || waiting.iter().for_each(|job| job());
         thread::Builder::new().name("words".to_owned()).spawn(answer_all)?;
         Ok(Self { work })
     }
@@ -30,8 +37,20 @@ impl WordThread {
     /// Computes a response on the thread, sends it, and closes the connection. The connection takes no more input.
     pub(super) fn answer(&self, connection: &Arc<ClientConnection>, compute: DeferredResponse) {
         connection.lock().wait_for_word_answer();
+        let connection = Arc::clone(connection);
+        self.run(Box::new(move || send_and_close(&connection, &compute())));
+    }
+
+    /// Computes the next slice of a response on the thread.
+    pub(super) fn next_slice(&self, mut slices: ResponseSlices) -> NextSlice {
+        let (sender, next) = oneshot::channel();
+        self.run(Box::new(move || drop(sender.send(slices.next().map(|slice| (slice, slices))))));
+        next
+    }
+
+    fn run(&self, job: WordJob) {
         // Cannot fail: the thread lives at least as long as this value.
-        let _ended = self.work.send((Arc::clone(connection), compute));
+        let _ended = self.work.send(job);
     }
 }
 

@@ -48,6 +48,8 @@ pub(crate) fn without_unacknowledged_timeout(builder: reqwest::ClientBuilder) ->
     builder
 }
 
+pub(crate) fn keep_little_unsent(_: &socket2::Socket) {}
+
 pub(crate) fn abstract_address(_: &[u8]) -> io::Result<SocketAddr> {
     Err(needs_linux())
 }

@@ -27,6 +27,7 @@ mod file_descriptors;
 mod init_ensembles;
 mod init_files;
 mod keytabs;
+mod large_reports;
 mod leader_move;
 mod members;
 mod metrics_https;

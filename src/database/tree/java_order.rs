@@ -64,15 +64,29 @@ fn each_of<'a>(
 
 /// Sorts the ephemerals of one session, given as znodes with their paths, in Apache's order.
 pub(super) fn sort_ephemerals(nodes: &ZnodeTable, znodes: &mut [(ZnodeId, String)]) {
-    let count = u32::try_from(znodes.len()).unwrap_or(u32::MAX);
-    // Apache lists a copy of the set, which has room for its names and one more. Names in the same bucket of the copy
-    // have the order that they have in the set itself.
-    let copy = (count + count.div_ceil(3) + u32::from(count.is_multiple_of(3))).next_power_of_two();
-    let (in_copy, in_set) = (copy - 1, buckets(EPHEMERALS_BUCKETS_MIN, count) - 1);
-    znodes.sort_by_cached_key(|(id, path)| {
+    let count = znodes.len();
+    znodes.sort_by_cached_key(|(id, path)| EphemeralRank::new(nodes, *id, path, count));
+}
+
+/// Identifies an ephemeral, and sorts it among those of its session in Apache's order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct EphemeralRank {
+    buckets: (u32, u32),
+    pub(super) czxid: i64,
+    pub(super) id: ZnodeId,
+}
+
+impl EphemeralRank {
+    /// The rank in a session with `count` ephemerals.
+    pub(super) fn new(nodes: &ZnodeTable, id: ZnodeId, path: &str, count: usize) -> Self {
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        // Apache lists a copy of the set, which has room for its names and one more. Names in the same bucket of the copy
+        // have the order that they have in the set itself.
+        let copy = (count + count.div_ceil(3) + u32::from(count.is_multiple_of(3))).next_power_of_two();
+        let (in_copy, in_set) = (copy - 1, buckets(EPHEMERALS_BUCKETS_MIN, count) - 1);
         let hash = spread(path.as_bytes());
-        (hash & in_copy, hash & in_set, nodes.get(*id).czxid(), *id)
-    });
+        Self { buckets: (hash & in_copy, hash & in_set), czxid: nodes.get(id).czxid(), id }
+    }
 }
 
 /// The order in which a new Java set lists the names of children that were added to it in this order.

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use acls::AclId;
 pub use apply::{ChangeListener, TreeChange};
 pub use builder::{ParsedZnodes, SnapshotZnodeError, TreeBuilder};
-pub use java_order::{java_order_of_longs, java_order_of_names};
+pub use java_order::{EphemeralRank, java_order_of_longs, java_order_of_names};
 pub use owner::{TTL_MAX_MS, TtlEncoding, ZnodeOwner};
 pub use quota::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits, QuotaUsage, is_quota_of_root};
 pub use read::ZnodeRef;

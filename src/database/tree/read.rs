@@ -1,10 +1,11 @@
 //! Read access to the tree, for clients, checks and reports.
 
 use std::collections::BTreeSet;
+use std::ops::Bound;
 
 use super::quota::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits, QuotaUsage, Quotas};
 use super::znode_table::ROOT;
-use super::{AclId, RECORD_BYTES, StoredStat, Tree, ZNODE_BYTES, ZnodeId, ZnodeOwner, java_order};
+use super::{AclId, EphemeralRank, RECORD_BYTES, StoredStat, Tree, ZNODE_BYTES, ZnodeId, ZnodeOwner, java_order};
 use crate::wire::ids::SessionId;
 use crate::wire::path::QUOTA_ROOT;
 use crate::wire::proto::{AclBytes, Perms, Stat, StoredAcl};
@@ -196,6 +197,26 @@ impl Tree {
         let mut znodes: Vec<_> = znodes.iter().map(|&id| (id, self.nodes.path(id))).collect();
         java_order::sort_ephemerals(&self.nodes, &mut znodes);
         znodes.into_iter().map(|(_, path)| path).collect()
+    }
+
+    /// The ranks of a session's ephemerals, unsorted, for a reader that lets the tree change between its calls. It continues
+    /// after the last one that it has taken. Ranks are comparable if `count`, the number of ephemerals, is the same.
+    pub fn ephemeral_ranks(
+        &self,
+        session: SessionId,
+        count: usize,
+        last: Option<EphemeralRank>,
+    ) -> impl Iterator<Item = EphemeralRank> {
+        let rest = (last.map_or(Bound::Unbounded, |last| Bound::Excluded(last.id)), Bound::Unbounded);
+        let ids = self.ephemerals.get(&session).into_iter().flat_map(move |ids| ids.range(rest));
+        ids.map(move |&id| EphemeralRank::new(&self.nodes, id, &self.nodes.path(id), count))
+    }
+
+    /// The path of a session's ephemeral, unless that was deleted.
+    #[must_use]
+    pub fn ephemeral_path(&self, session: SessionId, rank: EphemeralRank) -> Option<String> {
+        let exists = self.ephemerals.get(&session)?.contains(&rank.id) && self.nodes.get(rank.id).czxid() == rank.czxid;
+        exists.then(|| self.nodes.path(rank.id))
     }
 
     /// The ephemerals of a session, in the order of their slots in memory. This is faster for many znodes than the

@@ -118,6 +118,16 @@ impl<const BITS: u32> PackedMap<BITS> {
         one.into_iter().chain(many.into_iter().flatten()).flat_map(|(index, word)| Self::unpack(*index, *word))
     }
 
+    /// The numbers in ascending order, from a packed copy of the map.
+    pub(super) fn sorted_numbers(&self) -> impl Iterator<Item = u32> + use<BITS> {
+        let mut words = match self {
+            Self::One { index, word } => vec![(*index, *word)],
+            Self::Many(words) => words.by_index.iter().map(|(index, word)| (*index, *word)).collect(),
+        };
+        words.sort_unstable();
+        words.into_iter().flat_map(|(index, word)| Self::unpack(index, word)).map(|(number, _)| number)
+    }
+
     /// The index of a number's word, and its first bit there.
     const fn locate(number: u32) -> (u32, u32) {
         (number / Self::PER_WORD, number % Self::PER_WORD * BITS)

@@ -1,6 +1,7 @@
 //! The watch tables, indexed by path and by watcher.
 
-use std::collections::BTreeMap;
+mod reports;
+
 use std::hash::BuildHasher;
 
 use foldhash::fast::FixedState;
@@ -324,29 +325,6 @@ impl WatchTable {
             let watched = &self.paths[id as usize];
             watched.data.len() + watched.child.len()
         })
-    }
-
-    /// The data table by path.
-    #[must_use]
-    pub fn by_path(&self) -> BTreeMap<&str, Vec<WatcherId>> {
-        let watched = self.paths.iter().filter(|watched| !watched.data.is_none());
-        watched
-            .map(|watched| {
-                let mut watchers = Vec::new();
-                watched.data.for_each(|watcher, _| watchers.push(watcher));
-                (&*watched.path, watchers)
-            })
-            .collect()
-    }
-
-    /// The data table by watcher.
-    #[must_use]
-    pub fn by_watcher(&self) -> BTreeMap<WatcherId, Vec<&str>> {
-        let mut by_watcher: BTreeMap<WatcherId, Vec<&str>> = BTreeMap::new();
-        for watched in &self.paths {
-            watched.data.for_each(|watcher, _| by_watcher.entry(watcher).or_default().push(&watched.path));
-        }
-        by_watcher
     }
 
     fn path_id(&self, path: &str) -> Option<PathId> {

@@ -269,6 +269,10 @@ impl ConnectionIo {
                 send_and_close(&self.connection, &text);
                 Some(input.len())
             }
+            WordResponse::Sliced(slices) => {
+                self.begin_report(slices);
+                Some(input.len())
+            }
             WordResponse::Deferred(compute) => {
                 self.group.words().answer(&self.connection, compute);
                 Some(input.len())

@@ -3,18 +3,15 @@
 use std::fmt::Write;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
-use super::json::{Fields, Json, field};
+use super::json::{Json, JsonContainer, field};
+use super::sliced::ReportWriter;
 use super::view::ServerView;
 use crate::database::pipeline::{ClientPortKind, ConnectionInfo};
 
 /// Lists only the connections of the port that received the command, as in Apache. The same holds for `crst` and `stat`.
-pub(super) fn cons(view: &ServerView, port: ClientPortKind) -> String {
-    let mut out = String::new();
-    for connection in view.connections.at(port) {
-        put_line(&connection.info(), &mut out);
-    }
-    out.push('\n');
-    out
+pub(super) async fn cons(view: &ServerView, port: ClientPortKind, out: &mut ReportWriter) {
+    out.each(view.connections.at(port), |out, connection| out.line(long_line(&connection.info()))).await;
+    out.line("");
 }
 
 pub(super) fn crst(view: &ServerView, port: ClientPortKind) -> String {
@@ -30,8 +27,8 @@ pub(super) fn short_line(info: &ConnectionInfo) -> String {
     format!(" /{address}[{interest}](queued={queued},recved={received},sent={sent}")
 }
 
-fn put_line(info: &ConnectionInfo, out: &mut String) {
-    out.push_str(&short_line(info));
+fn long_line(info: &ConnectionInfo) -> String {
+    let mut out = short_line(info);
     if let Some(session) = info.session {
         let counts = &info.statistics;
         let op = counts.last_op.map_or("NA", crate::wire::proto::OpCode::abbreviation);
@@ -50,16 +47,18 @@ fn put_line(info: &ConnectionInfo, out: &mut String) {
             counts.max_latency_ms
         );
     }
-    out.push_str(")\n");
+    out + ")"
 }
 
 /// All connections as JSON, for `connections` and `stats`. `stats` leaves out the `details`.
-pub(super) fn fields(view: &ServerView, details: bool) -> Fields {
-    let all: Vec<_> = view.connections.all().iter().map(|connection| connection.info()).collect();
-    let those = |secure| -> Json {
-        all.iter().filter(|info| info.secure == secure).map(|info| object(view, info, details)).collect()
-    };
-    vec![field("connections", those(false)), field("secure_connections", those(true))]
+pub(super) async fn fields(view: &ServerView, details: bool, out: &mut ReportWriter) {
+    let (secure, plain): (Vec<_>, _) =
+        view.connections.all().into_iter().partition(|connection| connection.info().secure);
+    for (name, connections) in [("connections", plain), ("secure_connections", secure)] {
+        out.open(name, JsonContainer::List);
+        out.each(connections, |out, connection| out.item(object(view, &connection.info(), details))).await;
+        out.close();
+    }
 }
 
 fn object(view: &ServerView, info: &ConnectionInfo, details: bool) -> Json {

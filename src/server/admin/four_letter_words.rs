@@ -3,35 +3,44 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use futures_util::future::BoxFuture;
+
+use self::WordHandler::{Sliced, Whole};
+use super::sliced::{ReportForm, ReportWriter, SlicedReport};
 use super::view::ServerView;
 use super::{connections, environment, keeper_words, member_info, monitor, sessions, status, watches};
 use crate::database::pipeline::ClientPortKind;
 use crate::net::{FourLetterWords, WordResponse};
 use crate::replication::peer::Mode;
 
-type WordHandler = fn(&ServerView, ClientPortKind) -> String;
+#[derive(Clone, Copy)]
+enum WordHandler {
+    Whole(fn(&ServerView, ClientPortKind) -> String),
+    /// For a response that grows with the number of clients, watches or znodes.
+    Sliced(for<'a> fn(&'a ServerView, ClientPortKind, &'a mut ReportWriter) -> BoxFuture<'a, ()>),
+}
 
 /// All words except `stmk`, which has an argument.
 const WORDS: [(&[u8; 4], WordHandler); 19] = [
-    (b"conf", |view, _| status::conf(view)),
-    (b"cons", connections::cons),
-    (b"crst", connections::crst),
-    (b"dirs", |view, _| status::dirs(view)),
-    (b"dump", |view, _| sessions::dump(view)),
-    (b"envi", |view, _| environment::envi(view)),
-    (b"gtmk", |view, _| view.trace_mask.load(Relaxed).to_string()),
-    (b"hash", |view, _| status::hash(view)),
-    (b"info", |view, _| member_info::info(view)),
-    (b"isro", |view, _| isro(view)),
-    (b"lgif", |view, _| keeper_words::lgif(view)),
-    (b"mntr", |view, _| monitor::mntr(view)),
-    (b"ruok", |_, _| "imok".to_owned()),
-    (b"srst", |view, _| monitor::srst(view)),
-    (b"srvr", |view, _| status::srvr(view)),
-    (b"stat", status::stat),
-    (b"wchc", |view, _| watches::wchc(view)),
-    (b"wchp", |view, _| watches::wchp(view)),
-    (b"wchs", |view, _| watches::wchs(view)),
+    (b"conf", Whole(|view, _| status::conf(view))),
+    (b"cons", Sliced(|view, port, out| Box::pin(connections::cons(view, port, out)))),
+    (b"crst", Whole(connections::crst)),
+    (b"dirs", Whole(|view, _| status::dirs(view))),
+    (b"dump", Sliced(|view, _, out| Box::pin(sessions::dump(view, out)))),
+    (b"envi", Whole(|view, _| environment::envi(view))),
+    (b"gtmk", Whole(|view, _| view.trace_mask.load(Relaxed).to_string())),
+    (b"hash", Whole(|view, _| status::hash(view))),
+    (b"info", Whole(|view, _| member_info::info(view))),
+    (b"isro", Whole(|view, _| isro(view))),
+    (b"lgif", Whole(|view, _| keeper_words::lgif(view))),
+    (b"mntr", Whole(|view, _| monitor::mntr(view))),
+    (b"ruok", Whole(|_, _| "imok".to_owned())),
+    (b"srst", Whole(|view, _| monitor::srst(view))),
+    (b"srvr", Whole(|view, _| status::srvr(view))),
+    (b"stat", Sliced(|view, port, out| Box::pin(status::stat(view, port, out)))),
+    (b"wchc", Sliced(|view, _, out| Box::pin(watches::by_session(view, ReportForm::Text, out)))),
+    (b"wchp", Sliced(|view, _, out| Box::pin(watches::by_path(view, ReportForm::Text, out)))),
+    (b"wchs", Whole(|view, _| watches::wchs(view))),
 ];
 
 /// The words that a server also answers while it does not serve clients (FL-02).
@@ -97,7 +106,11 @@ impl FourLetterWords for FourLetterCommands {
             return WordResponse::Text(format!("{NOT_SERVING}{end}"));
         }
         match (known, rest.first_chunk::<8>()) {
-            (Some(&(_, answer)), _) => {
+            (Some(&(_, Sliced(write))), _) => {
+                let report = SlicedReport::new(ServerView::clone(&self.view), move |view, out| write(view, port, out));
+                WordResponse::Sliced(Box::new(report))
+            }
+            (Some(&(_, Whole(answer))), _) => {
                 let view = Arc::clone(&self.view);
                 WordResponse::Deferred(Box::new(move || printable(answer(&view, port))))
             }

@@ -93,6 +93,58 @@ pub(super) fn print(document: &Json) -> Vec<u8> {
     out
 }
 
+/// A value that holds others.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum JsonContainer {
+    List,
+    Object,
+}
+
+/// Prints a document piece by piece. A value has a name if it is in an object.
+#[derive(Default)]
+pub(super) struct JsonPrinter {
+    style: Style,
+    /// The open containers, the innermost last, and whether each is still empty.
+    open: Vec<(JsonContainer, bool)>,
+}
+
+impl JsonPrinter {
+    pub(super) fn value(&mut self, out: &mut Vec<u8>, name: Option<&str>, value: &Json) -> io::Result<()> {
+        self.begin_value(out, name)?;
+        self.put(out, value)
+    }
+
+    pub(super) fn open(&mut self, out: &mut Vec<u8>, name: Option<&str>, container: JsonContainer) -> io::Result<()> {
+        self.begin_value(out, name)?;
+        self.open.push((container, true));
+        match container {
+            JsonContainer::List => self.style.begin_array(out),
+            JsonContainer::Object => self.style.begin_object(out),
+        }
+    }
+
+    pub(super) fn close(&mut self, out: &mut Vec<u8>) -> io::Result<()> {
+        let Some((container, is_empty)) = self.open.pop() else { return Ok(()) };
+        self.style.has_value = !is_empty;
+        match container {
+            JsonContainer::List => self.style.end_array(out),
+            JsonContainer::Object => self.style.end_object(out),
+        }
+    }
+
+    fn begin_value(&mut self, out: &mut Vec<u8>, name: Option<&str>) -> io::Result<()> {
+        let Some(is_first) = self.open.last_mut().map(|(_, is_empty)| std::mem::take(is_empty)) else { return Ok(()) };
+        let Some(name) = name else { return self.style.begin_array_value(out, is_first) };
+        self.style.begin_object_key(out, is_first)?;
+        self.put(out, &name)?;
+        self.style.begin_object_value(out)
+    }
+
+    fn put(&self, out: &mut Vec<u8>, value: &impl Serialize) -> io::Result<()> {
+        Ok(value.serialize(&mut serde_json::Serializer::with_formatter(out, self.style))?)
+    }
+}
+
 impl Serialize for Json {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
@@ -117,7 +169,7 @@ impl Serialize for Json {
 }
 
 /// The layout of Apache's pretty printer.
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 struct Style {
     depth: usize,
     has_value: bool,

@@ -19,6 +19,7 @@ mod peers;
 mod prometheus;
 mod sampler;
 mod sessions;
+mod sliced;
 mod status;
 mod system;
 mod top;

@@ -1,93 +1,121 @@
 //! `dump`: sessions and connections by expiry time, and ephemerals.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use super::connections::socket_address;
-use super::json::{Fields, Json};
+use super::four_letter_words::printable;
+use super::json::JsonContainer;
+use super::sliced::{ENTRIES_AT_ONCE, ReportWriter, SortedBatches};
 use super::view::ServerView;
+use crate::database::tree::EphemeralRank;
 use crate::replication::peer::{ExpirySets, Mode};
 use crate::wire::ids::{Now, SessionId};
 
-pub(super) fn dump(view: &ServerView) -> String {
+pub(super) async fn dump(view: &ServerView, out: &mut ReportWriter) {
     let now = view.clock.now();
-    let mut out = "SessionTracker dump:\n".to_owned();
+    out.line("SessionTracker dump:");
     let ExpirySets { tracked, local } = view.event_loop.expiry_sets();
     let kind = if local.is_some() { "Global " } else { "" };
-    if let Some(sets) = &local {
-        put_sets("Local ", sets, now, &mut out);
+    if let Some(sets) = local {
+        put_sets("Local ", sets, now, out).await;
     }
     match tracked {
-        Some(sets) => put_sets(kind, &sets, now, &mut out),
-        None => put_global_sessions(view, &mut out),
+        Some(sets) => put_sets(kind, sets, now, out).await,
+        None => put_global_sessions(view, out).await,
     }
-    put_ephemerals(view, &mut out);
-    put_connections(view, now, &mut out);
-    out
+    let owners = owners(view);
+    out.line(format_args!("ephemeral nodes dump:\nSessions with Ephemerals ({}):", owners.len()));
+    for owner in owners {
+        out.line(format_args!("{owner}:"));
+        put_ephemerals(view, owner, out, |out, path| out.line(format_args!("\t{}", printable(path)))).await;
+    }
+    put_connections(view, out).await;
 }
 
 /// `dump` as JSON, without connections. A server that does not track sessions shows none.
-pub(super) fn fields(view: &ServerView) -> Fields {
-    let ids = |ids: Vec<SessionId>| ids.into_iter().map(|id| Json::Int(id.0)).collect::<Json>();
+pub(super) async fn fields(view: &ServerView, out: &mut ReportWriter) {
+    out.open("expiry_time_to_session_ids", JsonContainer::Object);
     let tracked = view.event_loop.expiry_sets().tracked.unwrap_or_default();
-    let due: Fields = tracked.into_iter().map(|(due, sessions)| (due.to_string(), ids(sessions))).collect();
-    let database = view.database.read();
-    let mut owners: Vec<_> = database.tree().ephemeral_sessions().collect();
-    owners.sort_unstable();
-    let paths = |owner| database.tree().ephemerals_of(owner).into_iter().map(Json::from).collect::<Json>();
-    let ephemerals: Fields = owners.into_iter().map(|owner| (owner.0.to_string(), paths(owner))).collect();
-    vec![
-        ("expiry_time_to_session_ids".to_owned(), Json::Object(due)),
-        ("session_id_to_ephemeral_paths".to_owned(), Json::Object(ephemerals)),
-    ]
+    for (due, sessions) in tracked {
+        out.open(&due.to_string(), JsonContainer::List);
+        out.each(sessions, |out, session| out.item(session.0)).await;
+        out.close();
+    }
+    out.close();
+    out.open("session_id_to_ephemeral_paths", JsonContainer::Object);
+    for owner in owners(view) {
+        out.open(&owner.0.to_string(), JsonContainer::List);
+        put_ephemerals(view, owner, out, ReportWriter::item).await;
+        out.close();
+    }
+    out.close();
 }
 
-fn put_sets(kind: &str, sets: &BTreeMap<u64, Vec<SessionId>>, now: Now, out: &mut String) {
+async fn put_sets(kind: &str, sets: BTreeMap<u64, Vec<SessionId>>, now: Now, out: &mut ReportWriter) {
     let sessions: usize = sets.values().map(Vec::len).sum();
-    let _ = writeln!(out, "{kind}Session Sets ({})/({sessions}):", sets.len());
+    out.line(format_args!("{kind}Session Sets ({})/({sessions}):", sets.len()));
     for (due, ids) in sets {
-        let _ = writeln!(out, "{} expire at {}:", ids.len(), date(now, *due));
-        ids.iter().for_each(|id| {
-            let _ = writeln!(out, "\t{id}");
-        });
+        out.line(format_args!("{} expire at {}:", ids.len(), date(now, due)));
+        out.each(ids, |out, id| out.line(format_args!("\t{id}"))).await;
     }
 }
 
 /// Prints the global sessions of a server that does not track their expiry.
-fn put_global_sessions(view: &ServerView, out: &mut String) {
-    let database = view.database.read();
+async fn put_global_sessions(view: &ServerView, out: &mut ReportWriter) {
+    let mut sessions = Vec::new();
     // A read-only server has no global sessions.
-    if view.mode() == Mode::ReadOnly {
-        out.push_str("Global Sessions(0):\n");
-        return;
+    if view.mode() != Mode::ReadOnly {
+        sessions.extend(view.database.read().sessions().iter().map(|(id, timeout_ms)| (*id, *timeout_ms)));
     }
-    let _ = writeln!(out, "Global Sessions({}):", database.sessions().len());
-    for (id, timeout_ms) in database.sessions() {
-        let _ = writeln!(out, "{id}\t{timeout_ms}ms");
-    }
+    out.line(format_args!("Global Sessions({}):", sessions.len()));
+    out.each(sessions, |out, (id, timeout_ms)| out.line(format_args!("{id}\t{timeout_ms}ms"))).await;
 }
 
-fn put_ephemerals(view: &ServerView, out: &mut String) {
-    let database = view.database.read();
-    let mut owners: Vec<_> = database.tree().ephemeral_sessions().collect();
-    owners.sort_unstable();
-    let _ = writeln!(out, "ephemeral nodes dump:\nSessions with Ephemerals ({}):", owners.len());
-    for owner in owners {
-        let _ = writeln!(out, "{owner}:");
-        for path in database.tree().ephemerals_of(owner) {
-            let _ = writeln!(out, "\t{path}");
+/// The sessions that own ephemerals, sorted.
+fn owners(view: &ServerView) -> Vec<SessionId> {
+    view.database.read().tree().ephemeral_sessions().collect()
+}
+
+/// Calls `put` with the paths of a session's ephemerals, in Apache's order.
+async fn put_ephemerals(
+    view: &ServerView,
+    owner: SessionId,
+    out: &mut ReportWriter,
+    put: fn(&mut ReportWriter, String),
+) {
+    let count = view.database.read().tree().num_ephemerals_of(owner);
+    let mut ranks = SortedBatches::<EphemeralRank>::new(count, count * size_of::<EphemeralRank>());
+    while ranks.needs_pass() {
+        let mut last = None;
+        loop {
+            let part: Vec<_> =
+                view.database.read().tree().ephemeral_ranks(owner, count, last).take(ENTRIES_AT_ONCE).collect();
+            part.iter().for_each(|rank| ranks.offer(rank));
+            out.pause().await;
+            if part.len() < ENTRIES_AT_ONCE {
+                break;
+            }
+            last = part.last().copied();
         }
+        out.each(ranks.end_pass(), |out, rank| {
+            let path = view.database.read().tree().ephemeral_path(owner, rank);
+            if let Some(path) = path {
+                put(out, path);
+            }
+        })
+        .await;
     }
 }
 
 /// Prints connections by the time at which the server would close them: after the session timeout, or without a session after
 /// `nio.sessionlessCnxnTimeout`. As in Apache, times are rounded up to a multiple of `nio.sessionlessCnxnTimeout`.
-fn put_connections(view: &ServerView, now: Now, out: &mut String) {
+async fn put_connections(view: &ServerView, out: &mut ReportWriter) {
+    let now = view.clock.now();
     let sessionless_ms = view.info.sessionless_ms.max(1);
-    let mut sets: BTreeMap<u64, Vec<String>> = BTreeMap::new();
+    let mut sets: BTreeMap<u64, Vec<_>> = BTreeMap::new();
     for connection in view.connections.all() {
         let info = connection.info();
         let timeout = match info.session {
@@ -98,14 +126,17 @@ fn put_connections(view: &ServerView, now: Now, out: &mut String) {
         let age_ms = u64::try_from(now.wall_ms - info.established_ms).unwrap_or(0);
         let heard = info.statistics.last_response_ms.max(now.steady_ms.saturating_sub(age_ms));
         let due = (heard.saturating_add(timeout) / sessionless_ms).saturating_add(1).saturating_mul(sessionless_ms);
-        let session = info.session.unwrap_or(SessionId::NONE);
-        sets.entry(due).or_default().push(format!("\tip: /{} sessionId: {session}\n", socket_address(info.address)));
+        sets.entry(due).or_default().push(connection);
     }
     let connections: usize = sets.values().map(Vec::len).sum();
-    let _ = writeln!(out, "Connections dump:\nConnections Sets ({})/({connections}):", sets.len());
-    for (due, lines) in sets {
-        let _ = writeln!(out, "{} expire at {}:", lines.len(), date(now, due));
-        lines.iter().for_each(|line| out.push_str(line));
+    out.line(format_args!("Connections dump:\nConnections Sets ({})/({connections}):", sets.len()));
+    for (due, connections) in sets {
+        out.line(format_args!("{} expire at {}:", connections.len(), date(now, due)));
+        out.each(connections, |out, connection| {
+            let (address, session) = (socket_address(connection.address()), connection.lock().session());
+            out.line(format_args!("\tip: /{address} sessionId: {session}"));
+        })
+        .await;
     }
 }
 

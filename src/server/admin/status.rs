@@ -9,6 +9,7 @@ use super::VERSION;
 use super::connections::{self, short_line};
 use super::json::{Fields, Json, field};
 use super::measurements::proposal_bytes;
+use super::sliced::ReportWriter;
 use super::system::directory_bytes;
 use super::view::{EnsembleInfo, ServerView};
 use crate::config::ServerAddress;
@@ -27,16 +28,13 @@ pub(super) fn srvr(view: &ServerView) -> String {
     out
 }
 
-pub(super) fn stat(view: &ServerView, port: ClientPortKind) -> String {
-    let mut out = format!("Zookeeper version: {VERSION}\n");
-    put_read_only(view, &mut out);
-    out.push_str("Clients:\n");
-    for connection in view.connections.at(port) {
-        let _ = writeln!(out, "{})", short_line(&connection.info()));
-    }
-    out.push('\n');
-    put_status(view, &mut out);
-    out
+pub(super) async fn stat(view: &ServerView, port: ClientPortKind, out: &mut ReportWriter) {
+    let (mut head, mut tail) = (format!("Zookeeper version: {VERSION}\n"), "\n".to_owned());
+    put_read_only(view, &mut head);
+    put_status(view, &mut tail);
+    out.line(head + "Clients:");
+    out.each(view.connections.at(port), |out, connection| out.line(short_line(&connection.info()) + ")")).await;
+    out.text(&tail);
 }
 
 fn put_read_only(view: &ServerView, out: &mut String) {
@@ -90,10 +88,9 @@ pub(super) fn server_stats(view: &ServerView) -> Fields {
 }
 
 /// `stats`.
-pub(super) fn stats(view: &ServerView) -> Fields {
-    let mut fields = server_stats(view);
-    fields.extend(connections::fields(view, false));
-    fields
+pub(super) async fn stats(view: &ServerView, out: &mut ReportWriter) {
+    out.fields(server_stats(view));
+    connections::fields(view, false, out).await;
 }
 
 fn statistics(view: &ServerView, mode: Mode, zxid: Zxid) -> Fields {

@@ -137,6 +137,7 @@ fn ask(words: &FourLetterCommands, word: &str) -> String {
     match words.answer(word, b"", ClientPortKind::Plain) {
         WordResponse::Text(text) => text,
         WordResponse::Deferred(work) => work(),
+        WordResponse::Sliced(slices) => String::from_utf8(slices.flatten().collect()).unwrap(),
         WordResponse::NotAWord | WordResponse::Incomplete => panic!("no answer"),
     }
 }

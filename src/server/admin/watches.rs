@@ -1,45 +1,16 @@
 //! `wchs`, `wchc`, `wchp`: the data watches, by session and by path. As in Apache, child watches are not shown.
 
-use std::fmt::Write;
-
-use super::json::{Fields, Json, field};
+use super::json::{Fields, JsonContainer, field};
+use super::sliced::{ENTRIES_AT_ONCE, ReportForm, ReportWriter, SLICE_BYTES, SortedBatches};
 use super::view::ServerView;
-use crate::database::pipeline::Database;
-use crate::database::watch::WatcherId;
+use crate::database::watch::{WatchKind, WatchTable, WatcherId};
 use crate::wire::ids::SessionId;
 use crate::wire::text::is_harmful;
 
 pub(super) fn wchs(view: &ServerView) -> String {
-    let summary = view.database.read().with_watches(crate::database::watch::WatchTable::summary);
+    let summary = with_watches(view, WatchTable::summary);
     let (watchers, paths, total) = (summary.watchers, summary.paths, summary.total);
     format!("{watchers} connections watching {paths} paths\nTotal watches:{total}\n")
-}
-
-pub(super) fn wchc(view: &ServerView) -> String {
-    let database = view.database.read();
-    let by_watcher = database.with_watches(|watches| owned(watches.by_watcher()));
-    let mut out = String::new();
-    for (watcher, paths) in by_watcher {
-        let _ = writeln!(out, "{}", session(&database, watcher));
-        paths.iter().for_each(|path| {
-            let _ = writeln!(out, "\t{}", one_line(path));
-        });
-    }
-    out.push('\n');
-    out
-}
-
-pub(super) fn wchp(view: &ServerView) -> String {
-    let database = view.database.read();
-    let mut out = String::new();
-    for (path, watchers) in paths(&database) {
-        let _ = writeln!(out, "{}", one_line(&path));
-        watchers.iter().for_each(|watcher| {
-            let _ = writeln!(out, "\t{}", session(&database, *watcher));
-        });
-    }
-    out.push('\n');
-    out
 }
 
 /// Replaces harmful characters in a watched path. Clients can watch paths that do not exist, with any characters, and a line
@@ -50,7 +21,7 @@ pub(super) fn one_line(path: &str) -> String {
 
 /// `watch_summary`.
 pub(super) fn summary(view: &ServerView) -> Fields {
-    let summary = view.database.read().with_watches(crate::database::watch::WatchTable::summary);
+    let summary = with_watches(view, WatchTable::summary);
     vec![
         field("num_connections", summary.watchers),
         field("num_paths", summary.paths),
@@ -58,35 +29,110 @@ pub(super) fn summary(view: &ServerView) -> Fields {
     ]
 }
 
-/// `watches`.
-pub(super) fn by_session(view: &ServerView) -> Fields {
-    let database = view.database.read();
-    let by_watcher = database.with_watches(|watches| owned(watches.by_watcher()));
-    let of = |(watcher, paths): (WatcherId, Vec<String>)| {
-        (session(&database, watcher).0.to_string(), paths.into_iter().map(Json::from).collect())
-    };
-    vec![field("session_id_to_watched_paths", by_watcher.into_iter().map(of).collect::<Fields>())]
+/// `wchc` and `watches`.
+pub(super) async fn by_session(view: &ServerView, form: ReportForm, out: &mut ReportWriter) {
+    if form == ReportForm::Json {
+        out.open("session_id_to_watched_paths", JsonContainer::Object);
+    }
+    for watcher in with_watches(view, WatchTable::watcher_ids) {
+        put_watcher(view, watcher, form, out).await;
+    }
+    end(form, out);
 }
 
-/// `watches_by_path`.
-pub(super) fn by_path(view: &ServerView) -> Fields {
-    let database = view.database.read();
-    let on = |(path, watchers): (String, Vec<WatcherId>)| {
-        (path, watchers.into_iter().map(|watcher| Json::Int(session(&database, watcher).0)).collect())
-    };
-    vec![field("path_to_session_ids", paths(&database).into_iter().map(on).collect::<Fields>())]
+async fn put_watcher(view: &ServerView, watcher: WatcherId, form: ReportForm, out: &mut ReportWriter) {
+    let Some(session) = session_of(view, watcher) else { return };
+    let mut slots = with_watches(view, |watches| watches.slots_of(watcher)).peekable();
+    let mut has_begun = false;
+    while slots.peek().is_some() {
+        let paths = with_watches(view, |watches| next_paths(watches, watcher, &mut slots));
+        // Another client may have taken over the watcher's number.
+        if session_of(view, watcher) != Some(session) {
+            break;
+        }
+        if !paths.is_empty() && !std::mem::replace(&mut has_begun, true) {
+            match form {
+                ReportForm::Text => out.line(session),
+                ReportForm::Json => out.open(&session.0.to_string(), JsonContainer::List),
+            }
+        }
+        for path in paths {
+            match form {
+                ReportForm::Text => out.line(format_args!("\t{}", one_line(&path))),
+                ReportForm::Json => out.item(path),
+            }
+        }
+        out.pause().await;
+    }
+    if has_begun && form == ReportForm::Json {
+        out.close();
+    }
 }
 
-fn paths(database: &Database) -> Vec<(String, Vec<WatcherId>)> {
-    database.with_watches(|watches| {
-        watches.by_path().into_iter().map(|(path, watchers)| (path.to_owned(), watchers)).collect()
-    })
+/// Copies the paths of a watcher's next slots, for about one slice.
+fn next_paths(watches: &WatchTable, watcher: WatcherId, slots: impl Iterator<Item = usize>) -> Vec<String> {
+    let (mut paths, mut bytes) = (Vec::new(), 0);
+    for path in slots.take(ENTRIES_AT_ONCE).filter_map(|slot| watches.data_path_of(watcher, slot)) {
+        paths.push(path.to_owned());
+        bytes += path.len();
+        if bytes >= SLICE_BYTES {
+            break;
+        }
+    }
+    paths
 }
 
-fn owned(by_watcher: std::collections::BTreeMap<WatcherId, Vec<&str>>) -> Vec<(WatcherId, Vec<String>)> {
-    by_watcher.into_iter().map(|(id, paths)| (id, paths.into_iter().map(str::to_owned).collect())).collect()
+/// `wchp` and `watches_by_path`.
+pub(super) async fn by_path(view: &ServerView, form: ReportForm, out: &mut ReportWriter) {
+    if form == ReportForm::Json {
+        out.open("path_to_session_ids", JsonContainer::Object);
+    }
+    let (slots, bytes) = with_watches(view, |watches| (watches.num_slots(), watches.path_bytes()));
+    let mut paths = SortedBatches::<String>::new(slots, bytes);
+    while paths.needs_pass() {
+        for first in (0..slots).step_by(ENTRIES_AT_ONCE) {
+            with_watches(view, |watches| {
+                watches.data_paths_in(first..first + ENTRIES_AT_ONCE).for_each(|path| paths.offer(path));
+            });
+            out.pause().await;
+        }
+        for path in paths.end_pass() {
+            put_path(view, &path, form, out).await;
+            out.pause().await;
+        }
+    }
+    end(form, out);
 }
 
-fn session(database: &Database, watcher: WatcherId) -> SessionId {
-    database.watcher(watcher).map_or(SessionId::NONE, |connection| connection.lock().session())
+async fn put_path(view: &ServerView, path: &str, form: ReportForm, out: &mut ReportWriter) {
+    let watchers = with_watches(view, |watches| watches.watchers_of(WatchKind::Data, path));
+    let sessions: Vec<_> = watchers.into_iter().filter_map(|(watcher, _)| session_of(view, watcher)).collect();
+    match form {
+        _ if sessions.is_empty() => {}
+        ReportForm::Text => {
+            out.line(one_line(path));
+            out.each(sessions, |out, session| out.line(format_args!("\t{session}"))).await;
+        }
+        ReportForm::Json => {
+            out.open(path, JsonContainer::List);
+            out.each(sessions, |out, session| out.item(session.0)).await;
+            out.close();
+        }
+    }
+}
+
+fn end(form: ReportForm, out: &mut ReportWriter) {
+    match form {
+        ReportForm::Text => out.line(""),
+        ReportForm::Json => out.close(),
+    }
+}
+
+fn with_watches<T>(view: &ServerView, look: impl FnOnce(&WatchTable) -> T) -> T {
+    view.database.read().with_watches(look)
+}
+
+fn session_of(view: &ServerView, watcher: WatcherId) -> Option<SessionId> {
+    let connection = view.database.read().watcher(watcher)?;
+    Some(connection.lock().session())
 }

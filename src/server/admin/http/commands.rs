@@ -2,7 +2,10 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::super::json::{Fields, field};
+use futures_util::future::BoxFuture;
+
+use super::super::json::{Fields, Json, field};
+use super::super::sliced::{ReportForm, ReportWriter, SlicedReport};
 use super::super::view::ServerView;
 use super::super::{connections, environment, members, monitor, sessions, status, top, watches};
 use crate::database::pipeline::ClientPortKind;
@@ -17,10 +20,14 @@ pub(super) struct AdminCommand {
     pub(super) action: Action,
 }
 
+/// Writes the fields of a report that grows with the number of clients, watches or znodes.
+type WriteFields = for<'a> fn(&'a ServerView, &'a mut ReportWriter) -> BoxFuture<'a, ()>;
+
 /// What a command does.
 #[derive(Clone, Copy)]
 pub(super) enum Action {
     Report(fn(&ServerView) -> Fields),
+    Sliced(WriteFields),
     SetTraceMask,
     Snapshot,
     SnapshotFile,
@@ -37,10 +44,27 @@ impl AdminCommand {
     pub(super) fn primary(&self) -> &'static str {
         self.names[0]
     }
+
+    /// The response of this command, with the fields that `write` writes.
+    pub(super) fn sliced_document(&self, view: &ServerView, write: WriteFields) -> SlicedReport {
+        let last = vec![field("command", self.primary()), field("error", Json::Null)];
+        SlicedReport::new(view.clone(), move |view, out| {
+            Box::pin(async move {
+                out.open_document();
+                write(view, out).await;
+                out.fields(last);
+                out.close();
+            })
+        })
+    }
 }
 
 const fn report(names: &'static [&'static str], report: fn(&ServerView) -> Fields) -> AdminCommand {
     AdminCommand { names, works_without_leader: false, action: Action::Report(report) }
+}
+
+const fn sliced(names: &'static [&'static str], write: WriteFields) -> AdminCommand {
+    AdminCommand { names, works_without_leader: false, action: Action::Sliced(write) }
 }
 
 const fn report_without_leader(names: &'static [&'static str], report: fn(&ServerView) -> Fields) -> AdminCommand {
@@ -56,9 +80,9 @@ pub(super) const COMMANDS: [AdminCommand; 32] = [
         }
         Fields::new()
     }),
-    report(&["connections", "cons"], |view| connections::fields(view, true)),
+    sliced(&["connections", "cons"], |view, out| Box::pin(connections::fields(view, true, out))),
     report(&["dirs"], status::directories),
-    report(&["dump"], sessions::fields),
+    sliced(&["dump"], |view, out| Box::pin(sessions::fields(view, out))),
     report_without_leader(&["environment", "env", "envi"], environment::fields),
     report_without_leader(&["get_trace_mask", "gtmk"], |view| vec![field("tracemask", view.trace_mask.load(Relaxed))]),
     report(&["hash"], status::digests),
@@ -82,14 +106,14 @@ pub(super) const COMMANDS: [AdminCommand; 32] = [
         monitor::reset(view);
         Fields::new()
     }),
-    report(&["stats", "stat"], status::stats),
+    sliced(&["stats", "stat"], |view, out| Box::pin(status::stats(view, out))),
     report_without_leader(&["system_properties", "sysp"], environment::system_properties),
     report(&["top"], top::top),
     AdminCommand { names: &["txn_log"], works_without_leader: false, action: Action::TxnLog },
     report(&["voting_view"], members::voting_view),
     report(&["watch_summary", "wchs"], watches::summary),
-    report(&["watches", "wchc"], watches::by_session),
-    report(&["watches_by_path", "wchp"], watches::by_path),
+    sliced(&["watches", "wchc"], |view, out| Box::pin(watches::by_session(view, ReportForm::Json, out))),
+    sliced(&["watches_by_path", "wchp"], |view, out| Box::pin(watches::by_path(view, ReportForm::Json, out))),
     report_without_leader(&["zabstate"], members::zabstate),
 ];
 
@@ -97,7 +121,6 @@ pub(super) const COMMANDS: [AdminCommand; 32] = [
 mod tests {
     use serde_json::Value;
 
-    use super::super::super::json::Json;
     use super::super::super::tests::{member_view, view_of};
     use super::*;
     use crate::replication::peer::{ExpirySets, RoleStatus};
@@ -120,6 +143,35 @@ mod tests {
         }
     }
 
+    fn parsed(value: Value) -> Json {
+        match value {
+            Value::Null => Json::Null,
+            Value::Bool(value) => value.into(),
+            Value::Number(number) => number.as_i64().map_or_else(|| Json::Real(number.as_f64().unwrap()), Json::Int),
+            Value::String(text) => text.into(),
+            Value::Array(values) => values.into_iter().map(parsed).collect(),
+            Value::Object(fields) => {
+                Json::Object(fields.into_iter().map(|(name, value)| (name, parsed(value))).collect())
+            }
+        }
+    }
+
+    /// The fields of a command that only reports.
+    fn fields_of(command: &AdminCommand, view: &ServerView) -> Option<Fields> {
+        match command.action {
+            Action::Report(report) => Some(report(view)),
+            Action::Sliced(write) => {
+                let bytes: Vec<_> = command.sliced_document(view, write).flatten().collect();
+                let Json::Object(mut fields) = parsed(serde_json::from_slice(&bytes).unwrap()) else {
+                    panic!("no object")
+                };
+                fields.retain(|(name, _)| name != "command" && name != "error");
+                Some(fields)
+            }
+            _ => None,
+        }
+    }
+
     #[test]
     fn every_command_has_the_fields_of_apaches_answer() {
         let sets = || Some(ExpirySets::default());
@@ -137,7 +189,7 @@ mod tests {
         for (view, recorded) in recordings {
             let recorded: Value = serde_json::from_str(recorded).expect("JSON");
             for command in &COMMANDS {
-                let Action::Report(report) = command.action else { continue };
+                let Some(mut fields) = fields_of(command, &view) else { continue };
                 let (name, mode) = (command.primary(), view.mode());
                 if name == "top" {
                     continue; // Apache has none.
@@ -150,7 +202,6 @@ mod tests {
                 // Properties differ between servers. Metrics by namespace and by learner appear with their first sample.
                 let is_set = |name: &String| name.contains("_per_namespace") || name.contains("_learner_handler_qp_");
                 body.retain(|name, _| name != "<property>" && !is_set(name));
-                let mut fields = report(&view);
                 // The recordings are from Apache 3.9, which does not have these.
                 fields.retain(|(name, _)| !name.starts_with("op_count_") && !name.starts_with("ttl_node_"));
                 let own = super::super::super::zkd_metrics::names();

@@ -14,10 +14,11 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
-use tokio::sync::mpsc::Receiver;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::sync::mpsc::{Receiver, channel};
+use tokio::task::{JoinHandle, spawn_blocking, yield_now};
 use tokio::time::{Sleep, sleep};
 
+use super::super::sliced::SlicedReport;
 use crate::disk::BackgroundPace;
 
 /// Files are read and sent in pieces of this size, bytes.
@@ -40,7 +41,7 @@ pub(super) enum Content {
     Bytes(Option<Bytes>),
     /// Parts of files.
     Files(FileContent),
-    /// Lines that are sent as they come. The response ends when their senders are gone.
+    /// Lines, or slices of a report, that are sent as they come. The response ends when their senders are gone.
     Lines {
         /// A line that was already taken from `rest`.
         first: Option<Bytes>,
@@ -61,10 +62,38 @@ pub(super) struct FileContent {
 }
 
 impl Content {
+    /// A report of one slice has a `Content-Length`. A longer one is produced while it is sent, one slice ahead.
+    pub(super) async fn report(mut report: SlicedReport) -> Self {
+        let first = next_slice(&mut report).await;
+        if report.has_ended() {
+            return Self::Bytes(first);
+        }
+        let (slices, rest) = channel(1);
+        tokio::spawn(async move {
+            while let Ok(room) = slices.reserve().await
+                && let Some(slice) = next_slice(&mut report).await
+            {
+                room.send(slice);
+            }
+        });
+        Self::Lines { first, rest }
+    }
+
     pub(super) fn files(head: Option<Bytes>, parts: Vec<FilePart>, pace: BackgroundPace) -> Self {
         let head_bytes = head.as_ref().map_or(0, |head| head.len() as u64);
         let left = head_bytes + parts.iter().map(|part| part.end - part.start).sum::<u64>();
         Self::Files(FileContent { head, parts: parts.into(), left, reading: None, pace, rest: None })
+    }
+}
+
+/// Other requests are served before each turn of the report.
+async fn next_slice(report: &mut SlicedReport) -> Option<Bytes> {
+    loop {
+        yield_now().await;
+        let slice = report.next()?;
+        if !slice.is_empty() {
+            return Some(slice.into());
+        }
     }
 }
 

@@ -161,6 +161,7 @@ async fn serve_connection(
     handler: &Arc<impl HttpHandler>,
 ) {
     let is_local = is_local(&socket, from);
+    crate::platform::keep_little_unsent(&socket2::SockRef::from(&socket));
     let stream = match accept_tls(tls_mode, socket, idle).await {
         Ok(stream) => stream,
         Err(error) => {

@@ -251,8 +251,12 @@ impl Admin {
         }
         let is_post = request.method() == Method::POST;
         match command.action {
-            Action::Report(_) | Action::SetTraceMask if is_post => not_allowed("GET, HEAD"),
+            Action::Report(_) | Action::Sliced(_) | Action::SetTraceMask if is_post => not_allowed("GET, HEAD"),
             Action::Report(report) => document(StatusCode::OK, command, report(&self.view)),
+            Action::Sliced(write) => {
+                let content = Content::report(command.sliced_document(&self.view, write)).await;
+                reply(StatusCode::OK, Some("application/json"), "").map(|_| content)
+            }
             Action::SetTraceMask => document(StatusCode::OK, command, self.set_trace_mask(&request)),
             Action::Snapshot | Action::SnapshotFile | Action::TxnLog => match self.refusal(name, &request, caller) {
                 Some(refusal) => refusal,
