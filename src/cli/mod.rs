@@ -106,6 +106,7 @@ struct ServerArgs {
 /// Runs the command line. When invoked under the name of one of Apache's scripts, the binary behaves like that script.
 #[must_use]
 pub fn main() -> ExitCode {
+    crate::server::node::divide_address_space();
     hidden_settings::hide_secrets_of_command_line();
     if let Some(code) = script_names::run_as_called() {
         return code;

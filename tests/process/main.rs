@@ -5,6 +5,8 @@
 //! an order or on the speed of the machine: it waits for a condition with [`support::eventually`], and never sleeps.
 
 mod actions;
+#[cfg(target_os = "linux")]
+mod address_space;
 mod admin_http;
 mod backup;
 mod backup_downloads;

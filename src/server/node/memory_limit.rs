@@ -19,7 +19,7 @@ pub(super) fn memory_limit(config: &MemoryConfig) -> (u64, &'static str) {
         (machine_bytes(&read), "the machine"),
         (cgroup_bytes(&read), "cgroup"),
         (getrlimit(Resource::Data).current, "RLIMIT_DATA"),
-        (getrlimit(Resource::As).current, "RLIMIT_AS"),
+        (super::address_space::usable_bytes(), "RLIMIT_AS"),
     ];
     let known = limits.into_iter().filter_map(|(bytes, source)| Some((bytes?, source)));
     known.min_by_key(|(bytes, _)| *bytes).unwrap_or((FALLBACK_BYTES, "a default"))

@@ -3,6 +3,7 @@
 //! [`Server::start`] shows the startup sequence. Then the event loop runs: it gives the peer its inputs (`event_loop`) and
 //! carries out its outputs (`output_executor`).
 
+mod address_space;
 mod autopurge;
 mod backups;
 mod clock;
@@ -39,6 +40,7 @@ mod ticker;
 mod tls_keys;
 mod work_times;
 
+pub(crate) use address_space::divide_address_space;
 pub use autopurge::old_files;
 pub use clock::SystemClock;
 pub use event_loop::EventLoopHandle;

@@ -43,7 +43,7 @@ impl Threads {
 
 /// Half of the cores: the event loop, the log thread and the kernel's network code need the others. With one client thread for
 /// each core, the threads of a loaded server compete for the cores, and clients wait for threads that do not serve them.
-fn client_threads() -> usize {
+pub(super) fn client_threads() -> usize {
     thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))
 }
 

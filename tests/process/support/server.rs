@@ -89,10 +89,21 @@ impl Server {
 
     /// Starts the process and waits for nothing.
     pub(crate) fn launch(&mut self) {
+        self.launch_with(Command::new(binary()));
+    }
+
+    /// The same under a resource limit, such as `-v 524288`.
+    pub(crate) fn launch_with_ulimit(&mut self, limit: &str) {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!("ulimit {limit} && exec \"$@\""), "sh", binary()]);
+        self.launch_with(shell);
+    }
+
+    fn launch_with(&mut self, mut command: Command) {
         assert!(self.process.is_none(), "the server is still running");
         self.earlier_log_bytes = self.log().len();
         let log = File::options().create(true).append(true).open(self.log_file()).expect("a log file");
-        let process = Command::new(binary())
+        let process = command
             .arg("--config")
             .arg(self.config_file())
             .current_dir(self.directory.path())
