@@ -4,7 +4,7 @@ mod support;
 
 use std::time::{Duration, Instant};
 
-use support::standalone::{Client, Server, create, get, set};
+use support::standalone::{Client, Server, create, error_of, get, set};
 use zkd::database::pipeline::{ConnectionPhase, LongRead};
 use zkd::database::storage::recovery::RecoveryOptions;
 use zkd::wire::jute::JuteWrite;
@@ -136,8 +136,9 @@ fn an_acl_that_is_too_long_is_refused_also_inside_a_multi() {
     client.write(&mut server, OpCode::MULTI, &multi(OpCode::CREATE, parts));
     let longest = server.records.iter().map(bytes::Bytes::len).max();
     server.flush();
-    assert_eq!(errors(&client), [ErrorCode::MARSHALLING]);
-    assert!(longest.is_some_and(|bytes| bytes < 1000), "{longest:?}");
+    let refused = client.frames().remove(0);
+    assert_eq!((refused.1, error_of(refused)), (ErrorCode::OK, ErrorCode::BAD_ARGUMENTS), "the C client needs results");
+    assert!(longest.is_some_and(|bytes| bytes < 2000), "{longest:?}");
     assert!(server.database.read().tree().find("/c0").is_none());
     // Parts that fit together, followed by one that fails and by many errors.
     let few = (0..35).map(|number| create_with(&format!("/c{number}"), &[auth_entry("")]));
@@ -287,11 +288,11 @@ fn a_client_with_many_identities_may_send_fewer_parts_in_a_multi() {
         client.send(&server, OpCode::AUTH, &digest(&number.to_string()));
     }
     client.frames();
-    for (parts, error) in [(5000, ErrorCode::OK), (6000, ErrorCode::MARSHALLING)] {
+    for (parts, error) in [(5000, ErrorCode::OK), (6000, ErrorCode::BAD_ARGUMENTS)] {
         client.send(&server, OpCode::MULTI_READ, &multi(OpCode::GET_DATA, (0..parts).map(|_| get("/", false))));
         let changes = (0..parts).map(|_| set("/z", ""));
         client.write(&mut server, OpCode::MULTI, &multi(OpCode::SET_DATA, changes));
         server.flush();
-        assert_eq!(errors(&client), [error; 2], "{parts} parts");
+        assert_eq!(client.frames().into_iter().map(error_of).collect::<Vec<_>>(), [error; 2], "{parts} parts");
     }
 }

@@ -2,13 +2,15 @@
 
 mod support;
 
-use support::standalone::{Client, Server, get, set};
+use support::standalone::{Client, Server, error_of, get, set};
+use zkd::config::{DataLimit, ElasticShare, LimitErrorCode};
 use zkd::database::pipeline::DatabaseLimits;
 use zkd::wire::jute::JuteWrite;
 use zkd::wire::proto::{ErrorCode, MultiHeader, OPEN_ACL, OpCode};
 
 const OK: ErrorCode = ErrorCode::OK;
-const REFUSED: ErrorCode = ErrorCode::QUOTA_EXCEEDED;
+const REFUSED: ErrorCode = ErrorCode::BAD_ARGUMENTS;
+const OVER_QUOTA: ErrorCode = ErrorCode::QUOTA_EXCEEDED;
 const DATA_BYTES_MAX: u64 = 1 << 20;
 
 type Write = (OpCode, Vec<u8>);
@@ -60,12 +62,7 @@ fn pipeline(server: &mut Server, client: &mut Client, writes: impl IntoIterator<
     }
     server.flush();
     assert_eq!(server.database.read().digests().mismatches, 0);
-    let error = |(_, error, record): (i32, ErrorCode, Vec<u8>)| {
-        let failed = record.chunks_exact(13).take_while(|result| result[..5] == [255, 255, 255, 255, 0]);
-        let mut codes = failed.map(|result| ErrorCode(i32::from_be_bytes(result[9..].try_into().expect("four bytes"))));
-        codes.find(|code| *code != OK).unwrap_or(error)
-    };
-    client.frames().into_iter().map(error).collect()
+    client.frames().into_iter().map(error_of).collect()
 }
 
 fn accepted(errors: &[ErrorCode]) -> usize {
@@ -73,14 +70,14 @@ fn accepted(errors: &[ErrorCode]) -> usize {
     errors.iter().filter(|error| **error == OK).count()
 }
 
-/// A server whose tree has `/big`, and no room for another znode.
+/// A server whose tree has `/big`, and a client that has used up its part of the reserve.
 fn full() -> (Server, Client) {
-    let mut server = Server::with(|config| config.limits.data_bytes_max = Some(DATA_BYTES_MAX));
+    let mut server = Server::with(|config| config.limits.data = Some(DataLimit::fixed(DATA_BYTES_MAX)));
     let mut client = connect(&mut server);
     let small = (0..1000).map(|number| persistent(&format!("/{number}"), 0));
     let errors = pipeline(&mut server, &mut client, [persistent("/big", 1_000_000)].into_iter().chain(small));
-    assert!((300..400).contains(&accepted(&errors)));
-    assert!((DATA_BYTES_MAX - 140..=DATA_BYTES_MAX).contains(&server.database.read().tree().memory_bytes()));
+    assert!((400..450).contains(&accepted(&errors)));
+    assert!((DATA_BYTES_MAX + 8000..DATA_BYTES_MAX + 8400).contains(&server.database.read().tree().memory_bytes()));
     (server, client)
 }
 
@@ -110,8 +107,66 @@ fn a_session_that_leaks_ephemerals_leaves_a_reserve_for_locks_and_elections() {
     let election = multi([create("/controller", "broker 1", 1), resize("/0", 2)]);
     assert_eq!(pipeline(&mut server, &mut other, [election, create("/large", &"x".repeat(5000), 1)]), [OK, REFUSED]);
     let errors = pipeline(&mut server, &mut leaking, (0..1000).map(|_| create("/leak-", "", 3)));
-    assert!((200..240).contains(&accepted(&errors)), "half of the reserve");
+    assert!((150..180).contains(&accepted(&errors)), "half of the reserve");
     assert_eq!(pipeline(&mut server, &mut other, [create("/lock-", "", 3)]), [OK]);
+}
+
+#[test]
+fn hadoop_fails_over_again_and_again_beside_a_leak_from_ever_new_sessions() {
+    let (mut server, _) = full();
+    let leaked: Vec<_> = (0..10)
+        .map(|_| {
+            let mut leaking = connect(&mut server);
+            accepted(&pipeline(&mut server, &mut leaking, (0..100).map(|_| create("/leak-", "", 2))))
+        })
+        .collect();
+    assert!(leaked[0] > 0 && leaked[9] == 0, "{leaked:?}");
+    let mut elector = connect(&mut server);
+    for _ in 0..200 {
+        let failover = [
+            create("/0/lock", "nn1", 1),
+            persistent("/0/crumb", 40),
+            resize("/0/crumb", 200),
+            delete("/0/crumb"),
+            delete("/0/lock"),
+        ];
+        assert_eq!(pipeline(&mut server, &mut elector, failover), [OK; 5]);
+    }
+}
+
+#[test]
+fn one_setting_restores_quota_exceeded() {
+    let error_code = LimitErrorCode::QuotaExceeded;
+    let mut server = Server::with(|config| {
+        config.limits.data = Some(DataLimit::fixed(100_000));
+        (config.limits.session_ephemerals_max, config.limits.error_code) = (Some(1), error_code);
+    });
+    server.database.write().set_limits(DatabaseLimits {
+        session_watches_max: Some(0),
+        error_code,
+        ..DatabaseLimits::NONE
+    });
+    let mut client = connect(&mut server);
+    client.send(&server, OpCode::EXISTS, &get("/", true));
+    let writes = [persistent("/big", 200_000), create("/a", "", 1), create("/b", "", 1)];
+    assert_eq!(pipeline(&mut server, &mut client, writes), [OVER_QUOTA, OVER_QUOTA, OK, OVER_QUOTA]);
+}
+
+#[test]
+fn a_snapshot_is_given_up_only_when_its_old_versions_exceed_their_share() {
+    let mut server = Server::new();
+    server
+        .database
+        .write()
+        .set_limits(DatabaseLimits { old_versions: ElasticShare::fixed(150_000), ..DatabaseLimits::NONE });
+    let mut client = connect(&mut server);
+    pipeline(&mut server, &mut client, [persistent("/a", 100_000), persistent("/b", 100_000)]);
+    server.database.write().begin_snapshot(&mut Vec::new()).expect("no other is running");
+    let walks = ["/a", "/a", "/a", "/b"].map(|path| {
+        assert_eq!(pipeline(&mut server, &mut client, [resize(path, 100_000)]), [OK]);
+        server.database.read().tree().walks().len()
+    });
+    assert_eq!(walks, [1, 1, 1, 0]);
 }
 
 #[test]
@@ -139,17 +194,17 @@ fn hard_quotas_are_exact_and_a_znode_may_always_shrink() {
     ];
     assert_eq!(pipeline(&mut server, &mut client, quota), [OK; 4]);
     let sizes = [2000, 2001, 0, 1000, 1001].map(|bytes| resize("/t", bytes));
-    assert_eq!(pipeline(&mut server, &mut client, sizes), [OK, REFUSED, OK, OK, REFUSED]);
+    assert_eq!(pipeline(&mut server, &mut client, sizes), [OK, OVER_QUOTA, OK, OK, OVER_QUOTA]);
     let children = |count| (0..count).map(|number| persistent(&format!("/t/{number}"), 0));
-    assert_eq!(pipeline(&mut server, &mut client, [multi(children(10))]), [REFUSED]);
-    assert_eq!(accepted(&pipeline(&mut server, &mut client, children(50))), 9);
+    assert_eq!(pipeline(&mut server, &mut client, [multi(children(10))]), [OVER_QUOTA]);
+    assert_eq!(pipeline(&mut server, &mut client, children(50)), [&[OK; 9][..], &[OVER_QUOTA; 41]].concat());
     let exchange = multi([delete("/t/0"), persistent("/t/new", 0)]);
-    assert_eq!(pipeline(&mut server, &mut client, [exchange, persistent("/t/0", 0)]), [OK, REFUSED]);
+    assert_eq!(pipeline(&mut server, &mut client, [exchange, persistent("/t/0", 0)]), [OK, OVER_QUOTA]);
 }
 
 #[test]
 fn the_ephemerals_of_a_closing_session_are_gone_for_the_writes_behind_it() {
-    let mut server = Server::with(|config| config.limits.data_bytes_max = Some(DATA_BYTES_MAX));
+    let mut server = Server::with(|config| config.limits.data = Some(DataLimit::fixed(DATA_BYTES_MAX)));
     let (mut owner, mut other) = (connect(&mut server), connect(&mut server));
     let large = create("/p/a", &"x".repeat(900_000), 1);
     let writes = [persistent("/p", 0), persistent("/q", 0), large, create("/p/b", "", 1), create("/q/c", "", 1)];
@@ -166,25 +221,59 @@ fn the_ephemerals_of_a_closing_session_are_gone_for_the_writes_behind_it() {
     assert_eq!(pipeline(&mut server, &mut other, writes), [OK; 4]);
 }
 
-/// How many of these watches on missing znodes are set.
+/// How many of these watches are set.
 fn watch(server: &Server, client: &mut Client, paths: impl Iterator<Item = String>) -> usize {
     for path in paths {
         client.send(server, OpCode::EXISTS, &get(&path, true));
+        server.database.read().close_largest_watchers(&mut Vec::new());
     }
     let error = |(_, error, _)| if error == ErrorCode::NO_NODE { OK } else { error };
     accepted(&client.frames().into_iter().map(error).collect::<Vec<_>>())
 }
 
-#[test]
-fn a_client_that_leaks_watches_does_not_keep_others_from_watching() {
+fn paths(numbers: std::ops::Range<usize>) -> impl Iterator<Item = String> {
+    numbers.map(|number| format!("/{number:05}"))
+}
+
+/// A server with room for 2,000 watches, and a client that has taken it all.
+fn with_watch_leak() -> (Server, Client) {
     let mut server = Server::new();
-    let limits = DatabaseLimits { data_bytes_max: 0, watch_bytes_max: 150_000, ..DatabaseLimits::NONE };
-    server.database.write().set_limits(limits);
-    let (mut leaking, mut other) = (connect(&mut server), connect(&mut server));
-    let paths = |count| (0..count).map(|number| format!("/{number:05}"));
-    assert_eq!(watch(&server, &mut leaking, paths(2000)), 1001);
-    assert_eq!(watch(&server, &mut leaking, paths(10)), 10, "they exist already");
-    assert_eq!(watch(&server, &mut other, ["/lock".to_owned()].into_iter()), 1);
+    server
+        .database
+        .write()
+        .set_limits(DatabaseLimits { watches: ElasticShare::fixed(300_000), ..DatabaseLimits::NONE });
+    let mut leaking = connect(&mut server);
+    assert_eq!(watch(&server, &mut leaking, paths(0..3000)), 2001);
+    (server, leaking)
+}
+
+#[test]
+fn others_are_never_refused_a_watch_and_the_largest_holder_makes_room() {
+    let (mut server, leaking) = with_watch_leak();
+    let mut other = connect(&mut server);
+    assert_eq!(watch(&server, &mut other, paths(5000..5490)), 490);
+    assert!(!leaking.connection.lock().is_cut());
+    assert_eq!(watch(&server, &mut other, paths(6000..7000)), 1000);
+    assert!(leaking.connection.lock().is_cut());
+    assert_eq!(server.database.read().with_watches(|watches| watches.len()), 1490);
+}
+
+#[test]
+fn the_caches_of_the_largest_holder_go_on() {
+    let (mut server, mut largest) = with_watch_leak();
+    let mut other = connect(&mut server);
+    assert_eq!(watch(&server, &mut other, paths(5000..5100)), 100);
+    assert_eq!(watch(&server, &mut largest, paths(0..10)), 10, "it has them already");
+    pipeline(&mut server, &mut other, [persistent("/00000", 0), delete("/00000"), persistent("/09000", 0)]);
+    assert_eq!(largest.frames().len(), 1, "an event");
+    assert_eq!(watch(&server, &mut largest, paths(0..1)), 1, "it has just fired");
+    assert_eq!(watch(&server, &mut largest, paths(9000..9002)), 1, "the first znode exists");
+}
+
+#[test]
+fn a_session_has_no_more_watches_than_its_limit() {
+    let mut server = Server::new();
     server.database.write().set_limits(DatabaseLimits { session_watches_max: Some(5), ..DatabaseLimits::NONE });
-    assert_eq!(watch(&server, &mut other, paths(10)), 4);
+    let mut client = connect(&mut server);
+    assert_eq!(watch(&server, &mut client, paths(0..10)), 5);
 }

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
 
 use super::hash::algorithm;
-use super::memory::{bytes, data_limit, memory_limit};
+use super::memory::{bytes, data_limit, limit_error_code, memory_limit};
 use super::prometheus::is_prometheus;
 use super::quorum::{COMMITTED_LOG_MIN, ELECTION_BIND_TRIES, LOG_SYNC_FACTOR};
 use super::rate_limit::{RateLimitRule, only_reports};
@@ -41,6 +41,7 @@ const KEYS: &[(&str, Apply)] = &[
     ("dataMaxBytes", |c, v| data_limit(v).map(|v| c.memory.data = v)),
     ("maxWatchesPerSession", |c, v| positive(v).map(|v| c.memory.session_watches_max = v)),
     ("maxEphemeralsPerSession", |c, v| positive(v).map(|v| c.memory.session_ephemerals_max = v)),
+    ("limitErrorCode", |c, v| limit_error_code(v).map(|v| c.memory.error_code = v)),
     ("rateLimitMode", |c, v| only_reports(v).map(|v| c.rate_limits.only_reports = v)),
     ("selfRepair", |c, v| flag(v).map(|v| c.self_repair = v)),
     ("scrubInterval", |c, v| interval_ms(v).map(|v| c.scrub_interval_ms = v)),

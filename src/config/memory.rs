@@ -1,10 +1,13 @@
 //! How much memory a server may use, and how it divides that among its data and its queues (docs/overload.md).
 
 use super::keys::{Expected, expected};
+use crate::wire::proto::ErrorCode;
 
 const MIB: u64 = 1 << 20;
 /// What the program, its threads and its fixed buffers take.
 const BASE_BYTES: u64 = 24 * MIB;
+/// What a server maps without using it all: the stacks of its threads, and the allocator's partly used pages.
+const MAPPED_BASE_BYTES: u64 = 96 * MIB;
 /// The smallest `memoryMaxBytes`. A smaller number was most likely meant with a unit.
 const MEMORY_BYTES_MIN: u64 = 32 * MIB;
 
@@ -20,6 +23,25 @@ pub enum DataLimitSetting {
     Bytes(u64),
 }
 
+/// `limitErrorCode`: the error for a request that reaches zkd's limits on data, watches or ephemerals.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum LimitErrorCode {
+    /// Every client passes this to its application.
+    #[default]
+    BadArguments,
+    /// More telling, but it crashes clients that know only the codes from before ZooKeeper 3.7.
+    QuotaExceeded,
+}
+
+impl From<LimitErrorCode> for ErrorCode {
+    fn from(code: LimitErrorCode) -> Self {
+        match code {
+            LimitErrorCode::BadArguments => Self::BAD_ARGUMENTS,
+            LimitErrorCode::QuotaExceeded => Self::QUOTA_EXCEEDED,
+        }
+    }
+}
+
 /// The settings that limit memory. Each field names its key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct MemoryConfig {
@@ -33,6 +55,79 @@ pub struct MemoryConfig {
     pub session_watches_max: Option<usize>,
     /// `maxEphemeralsPerSession`; `None` is no limit.
     pub session_ephemerals_max: Option<usize>,
+    /// `limitErrorCode`.
+    pub error_code: LimitErrorCode,
+}
+
+/// One server's limit on the size of the tree, bytes; `u64::MAX` if it is off.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DataLimit {
+    usual: u64,
+    /// For a tree that is already larger.
+    raised: u64,
+}
+
+impl DataLimit {
+    /// From this part of a limit on, the tree is considered close to it, percent.
+    pub const CLOSE_PERCENT: u64 = 80;
+
+    /// A limit that does not depend on the tree.
+    #[must_use]
+    pub const fn fixed(bytes: u64) -> Self {
+        Self { usual: bytes, raised: bytes }
+    }
+
+    /// A quarter of the reserve that small writes may use above a limit of `bytes`.
+    #[must_use]
+    pub const fn reserve_quarter(bytes: u64) -> u64 {
+        bytes / 64
+    }
+
+    /// Whether a tree is close to a limit of `bytes`, or above it.
+    #[must_use]
+    pub const fn is_close(tree_bytes: u64, bytes: u64) -> bool {
+        tree_bytes >= bytes / 100 * Self::CLOSE_PERCENT
+    }
+
+    /// The limit for a server that is given a tree of this size. One that is larger than persistent znodes can make it under the
+    /// usual limit comes from Apache, an earlier release or a larger host, and its applications must go on working.
+    #[must_use]
+    pub const fn for_tree(self, tree_bytes: u64) -> u64 {
+        let reachable = self.usual.saturating_add(3 * Self::reserve_quarter(self.usual));
+        if tree_bytes > reachable { self.raised } else { self.usual }
+    }
+}
+
+/// A share of the memory that also gets a part of what the tree does not use of its half, bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ElasticShare {
+    least: u64,
+    most: u64,
+    half: u64,
+    divisor: u64,
+}
+
+impl ElasticShare {
+    /// No limit.
+    pub const UNLIMITED: Self = Self::fixed(u64::MAX);
+
+    /// A share that does not depend on the tree.
+    #[must_use]
+    pub const fn fixed(bytes: u64) -> Self {
+        Self { least: bytes, most: bytes, half: 0, divisor: 1 }
+    }
+
+    /// Its size however large the tree is.
+    #[must_use]
+    pub fn least(self) -> u64 {
+        self.least.min(self.most)
+    }
+
+    /// Its size beside a tree of `tree_bytes`.
+    #[must_use]
+    pub fn beside(self, tree_bytes: u64) -> u64 {
+        self.least.saturating_add(self.half.saturating_sub(tree_bytes) / self.divisor).min(self.most)
+    }
 }
 
 /// The limits that follow from a server's memory, bytes.
@@ -40,48 +135,58 @@ pub struct MemoryConfig {
 pub struct MemoryBudget {
     /// All of it.
     pub total: u64,
-    /// The tree; `u64::MAX` if the limit is off. As much again is set aside for a second copy: the leader's snapshot while it
-    /// arrives, or the old versions of znodes while a snapshot is written.
-    pub data: u64,
-    /// The watches, however large the tree is; `u64::MAX` if the limit is off.
-    pub watches: u64,
+    /// The tree.
+    pub data: DataLimit,
+    /// The largest tree that is kept while its replacement is loaded.
+    pub replaced_tree: u64,
+    /// The old versions of znodes, while snapshots are written or sent.
+    pub old_versions: ElasticShare,
+    /// The watches.
+    pub watches: ElasticShare,
     /// The responses and events that clients have not read.
-    pub unread: usize,
+    pub unread: ElasticShare,
     /// The packets that are queued for all learners.
     pub learner_queues: usize,
     /// The txns that wait for the disk.
     pub log_backlog: usize,
     /// The last txns, which are kept for learners.
     pub history: usize,
-    /// The large requests that are being received.
+    /// The large requests that are being received, and as much again for requests that are delayed.
     pub requests: usize,
     /// The writes in flight of this server's clients. Each exists several times: as request, as txn and in packets.
     pub writes: usize,
 }
 
 impl MemoryBudget {
-    /// Divides `memoryMaxBytes` or, without that setting, `available` bytes.
+    /// Divides `memoryMaxBytes` or, without that setting, `available` bytes. `mapped_max` is `RLIMIT_DATA`, which also counts
+    /// memory that is mapped and never used: a fixed amount, and up to a third more than the data.
     #[must_use]
-    pub fn new(config: &MemoryConfig, available: u64) -> Self {
+    pub fn new(config: &MemoryConfig, available: u64, mapped_max: Option<u64>) -> Self {
         let total = config.memory_bytes_max.unwrap_or(available);
-        let usable = total.saturating_sub(BASE_BYTES).max(total / 4);
-        let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
-        let share = |percent: u64, most: u64| size((usable / 100 * percent).min(most));
-        let (data, watches) = match config.data {
-            DataLimitSetting::Auto => (usable / 4, usable / 20),
-            DataLimitSetting::Bytes(bytes) => (bytes, usable / 20),
-            DataLimitSetting::Off => (u64::MAX, u64::MAX),
+        let mappable = |eighths: u64| {
+            mapped_max.map_or(u64::MAX, |max| (max.saturating_sub(MAPPED_BASE_BYTES) / 8 * eighths).max(max / 5))
         };
+        let half = (total / 2).min(mappable(5));
+        let rest = half.saturating_sub(BASE_BYTES).max(total / 8);
+        let share = |percent: u64, most: u64| usize::try_from((rest / 100 * percent).min(most)).unwrap_or(usize::MAX);
+        let elastic = |percent: u64, divisor, most| ElasticShare { least: rest / 100 * percent, most, half, divisor };
+        let unless_off = |share| if config.data == DataLimitSetting::Off { ElasticShare::UNLIMITED } else { share };
         Self {
             total,
-            data,
-            watches,
-            unread: config.unread_bytes_max.map_or_else(|| share(16, 1024 * MIB), size),
-            learner_queues: share(10, u64::MAX),
-            log_backlog: share(4, 128 * MIB),
-            history: share(3, 64 * MIB),
-            requests: share(3, 1024 * MIB),
-            writes: share(1, 64 * MIB),
+            data: match config.data {
+                DataLimitSetting::Auto => DataLimit { usual: half, raised: (half + rest / 5 * 3).min(mappable(6)) },
+                DataLimitSetting::Bytes(bytes) => DataLimit::fixed(bytes),
+                DataLimitSetting::Off => DataLimit::fixed(u64::MAX),
+            },
+            replaced_tree: rest / 4,
+            old_versions: unless_off(elastic(16, 2, u64::MAX)),
+            watches: unless_off(elastic(8, 5, u64::MAX)),
+            unread: config.unread_bytes_max.map_or_else(|| elastic(18, 4, 1024 * MIB), ElasticShare::fixed),
+            learner_queues: share(18, u64::MAX),
+            log_backlog: share(6, 128 * MIB),
+            history: share(5, 64 * MIB),
+            requests: share(4, 1024 * MIB),
+            writes: share(2, 64 * MIB),
         }
     }
 }
@@ -126,6 +231,15 @@ pub(super) fn data_limit(text: &str) -> Result<DataLimitSetting, Expected> {
     }
 }
 
+/// Parses `limitErrorCode`.
+pub(super) fn limit_error_code(text: &str) -> Result<LimitErrorCode, Expected> {
+    match text.to_ascii_lowercase().replace('_', "").as_str() {
+        "badarguments" | "-8" => Ok(LimitErrorCode::BadArguments),
+        "quotaexceeded" | "-125" => Ok(LimitErrorCode::QuotaExceeded),
+        _ => expected("BadArguments or QuotaExceeded"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -143,12 +257,35 @@ mod tests {
 
     #[test]
     fn the_shares_fit_into_the_memory() {
-        for total in [48 * MIB, 128 * MIB, 1024 * MIB, 1 << 40] {
-            let budget = MemoryBudget::new(&MemoryConfig::default(), total);
-            let MemoryBudget { unread, learner_queues, log_backlog, history, requests, writes, .. } = budget;
-            let queues = unread + learner_queues + log_backlog + history + requests + 5 * writes;
-            assert!(BASE_BYTES + 2 * budget.data + budget.watches + queues as u64 <= total, "{budget:?}");
-            assert!(budget.data >= total / 8, "{budget:?}");
+        for total in [192 * MIB, 256 * MIB, 1024 * MIB, 1 << 40] {
+            let budget = MemoryBudget::new(&MemoryConfig::default(), total, None);
+            let MemoryBudget { learner_queues, log_backlog, history, requests, writes, .. } = budget;
+            let queues = (learner_queues + log_backlog + history + 2 * requests + 5 * writes) as u64;
+            assert_eq!(budget.data.for_tree(0), total / 2);
+            for tree in [0, total / 4, total / 2 + total / 32] {
+                let [old, watches, unread] =
+                    [budget.old_versions, budget.watches, budget.unread].map(|share| share.beside(tree));
+                assert!(BASE_BYTES + tree + old + watches / 4 * 5 + unread + queues <= total, "{tree} in {budget:?}");
+            }
         }
+    }
+
+    #[test]
+    fn rlimit_data_leaves_room_for_what_is_only_mapped() {
+        let limits = |mib| {
+            let data = MemoryBudget::new(&MemoryConfig::default(), mib * MIB, Some(mib * MIB)).data;
+            (data.usual / MIB, data.raised / MIB)
+        };
+        assert_eq!([128, 256, 512].map(limits), [(25, 25), (100, 120), (256, 312)]);
+    }
+
+    #[test]
+    fn only_a_tree_that_a_leak_cannot_explain_raises_the_default_limit() {
+        let limit = |data, tree_mib| {
+            let config = MemoryConfig { data, ..MemoryConfig::default() };
+            MemoryBudget::new(&config, 512 * MIB, None).data.for_tree(tree_mib * MIB) / MIB
+        };
+        assert_eq!([130, 268, 269, 450].map(|tree| limit(DataLimitSetting::Auto, tree)), [256, 256, 395, 395]);
+        assert_eq!(limit(DataLimitSetting::Bytes(100 * MIB), 300), 100);
     }
 }

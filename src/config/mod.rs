@@ -46,7 +46,7 @@ pub use identity::{MyIdError, parse_myid};
 pub use java_properties::JavaProperties;
 pub use kerberos::{KerberosClient, KerberosConfig, KerberosService, TicketCache, path_of_keytab};
 pub use keys::key_of_variable;
-pub use memory::{DataLimitSetting, MemoryBudget, MemoryConfig};
+pub use memory::{DataLimit, DataLimitSetting, ElasticShare, LimitErrorCode, MemoryBudget, MemoryConfig};
 pub use name_rules::NameRules;
 pub use overrides::{all_jvm_properties, is_zookeeper_property, jvm_properties, key_value};
 pub use prometheus::PrometheusConfig;

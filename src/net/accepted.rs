@@ -189,6 +189,7 @@ fn set_up(socket: AcceptedSocket, keep_alive: bool) -> io::Result<TcpStream> {
         AcceptedSocket::OtherThread(stream) => TcpStream::from_std(stream)?,
     };
     stream.set_nodelay(true)?;
+    crate::platform::keep_little_unsent(&SockRef::from(&stream));
     SockRef::from(&stream).set_keepalive(keep_alive)?;
     Ok(stream)
 }

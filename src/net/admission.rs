@@ -39,6 +39,8 @@ pub struct AdmissionControl {
     request_bytes_max: usize,
     /// How many connections wait for that room.
     waiting_for_room: AtomicUsize,
+    /// One permit for each byte of the requests that are delayed.
+    backlog_room: Arc<Semaphore>,
     /// One long multiRead is prepared at a time.
     pub(super) long_reads: Semaphore,
 }
@@ -61,6 +63,7 @@ impl AdmissionControl {
             request_room: Arc::new(Semaphore::new(budget.requests)),
             request_bytes_max: budget.requests,
             waiting_for_room: AtomicUsize::new(0),
+            backlog_room: Arc::new(Semaphore::new(budget.requests)),
             long_reads: Semaphore::new(1),
         }
     }
@@ -71,6 +74,13 @@ impl AdmissionControl {
         let _waits = WaitsForRoom(&self.waiting_for_room);
         let permits = u32::try_from(bytes.min(self.request_bytes_max)).ok()?;
         Arc::clone(&self.request_room).acquire_many_owned(permits).await.ok()
+    }
+
+    /// The memory for `bytes` more of delayed requests, for a connection that has `held` already. One connection gets only as
+    /// much as it leaves to the others.
+    pub(super) fn backlog_room(&self, held: usize, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let permit = Arc::clone(&self.backlog_room).try_acquire_many_owned(u32::try_from(bytes).ok()?).ok()?;
+        (held <= self.backlog_room.available_permits()).then_some(permit)
     }
 
     /// Whether a connection waits for the memory to receive a request.

@@ -3,6 +3,7 @@
 //!
 //! Complete frames are handled in [`requests`].
 
+mod backlog;
 mod report;
 mod requests;
 mod waiting;
@@ -29,7 +30,7 @@ use super::throttle::Stall;
 use super::{ClientContext, ClientLimits};
 use crate::config::CurrentValue;
 use crate::database::pipeline::{
-    ClientConnection, ConnectionPhase, UNREAD_COUNTED_BYTES_MIN, disconnect, path_of_request,
+    ClientConnection, ConnectionPhase, UNREAD_COUNTED_BYTES_MIN, disconnect, keep_alive, path_of_request,
 };
 use crate::metrics::Counter;
 use crate::security::tls::Stream;
@@ -75,6 +76,8 @@ pub(super) struct ConnectionIo {
     sent: usize,
     /// Whether the server-wide total of unread responses may include bytes of this connection.
     is_in_unread_total: bool,
+    /// Whether the socket has taken output since that total was last updated.
+    has_sent: bool,
     /// Whether the first bytes have arrived and were not a four-letter word.
     is_protocol_client: bool,
     /// Whether [`Connections::num_clients`](super::Connections::num_clients) includes this connection.
@@ -115,6 +118,7 @@ impl ConnectionIo {
             output: Vec::new(),
             sent: 0,
             is_in_unread_total: false,
+            has_sent: false,
             is_protocol_client: false,
             is_counted: false,
             stall: None,
@@ -143,7 +147,12 @@ impl ConnectionIo {
             return Poll::Ready(Ok(StepResult::More));
         }
         if is_dismissed || self.must_not_read() {
-            return self.work_while_paused(cx).map(|()| Ok(StepResult::More));
+            if self.work_while_paused(cx).is_ready() {
+                return Poll::Ready(Ok(StepResult::More));
+            }
+            // Behind its writes in flight, a client waits as it does with Apache.
+            let is_slow = !is_all_sent || self.connection.lock().has_long_read();
+            return if is_slow { self.listen(cx) } else { Poll::Pending };
         }
         if let Some(stall) = &mut self.stall {
             stall.client_is_gone |= self.stream.socket().is_some_and(|socket| has_disconnected(socket, cx));
@@ -152,8 +161,8 @@ impl ConnectionIo {
                 return Poll::Pending;
             }
         }
-        if let Some(waiting) = &mut self.waiting {
-            ready!(waiting.poll(cx));
+        if self.waiting.as_mut().is_some_and(|waiting| waiting.poll(cx).is_pending()) {
+            return self.listen(cx);
         }
         if !self.input.is_empty() && (self.process_input() || self.stall.is_some() || self.waits()) {
             return Poll::Ready(Ok(StepResult::More));
@@ -199,17 +208,29 @@ impl ConnectionIo {
             if self.sent == self.output.len() && !self.next_buffer(cx) {
                 return Pin::new(&mut self.stream).poll_flush(cx);
             }
-            let unsent = &self.output[self.sent..];
-            match ready!(self.stream.poll_write_frames(cx, unsent))? {
-                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                sent => {
-                    self.sent += sent;
-                    self.last_output_timer = None;
-                }
+            if self.output.is_empty() {
+                ready!(self.write_pieces(cx))?;
+            } else {
+                self.sent += ready!(write_some(&mut self.stream, cx, &self.output[self.sent..]))?;
             }
+            (self.has_sent, self.last_output_timer) = (true, None);
         }
         cx.waker().wake_by_ref();
         Poll::Pending
+    }
+
+    /// Sends some of the connection's pieces through the thread's buffer, so that a slow client keeps no copy of them.
+    #[cold]
+    fn write_pieces(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if let Some(socket) = self.stream.socket() {
+            ready!(socket.poll_write_ready(cx))?;
+        }
+        SHARED_BUFFER.with_borrow_mut(|buffer| {
+            let length = self.connection.lock().peek_pieces(buffer);
+            let sent = ready!(write_some(&mut self.stream, cx, &buffer[..length]))?;
+            self.connection.lock().consume_pieces(sent);
+            Poll::Ready(Ok(()))
+        })
     }
 
     /// Updates this connection's part of the server-wide total of unread responses (`unreadAnswersMaxBytes`).
@@ -221,20 +242,20 @@ impl ConnectionIo {
             }
             return;
         }
-        let (unsent, is_cut) = {
+        let (mut memory, is_cut) = {
             let state = self.connection.lock();
-            (state.unsent(), state.is_cut())
+            (state.unsent_memory(), state.is_cut())
         };
-        let bytes = self.output.len() - self.sent + unsent;
-        if !is_cut && (self.is_in_unread_total || bytes >= UNREAD_COUNTED_BYTES_MIN) {
+        memory.own += self.output.len();
+        if !is_cut && (self.is_in_unread_total || memory.bytes() >= UNREAD_COUNTED_BYTES_MIN) {
             self.is_in_unread_total = true;
             let mut wake = Vec::new();
-            unread.set(&self.connection, bytes, &mut wake);
+            unread.set(&self.connection, memory, std::mem::take(&mut self.has_sent), &mut wake);
             wake.into_iter().for_each(Waker::wake);
         }
     }
 
-    /// Takes the next output buffer from the connection; false if there is nothing to send.
+    /// Takes the next output buffer from the connection, unless pieces come first; false if there is nothing to send.
     fn next_buffer(&mut self, cx: &Context<'_>) -> bool {
         let sent = std::mem::take(&mut self.output);
         self.sent = 0;
@@ -245,6 +266,11 @@ impl ConnectionIo {
             SPARE_OUTPUT.set(sent);
         }
         state.set_waker(cx.waker());
+        // The event loop may have added the pieces to the total already.
+        self.is_in_unread_total |= state.has_pieces();
+        if state.has_pieces() && self.framing.is_none() {
+            return true;
+        }
         self.output = if state.has_out() { state.take_out() } else { Vec::new() };
         drop(state);
         if let Some(framing) = self.framing.as_mut().filter(|_| !self.output.is_empty()) {
@@ -289,6 +315,13 @@ impl ConnectionIo {
     }
 
     fn read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<StepResult>> {
+        if !self.input.is_empty() && self.make_room(cx).is_pending() {
+            return self.listen(cx);
+        }
+        if self.waiting.as_ref().is_some_and(|waiting| waiting.backlog.is_some()) {
+            self.read_backlog();
+            return Poll::Ready(Ok(StepResult::More));
+        }
         let received = if self.input.is_empty() && self.framing.is_none() {
             SHARED_BUFFER.with_borrow_mut(|shared| {
                 let mut buffer = ReadBuf::new(shared);
@@ -301,9 +334,6 @@ impl ConnectionIo {
                 Poll::Ready(io::Result::Ok(frames.len()))
             })
         } else {
-            if !self.input.is_empty() {
-                ready!(self.make_room(cx));
-            }
             let received = self.append_to_input(cx)?;
             if received.is_pending()
                 && self.waiting.as_mut().is_some_and(|waiting| waiting.is_holding_up_others(&self.context, cx))
@@ -317,7 +347,10 @@ impl ConnectionIo {
                 return Poll::Ready(Ok(StepResult::Closed));
             }
             let received = ready!(received);
-            self.process_input();
+            if !self.process_input() && received > 0 {
+                self.waiting.iter_mut().for_each(|waiting| waiting.note_progress());
+                self.keep_alive();
+            }
             Poll::Ready(Ok(received))
         };
         match ready!(received)? {
@@ -332,12 +365,25 @@ impl ConnectionIo {
         }
     }
 
+    /// Renews the session for bytes that have arrived and are not handled yet. Returns whether the connection is open.
+    fn keep_alive(&self) -> bool {
+        let (database, mut state) = (self.context.database.read(), self.connection.lock());
+        state.phase() == ConnectionPhase::Open
+            && keep_alive(&database, &self.connection, &mut state, self.context.clock.now().steady_ms)
+    }
+
+    /// How many bytes may be added to `self.input`.
+    fn input_room(&self) -> usize {
+        let room = if self.input.is_empty() { usize::MAX } else { self.input.capacity() - self.input.len() };
+        room.clamp(1, SHARED_BUFFER_BYTES)
+    }
+
     /// Reads more bytes into the room that `self.input` has. Returns how many were received.
     fn append_to_input(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let room = self.input_room();
         let Some(framing) = &mut self.framing else { return pin!(self.stream.read_buf(&mut self.input)).poll(cx) };
-        let room = if self.input.is_empty() { usize::MAX } else { self.input.capacity() - self.input.len() };
         SHARED_BUFFER.with_borrow_mut(|shared| {
-            let mut buffer = ReadBuf::new(&mut shared[..room.clamp(1, SHARED_BUFFER_BYTES)]);
+            let mut buffer = ReadBuf::new(&mut shared[..room]);
             ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
             self.input.extend_from_slice(&framing.requests(buffer.filled()).map_err(io::Error::other)?);
             Poll::Ready(Ok(buffer.filled().len()))
@@ -354,7 +400,7 @@ impl ConnectionIo {
             self.input.reserve(missing.clamp(64, self.input.len().max(FRAME_ROOM_BYTES_MIN)));
             return Poll::Ready(());
         }
-        ready!(self.waiting.get_or_insert_default().poll_room(&self.context, length, cx));
+        ready!(self.waiting.get_or_insert_default().poll_room((&self.context, &self.connection), length, cx));
         if self.input.capacity() < 4 + length {
             let mut whole = BytesMut::with_capacity(4 + length);
             whole.extend_from_slice(&self.input);
@@ -374,6 +420,13 @@ impl ConnectionIo {
         }
         done > 0
     }
+}
+
+/// Writes at least one byte.
+#[inline]
+fn write_some(stream: &mut Stream, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    let sent = ready!(stream.poll_write_frames(cx, bytes))?;
+    Poll::Ready(if sent == 0 { Err(io::ErrorKind::WriteZero.into()) } else { Ok(sent) })
 }
 
 /// Whether the client has closed the connection. Data that it has sent before stays unread.

@@ -29,8 +29,6 @@ pub struct ConnectionLimits {
     pub outstanding_max: i64,
     /// Checks on incoming requests: the limit on large requests, and early validation.
     pub receive: ReceiveConfig,
-    /// `unreadAnswersMaxBytes`: bytes of responses that all clients together may leave unread.
-    pub unread_bytes_max: usize,
     /// `zookeeper.nio.sessionlessCnxnTimeout`, ms: a connection that has not asked for a session by then is closed.
     pub sessionless_ms: u64,
     /// `zookeeper.netty.server.outstandingHandshake.limit`: TLS handshakes in progress at once.
@@ -253,7 +251,6 @@ mod tests {
             large: LargeRequestConfig { threshold: None, bytes_max: 0 },
             early: EarlyRefusalConfig::NONE,
         },
-        unread_bytes_max: usize::MAX,
         sessionless_ms: 10_000,
         handshakes_max: u64::MAX,
         keep_alive: false,

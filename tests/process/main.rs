@@ -20,6 +20,7 @@ mod clickhouse_settings;
 mod client_library;
 mod command_line;
 mod crashes;
+mod delayed_clients;
 mod disk_space;
 mod drain;
 mod export;

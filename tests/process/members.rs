@@ -203,3 +203,29 @@ fn an_ensemble_with_tls_only_grows_from_one_voter_to_two() {
     assert_eq!(list(&at)["members"][1]["state"], "follower");
     assert!(first.log().lines().any(|line| line.contains("operation=reconfig") && line.contains("result=success")));
 }
+
+#[test]
+fn a_server_gets_a_vote_only_if_the_data_fit_into_its_limit() {
+    let lines = format!("{RECONFIG}{ADMIN_SERVER}skipACL=yes\n");
+    let ensemble = Ensemble::start(3, &lines);
+    let (leader, mut new) = (&ensemble[ensemble.leader()], Server::new(""));
+    let (at, entry) = (leader.client_address().to_string(), new.member_line(Sid(4)));
+    leader.connect().create("/data", &"x".repeat(900_000)).expect("created");
+    let said = expect(&at, &["add", &entry, "--wait", "0"], 1, "remains an observer");
+    launch_as_told(&mut new, 4, &format!("{lines}dataMaxBytes=512K\n"), &said);
+    new.wait_until_serving();
+    // The session's txn follows the new server's limit on its way to the leader.
+    new.connect();
+    expect(&at, &["add", &entry], 1, "has a data limit of 524288 bytes");
+    zkd(&["cli", "-server", &at, "reconfig", "-add", &entry]);
+    assert!(leader.log().contains("a new voter has too little memory"));
+    assert_eq!(voters(&at), [1, 2, 3]);
+
+    new.stop();
+    let config = fs::read_to_string(new.config_file()).expect("zoo.cfg");
+    fs::write(new.config_file(), config.replace("=512K", "=2M")).expect("written");
+    new.start();
+    new.connect();
+    expect(&at, &["add", &entry], 0, "");
+    assert_eq!(voters(&at), [1, 2, 3, 4]);
+}

@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use zkd::wire::jute::JuteWrite;
 use zkd::wire::proto::{ErrorCode, MultiHeader, OpCode};
 
-use crate::support::{Ensemble, Server, eventually};
+use crate::support::{Ensemble, Server, eventually, zkd};
 
 fn metric(server: &Server, name: &str) -> Option<u64> {
     let metrics = server.four_letter_word("mntr").ok()?;
@@ -35,10 +35,41 @@ fn the_limit_of_the_smallest_voter_holds_also_while_it_is_down() {
     eventually("the subtree is named", || {
         server.four_letter_word("info").ok()?.contains(r#"for data; \"/leak\" has grown to 0.9 MiB"#).then_some(())
     });
-    assert_eq!(client.create("/leak/4", &data), Err(ErrorCode::QUOTA_EXCEEDED));
+    assert_eq!(client.create("/leak/4", &data), Err(ErrorCode::BAD_ARGUMENTS));
     assert_eq!(metric(server, "zk_refused_for_memory"), Some(1));
     client.delete("/leak/1").expect("deleted");
     client.create("/leak/4", &data).expect("there is room again");
+}
+
+#[test]
+fn a_tree_above_half_of_the_memory_stays_writable_after_an_upgrade_but_not_after_a_leak() {
+    let mut server = Server::standalone("memoryMaxBytes=32M\n");
+    let fill = |server: &Server, most| {
+        let (mut client, data) = (server.connect(), "x".repeat(250_000));
+        (0..most).take_while(|_| client.create_with("/n", &data, 2, zkd::wire::proto::OPEN_ACL).is_ok()).count()
+    };
+    assert_eq!(fill(&server, 100), 67, "16 MiB");
+    for (lines, most, accepted) in [("", 100, 0), ("dataMaxBytes=off\n", 4, 4), ("", 100, 6)] {
+        server.stop();
+        server.configure(&format!("memoryMaxBytes=32M\n{lines}"));
+        server.start();
+        assert_eq!(fill(&server, most), accepted);
+    }
+}
+
+#[test]
+fn migrate_check_compares_the_data_with_the_limit() {
+    let mut server = Server::standalone("");
+    server.connect().create("/data", &"x".repeat(900_000)).expect("created");
+    server.stop();
+    for (limit, is_ready, text) in
+        [("512K", false, "would refuse writes"), ("1M", true, "may soon refuse"), ("2M", true, "2.00 MiB")]
+    {
+        let (file, setting) = (server.config_file(), format!("dataMaxBytes={limit}"));
+        let output = zkd(&["migrate", "check", "--config", file.to_str().expect("UTF-8"), "--set", &setting]);
+        let said = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() == is_ready && said.contains(text), "{limit}: {said}");
+    }
 }
 
 #[test]

@@ -75,7 +75,7 @@ fn limits_apply_at_once_and_other_changes_wait_for_a_restart() {
     );
     assert!(server.four_letter_word("conf").expect("answered").contains("tickTime=2000\nmaxClientCnxns=70\n"));
     assert!(server.four_letter_word("ruok").expect("answered").contains("not in the whitelist"));
-    assert_eq!([watch(&mut client, "/"), watch(&mut client, "/zookeeper")], [Ok(()), Err(ErrorCode::QUOTA_EXCEEDED)]);
+    assert_eq!([watch(&mut client, "/"), watch(&mut client, "/zookeeper")], [Ok(()), Err(ErrorCode::BAD_ARGUMENTS)]);
     client.auth("digest", "ann:password").expect("logged in");
     let log = server.log();
     assert!(log.contains("exceeds its rateLimit") && !log.contains("a client has logged in"), "{log}");
@@ -207,7 +207,7 @@ fn all_members_are_checked_before_any_is_reloaded() {
     let mut create = |flags, data: &str| client.create_with("/n", data, flags, OPEN_ACL).err();
     assert_eq!(create(EPHEMERAL, ""), None);
     eventually("the leader limits ephemerals", || {
-        create(EPHEMERAL | 2, "").filter(|error| *error == ErrorCode::QUOTA_EXCEEDED)
+        create(EPHEMERAL | 2, "").filter(|error| *error == ErrorCode::BAD_ARGUMENTS)
     });
 
     let follower = ensemble.sids().find(|sid| *sid != Sid(1) && *sid != ensemble.leader()).expect("a follower");
@@ -217,7 +217,7 @@ fn all_members_are_checked_before_any_is_reloaded() {
     eventually("the leader learns the follower's limit", || {
         let created = client.create("/large", &large);
         let _deleted = client.delete("/large");
-        created.err().filter(|error| *error == ErrorCode::QUOTA_EXCEEDED)
+        created.err().filter(|error| *error == ErrorCode::BAD_ARGUMENTS)
     });
 
     ensemble[follower].kill();

@@ -1,9 +1,9 @@
 //! Clients that request much and do not read the answers: the server limits its memory.
 
 use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{MultiHeader, OpCode};
+use zkd::wire::proto::{ErrorCode, MultiHeader, OpCode};
 
-use crate::support::{Server, eventually};
+use crate::support::{Server, eventually, path_body};
 
 #[test]
 fn above_the_limit_of_unread_answers_the_clients_with_most_of_them_are_disconnected() {
@@ -33,4 +33,50 @@ fn above_the_limit_of_unread_answers_the_clients_with_most_of_them_are_disconnec
         server.log().contains("connections with the largest backlog").then_some(())
     });
     client.set("/big", "small").expect("others go on");
+}
+
+#[test]
+fn a_crowd_shares_one_copy_of_a_large_response_and_sees_each_change() {
+    let server = Server::standalone("unreadAnswersMaxBytes=8M\nmaxClientCnxns=0\n");
+    let (mut writer, get) = (server.connect(), [path_body("/big"), vec![0]].concat());
+    writer.create("/big", "").expect("created");
+    let mut batch = Vec::new();
+    MultiHeader { op: OpCode::GET_DATA, done: false, error: -1 }.encode(&mut batch);
+    batch.extend(&get);
+    MultiHeader::END.encode(&mut batch);
+    let mut crowd = Vec::new();
+    for letter in ["a", "b"] {
+        writer.set("/big", &letter.repeat(900_000)).expect("written");
+        for (op, body) in [(OpCode::GET_DATA, &get), (OpCode::MULTI_READ, &batch)].repeat(20) {
+            let mut client = server.connect();
+            client.send(op, body).expect("sent");
+            client.wait_for_reply();
+            crowd.push((client, letter.repeat(900_000), if op == OpCode::GET_DATA { 4 } else { 13 }));
+        }
+    }
+    for (mut client, data, at) in crowd {
+        assert!(client.receive().expect("the connection stays").1[at..].starts_with(data.as_bytes()));
+    }
+}
+
+#[test]
+fn a_crowd_shares_a_burst_of_events_and_only_a_client_that_never_reads_is_closed() {
+    const RECURSIVE: i32 = 1;
+    let server = Server::standalone("unreadAnswersMaxBytes=3M\n");
+    let [mut stuck, mut crowd @ ..] = [(); 21].map(|()| {
+        let (mut client, mut watch) = (server.connect(), path_body("/"));
+        watch.int(RECURSIVE);
+        client.request(OpCode::ADD_WATCH, &watch).expect("watched");
+        client
+    });
+    let mut writer = server.connect();
+    for burst in 0..5 {
+        let create = |number| (1, writer.create(&format!("/{burst}-{number:07000}"), "").expect("created"));
+        let events: Vec<_> = (0..150).map(create).collect();
+        for client in &mut crowd {
+            client.get("/").expect("the connection stays");
+            assert!(std::mem::take(&mut client.events) == events);
+        }
+    }
+    assert_eq!(stuck.get("/").err(), Some(ErrorCode::CONNECTION_LOSS));
 }

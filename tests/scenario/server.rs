@@ -40,6 +40,7 @@ pub(crate) struct Settings {
     pub(crate) syncs_max: usize,
     /// `zookeeper.forceSnapshotSync`.
     pub(crate) force_snapshot: bool,
+    pub(crate) limits: PeerLimits,
     pub(crate) leader_serves: bool,
     pub(crate) local_sessions: bool,
     pub(crate) read_only_mode: bool,
@@ -68,6 +69,7 @@ impl Default for Settings {
             snapshot_txns: 100_000,
             syncs_max: 10,
             force_snapshot: false,
+            limits: PeerLimits::NONE,
             leader_serves: true,
             local_sessions: false,
             read_only_mode: false,
@@ -179,7 +181,7 @@ impl World {
             metrics: Arc::default(),
             snapshots: SnapshotConfig { txns: Some(settings.snapshot_txns), bytes: None },
             reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
-            limits: PeerLimits::NONE,
+            limits: settings.limits,
             seed: node.into(),
             ensemble: (!settings.standalone).then(|| EnsembleConfig {
                 membership: self.members(node),

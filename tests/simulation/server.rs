@@ -143,7 +143,11 @@ fn rules(plan: &Plan, server: &Server, auth: &Arc<AuthConfig>, seed: u64) -> Pee
         metrics: Arc::default(),
         snapshots: SnapshotConfig { txns: Some(plan.snapshot_txns), bytes: None },
         reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
-        limits: PeerLimits::NONE,
+        // One start in three has no room for two trees.
+        limits: PeerLimits {
+            replaced_tree_bytes_max: if seed.is_multiple_of(3) { 0 } else { u64::MAX },
+            ..PeerLimits::NONE
+        },
         seed,
         ensemble: (!server.is_standalone).then(|| EnsembleConfig {
             membership: server.members.clone(),
@@ -331,7 +335,7 @@ impl World {
     fn observe(&mut self, node: usize) {
         let process = self.servers[node].process.as_ref().expect("a process that runs");
         let database = process.storage.database.read();
-        self.invariants.observe(node, process.peer.committed(), &database);
+        self.invariants.observe(node, process.peer.committed(), process.peer.has_tree().then_some(&*database));
     }
 
     /// The process ends.

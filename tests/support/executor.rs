@@ -5,13 +5,13 @@ use std::fmt::Display;
 use zkd::database::storage::epochs::write_epoch;
 use zkd::database::storage::last_logged::write_last_logged;
 use zkd::database::storage::log_range::read_txns_between;
-use zkd::database::storage::recovery::{RecoveryOptions, recover};
+use zkd::database::storage::recovery::RecoveryOptions;
 use zkd::database::storage::repair::RepairStep;
 use zkd::database::storage::scrub::{find_damage, has_epochs};
 use zkd::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
 use zkd::database::storage::{Disk, Durable};
 use zkd::database::tree::WalkProgress;
-use zkd::replication::peer::{DatabaseLoader, ExpectedFiles, Input, Output, QuorumPeer, SnapshotStart};
+use zkd::replication::peer::{ExpectedFiles, Input, Output, QuorumPeer, SnapshotStart};
 use zkd::replication::zab::EnsembleRecord;
 use zkd::wire::ids::{LinkId, Zxid};
 
@@ -96,6 +96,7 @@ pub(crate) trait OutputExecutor: Environment {
             }
             Output::Truncate(zxid) => self.truncate(node, zxid, true),
             Output::TruncateLog(zxid) => self.truncate(node, zxid, false),
+            Output::Reload(last) => self.reload(node, last),
             Output::ReadLog(link, after, before) => self.plan(node, Work::ReadLog { link, after, before }),
             Output::Fail(reason) => self.fail(node, &reason),
             Output::MembershipChanged(members) => self.write_members(node, *members),
@@ -248,9 +249,7 @@ pub(crate) trait OutputExecutor: Environment {
         };
         let restored = self.change_disk(node, DiskChange::Truncate(zxid), |storage| {
             carry_out(&*storage.disk, &plan).map_err(|error| error.to_string())?;
-            let mut loading = DatabaseLoader::new(storage.tree, storage.history_txns);
-            let recovered = recover(&*storage.disk, &options, &mut loading).map_err(|error| error.to_string())?;
-            Ok::<_, String>(loading.into_reloaded(recovered.durable))
+            storage.load_again()
         });
         if let Some(restored) = restored {
             let input = if reloads {
@@ -260,6 +259,17 @@ pub(crate) trait OutputExecutor: Environment {
                 Input::LogTruncated(Some(restored.durable))
             };
             self.give(node, input);
+        }
+    }
+
+    fn reload(&mut self, node: Self::Node, last: Zxid) {
+        if !self.close_log(node) {
+            return;
+        }
+        match self.storage(node).load_again() {
+            Ok(loaded) if loaded.durable.zxid() >= last => self.give(node, Input::Truncated(Some(Box::new(loaded)))),
+            Ok(_) => self.disk_failed(node, "flushed txns are missing"),
+            Err(error) => self.disk_failed(node, &error),
         }
     }
 

@@ -246,7 +246,8 @@ impl Client {
 
     /// All replies and watch events since the last call.
     pub(crate) fn frames(&self) -> Vec<Frame> {
-        let out = self.connection.lock().take_out();
+        let mut state = self.connection.lock();
+        let out: Vec<_> = std::iter::from_fn(|| state.has_out().then(|| state.take_out())).flatten().collect();
         let mut rest = &out[..];
         let mut frames = Vec::new();
         while let Some((length, behind)) = rest.split_first_chunk() {
@@ -281,6 +282,13 @@ pub(crate) fn get(path: &str, watch: bool) -> Vec<u8> {
     body.ustring(path);
     body.boolean(watch);
     body
+}
+
+/// The error of a reply; for a multi, that of the part that has failed.
+pub(crate) fn error_of((_, error, record): Frame) -> ErrorCode {
+    let failed = record.chunks_exact(13).take_while(|result| result[..5] == [255, 255, 255, 255, 0]);
+    let mut codes = failed.map(|result| ErrorCode(i32::from_be_bytes(result[9..].try_into().expect("four bytes"))));
+    codes.find(|code| *code != ErrorCode::OK).unwrap_or(error)
 }
 
 pub(crate) fn data(frame: &Frame) -> &str {

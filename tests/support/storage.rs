@@ -10,13 +10,13 @@ use zkd::database::pipeline::{Database, SharedDatabase};
 use zkd::database::storage::compression::Compression;
 use zkd::database::storage::epochs::{open_epochs, standalone_epochs};
 use zkd::database::storage::last_logged::{remove_last_logged, write_last_logged};
-use zkd::database::storage::recovery::{DatabaseOrigin, RecoveryOptions, remove_initialize_marker};
+use zkd::database::storage::recovery::{DatabaseOrigin, RecoveryOptions, recover, remove_initialize_marker};
 use zkd::database::storage::repair::{Damage, recover_or_repair};
 use zkd::database::storage::snapshot::Trailer;
 use zkd::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
 use zkd::database::storage::{Dir, Disk};
 use zkd::database::tree::{TreeOptions, WalkProgress};
-use zkd::replication::peer::{DatabaseLoader, RecoveredState, SnapshotStart};
+use zkd::replication::peer::{DatabaseLoader, RecoveredState, ReloadedDatabase, SnapshotStart};
 use zkd::replication::zab::EnsembleRecord;
 use zkd::wire::ids::Zxid;
 
@@ -64,6 +64,14 @@ impl Storage {
             tree: options.tree,
             history_txns: options.history_txns,
         }
+    }
+
+    /// The database that the files of a running server have.
+    pub(crate) fn load_again(&self) -> Result<ReloadedDatabase, String> {
+        let mut loading = DatabaseLoader::new(self.tree, self.history_txns);
+        let recovered =
+            recover(&*self.disk, &RecoveryOptions::default(), &mut loading).map_err(|error| error.to_string())?;
+        Ok(loading.into_reloaded(recovered.durable))
     }
 
     /// Recovers a database from disk. Returns it with what the server begins with.

@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use clap::Args;
+use indicatif::HumanBytes;
 
 use super::logins::{check_certificates, check_sasl};
 use super::report::{Data, KeysByEffect, MigrationReport};
 use crate::apache::script::settings_beside;
-use crate::config::{Config, JavaProperties, NoteLevel, ServerRole, SettingEffect, is_secret, key_value};
+use crate::config::{Config, DataLimit, JavaProperties, NoteLevel, ServerRole, SettingEffect, is_secret, key_value};
 use crate::database::auth::AuthConfig;
 use crate::database::storage::epochs::{EpochFile, open_epochs, read_epoch};
 use crate::database::storage::log_files::list_logs;
@@ -221,6 +222,8 @@ fn check_data(settings: &ServerSettings, config: &Config, report: &mut Migration
     data.replayed_txns = recovered.replayed;
     data.last_zxid = recovered.last_zxid.to_string();
     data.znodes = database.tree().len() + 1;
+    data.data_bytes = database.tree().memory_bytes();
+    data.data_max_bytes = check_data_limit(data.data_bytes, settings, report);
     data.ephemerals = database.tree().num_ephemerals();
     data.sessions = database.sessions().len();
     data.digest = settings.digest.then(|| format!("{:#x}", database.tree().digest()));
@@ -248,6 +251,25 @@ fn check_data(settings: &ServerSettings, config: &Config, report: &mut Migration
     data.changes_at_start = disk.changes();
     report.data = Some(data);
     Ok(())
+}
+
+/// Compares the size of the tree with the data limit, and returns that.
+fn check_data_limit(bytes: u64, settings: &ServerSettings, report: &mut MigrationReport) -> Option<u64> {
+    let limit = Some(settings.budget.data.for_tree(bytes)).filter(|limit| *limit != u64::MAX)?;
+    let [size, max, memory] = [bytes, limit, settings.budget.total].map(HumanBytes);
+    let source = settings.memory_source;
+    let facts = format!("the data take {size}, and the data limit is {max} with {memory} of memory (set by {source})");
+    let advice = "give the server more memory, or raise dataMaxBytes";
+    if bytes >= limit {
+        report.problems.push(format!("{facts}, so zkd would refuse writes that add data; {advice}"));
+    } else if DataLimit::is_close(bytes, limit) {
+        report.notes.push(format!("{facts}, so zkd may soon refuse writes that add data; {advice}"));
+    } else if settings.memory.memory_bytes_max.is_none() {
+        report
+            .notes
+            .push(format!("{facts}; if the server gets less than this command, check with --set memoryMaxBytes=SIZE"));
+    }
+    Some(limit)
 }
 
 /// The commands for the next steps, with the names of Debian's package; see docs/migration.md.

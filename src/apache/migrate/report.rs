@@ -64,6 +64,10 @@ pub struct Data {
     pub current_epoch: Option<i32>,
     /// Znodes, as `srvr` counts them.
     pub znodes: usize,
+    /// The size of the tree, as the data limit counts it.
+    pub data_bytes: u64,
+    /// The data limit with the memory that this command has; `None` if it is off.
+    pub data_max_bytes: Option<u64>,
     /// Ephemeral znodes.
     pub ephemerals: usize,
     /// Sessions.

@@ -9,6 +9,7 @@ mod authentication;
 mod hold;
 mod info;
 mod long_read;
+mod pieces;
 mod queue;
 mod receive;
 
@@ -22,8 +23,12 @@ use parking_lot::{Mutex, MutexGuard};
 
 pub use info::ConnectionInfo;
 pub use long_read::LongRead;
+pub(super) use pieces::OutputPiece;
+pub use pieces::UnsentMemory;
 pub use queue::WritePermit;
-pub use receive::{FrameArrival, LargeRequestConfig, ReceiveConfig, ReceiveTurn, Received, receive, receive_too_long};
+pub use receive::{
+    FrameArrival, LargeRequestConfig, ReceiveConfig, ReceiveTurn, Received, keep_alive, receive, receive_too_long,
+};
 
 use self::queue::{LargeRequest, QueuedRequest, RequestQueue, WaitingRead};
 
@@ -328,20 +333,13 @@ impl ConnectionState {
     /// Takes the next buffer to be sent. [`ConnectionState::recycle`] gives it back.
     #[inline]
     pub fn take_out(&mut self) -> Vec<u8> {
-        match self.queue.as_deref_mut() {
-            Some(queue) if queue.pieces.bytes > 0 => queue.pieces.take_buffer(),
-            Some(RequestQueue { out_before_hold: Some(before), .. }) => std::mem::take(before),
-            Some(_) | None => std::mem::take(&mut self.out),
-        }
+        if self.has_pieces() || self.is_held() { self.take_pieces() } else { std::mem::take(&mut self.out) }
     }
 
     /// Whether there is something to send.
     #[must_use]
     pub fn has_out(&self) -> bool {
-        match &self.queue {
-            Some(queue) => queue.pieces.bytes > 0 || !queue.out_before_hold.as_ref().unwrap_or(&self.out).is_empty(),
-            None => !self.out.is_empty(),
-        }
+        self.has_pieces() || !self.out.is_empty() && !self.is_held()
     }
 
     /// Whether the socket is to be closed, because nothing more will be sent.
@@ -414,7 +412,6 @@ impl ConnectionState {
     /// Closes the connection at once, without sending the rest.
     pub fn cut(&mut self) -> Option<Waker> {
         (self.out, self.is_cut) = (Vec::new(), true);
-        self.end_hold();
         if let Some(queue) = &mut self.queue {
             queue.pieces = Default::default();
         }
@@ -495,6 +492,17 @@ impl ConnectionState {
     }
 }
 
+/// Whether requests may be answered. If not, the connection is closed.
+#[inline]
+fn check_lease(database: &Database, connection: &ClientConnection, state: &mut ConnectionState, now_ms: u64) -> bool {
+    let confirmed_ms = database.confirmed_ms();
+    let is_valid = confirmed_ms == NO_LEASES || state.is_held() || now_ms < state.lease_end_ms(confirmed_ms);
+    if !is_valid {
+        end_of_lease(connection, state);
+    }
+    is_valid
+}
+
 /// Closes a connection whose session may have expired. The client finds out when it reconnects.
 #[cold]
 fn end_of_lease(connection: &ClientConnection, state: &mut ConnectionState) {
@@ -535,9 +543,7 @@ fn answer_waiting_with(
 ) -> usize {
     let (mut answered, mut tally) = (0, ReadTally::new(&connection.statistics));
     while let Some(read) = state.queue.as_mut().and_then(|queue| queue.pop_read()) {
-        let confirmed_ms = database.confirmed_ms();
-        if confirmed_ms != NO_LEASES && !state.is_held() && now_ms >= state.lease_end_ms(confirmed_ms) {
-            end_of_lease(connection, state);
+        if !check_lease(database, connection, state, now_ms) {
             break;
         }
         let WaitingRead { header, received_ms, refusal, .. } = *read;

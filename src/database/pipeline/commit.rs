@@ -417,7 +417,7 @@ fn answer_client(
                 state.account_for(zxid);
                 let _reads = answer_waiting(database, connection, &mut state, now.steady_ms);
                 wake.extend(state.take_waker());
-                let unsent = state.unsent();
+                let unsent = state.unsent_memory();
                 drop(state);
                 connection.statistics().unread.raise(connection, unsent, wake);
             }
@@ -451,7 +451,7 @@ fn answer_client(
             let reads = answer_waiting(database, connection, &mut state, now.steady_ms);
             connection.statistics().count_session_queue(queued, reads);
             wake.extend(state.take_waker());
-            let unsent = state.unsent();
+            let unsent = state.unsent_memory();
             drop(state);
             connection.statistics().unread.raise(connection, unsent, wake);
         }

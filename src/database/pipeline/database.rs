@@ -1,14 +1,16 @@
 //! The database of a server: its tree, the watches on it, the sessions, and the last applied zxid.
 
+mod limits;
 mod replacement;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::task::Waker;
 
 use parking_lot::{Mutex, RwLock};
 
+pub use self::limits::DatabaseLimits;
 use super::audit::ephemeral_deleted;
 use super::client_connection::{ClientConnection, ConnectionState};
 use super::trace::Tracer;
@@ -55,29 +57,12 @@ pub struct Database {
     /// The snapshot that is being written to a file, and whether the next one waits for it.
     file_walk: Option<(u64, bool)>,
     limits: DatabaseLimits,
+    /// Whether [`Database::close_largest_watchers`] may have something to do.
+    has_excess_watches: AtomicBool,
     /// See [`Database::leader_knows_clickhouse`].
     leader_knows_clickhouse: bool,
     /// See [`Database::stats`].
     stats: Vec<Option<Stat>>,
-}
-
-/// The limits that concern reads and snapshots.
-#[derive(Clone, Copy, Debug)]
-pub struct DatabaseLimits {
-    /// The longest request that clients may send, bytes; 0 for any length.
-    pub request_bytes_max: usize,
-    /// The memory for the tree, and again for the old versions of znodes that snapshots need, bytes.
-    pub data_bytes_max: u64,
-    /// The memory that watches have however large the tree is, bytes.
-    pub watch_bytes_max: u64,
-    /// `maxWatchesPerSession`.
-    pub session_watches_max: Option<usize>,
-}
-
-impl DatabaseLimits {
-    /// No limits.
-    pub const NONE: Self =
-        Self { request_bytes_max: 0, data_bytes_max: u64::MAX, watch_bytes_max: u64::MAX, session_watches_max: None };
 }
 
 /// An earlier tree digest, which the four-letter word `hash` prints.
@@ -148,6 +133,7 @@ impl Database {
             walk: 0,
             file_walk: None,
             limits: DatabaseLimits::NONE,
+            has_excess_watches: AtomicBool::new(false),
             leader_knows_clickhouse: false,
             stats: Vec::new(),
         }
@@ -257,24 +243,6 @@ impl Database {
         &self.metrics.overload
     }
 
-    /// The memory that the watches may take, bytes: their own share, and half of what the tree leaves of its share.
-    #[must_use]
-    pub fn watch_bytes_max(&self) -> u64 {
-        let unused = self.limits.data_bytes_max.saturating_sub(self.tree.memory_bytes());
-        self.limits.watch_bytes_max.saturating_add(unused / 2)
-    }
-
-    /// Sets the limits.
-    pub const fn set_limits(&mut self, limits: DatabaseLimits) {
-        self.limits = limits;
-    }
-
-    /// The limits.
-    #[must_use]
-    pub const fn limits(&self) -> &DatabaseLimits {
-        &self.limits
-    }
-
     /// Whether the current leader can prepare ClickHouse's additional writes. Apache servers and older zkd versions cannot.
     #[must_use]
     pub const fn leader_knows_clickhouse(&self) -> bool {
@@ -359,24 +327,8 @@ impl Database {
         let mut trigger = WatchTrigger { watchers, auth, zxid, triggered: Vec::new(), wake, metrics, written, tracer };
         tree.apply(&entry.header, &entry.txn, &mut trigger, stats);
         self.apply_outside_tree(entry);
-        if self.tree.walks().len() > 1 {
-            self.limit_copies();
-        }
-    }
-
-    /// The old versions of znodes that one snapshot needs are no larger than the tree. Those of several can be. Then the oldest
-    /// transfer to a learner is given up.
-    #[cold]
-    fn limit_copies(&mut self) {
-        let bytes: u64 = self.tree.walks().map(|(_, bytes)| bytes).sum();
-        let is_transfer = |number: &u64| self.file_walk.is_none_or(|(file, _)| file != *number);
-        let oldest = self.tree.walks().map(|(number, _)| number).find(is_transfer);
-        if let Some(number) = oldest.filter(|_| bytes > self.limits.data_bytes_max) {
-            tracing::warn!(
-                bytes,
-                "giving up a snapshot for a learner: the znodes that have changed meanwhile take too much memory"
-            );
-            self.tree.end_walk(number);
+        if self.tree.walks().len() > 0 {
+            self.limit_old_versions();
         }
     }
 
@@ -454,7 +406,7 @@ impl Database {
     #[must_use]
     pub fn snapshot_is_awaited(&self) -> bool {
         self.file_walk.is_some_and(|(_, is_awaited)| is_awaited)
-            || self.tree.walks().any(|(_, bytes)| bytes > self.limits.data_bytes_max / 8)
+            || self.tree.walks().any(|(_, bytes)| bytes > self.old_version_bytes_max() / 8)
     }
 
     /// Ends a snapshot.
@@ -474,6 +426,9 @@ impl Watchers {
         id
     }
 }
+
+/// A connection with more unsent output shares further events with other connections, bytes.
+const COPIED_EVENT_BYTES_MAX: usize = 2048;
 
 /// Counts the changes of one txn and triggers watches, while the txn is applied.
 struct WatchTrigger<'a> {
@@ -498,18 +453,24 @@ impl WatchTrigger<'_> {
         let mut frame = Vec::new();
         put_event(&mut frame, self.zxid, event, path);
         let (mut statistics, mut notified, is_traced) = (None, 0, self.tracer.is_on());
+        let (is_for_several, mut shared) = (self.triggered.len() - from > 1, None);
         for id in &self.triggered[from..] {
             let Some(Some(connection)) = self.watchers.connections.get(id.0 as usize) else { continue };
             statistics = Some(connection.statistics());
             let mut state = connection.lock();
             if self.auth.allows_stored(acl, Perms::READ, state.identities()) {
-                state.push_event(&frame);
+                if is_for_several && state.unsent() >= COPIED_EVENT_BYTES_MAX {
+                    let output = &connection.statistics().unread.shared;
+                    state.push_shared_event(shared.get_or_insert_with(|| output.add_event(&frame)));
+                } else {
+                    state.push_event(&frame);
+                }
                 if is_traced {
                     self.tracer.notification(self.auth, (connection, &state), event, path);
                 }
                 notified += 1;
                 self.wake.extend(state.take_waker());
-                let unsent = state.unsent();
+                let unsent = state.unsent_memory();
                 drop(state);
                 connection.statistics().unread.raise(connection, unsent, self.wake);
             }

@@ -33,6 +33,7 @@ mod prepare;
 mod read;
 mod read_tally;
 mod session_request;
+mod shared_output;
 mod statistics;
 mod trace;
 mod unread_answers;
@@ -43,8 +44,8 @@ pub use audit::audit_server;
 pub(crate) use audit::{audit_action, logged_in, login_failed};
 pub use client_connection::{
     ClientConnection, ClientPortKind, ConnectionInfo, ConnectionPhase, ConnectionState, FrameArrival,
-    LargeRequestConfig, LongRead, ReceiveConfig, ReceiveTurn, Received, WritePermit, WriteRequest, disconnect, receive,
-    receive_too_long,
+    LargeRequestConfig, LongRead, ReceiveConfig, ReceiveTurn, Received, UnsentMemory, WritePermit, WriteRequest,
+    disconnect, keep_alive, receive, receive_too_long,
 };
 pub use commit::{Applied, InFlight, InFlightItem, Origin, SyncBarrier, SyncRequest};
 pub use database::{Database, DatabaseLimits, DigestLog, DigestSample, SharedDatabase};
@@ -56,7 +57,7 @@ pub use prepare::{
     PrepareConfig, Prepared, Requester, SEQUENCE_WARNING, TxnPreparer, makes_ephemeral, multi_result_ops,
     refuse_unsafe_for_apache,
 };
-pub use read::expected_response_bytes;
+pub use read::unshared_response_bytes;
 pub use session_request::{SessionRequest, receive_connect_request};
 pub use statistics::{ConnectionStatistics, Latency, ServerStatistics};
 pub use trace::{RunningTrace, TraceEvent, TraceKind, TraceSink, TracedClient, Tracer};

@@ -155,7 +155,7 @@ impl TxnPreparer {
         };
         // Apache checks the paths of all parts before it prepares the first one. At that time the multi has its zxid.
         if let Request::Multi(ops) = &request
-            && (ops.iter().any(|op| op.path().is_none()) || self.takes_too_long(ops, requester.identities))
+            && ops.iter().any(|op| op.path().is_none())
         {
             return self.refuse(now, tree, requester.session, requester.cxid, ErrorCode::MARSHALLING);
         }
@@ -271,8 +271,10 @@ impl TxnPreparer {
         let mut out = std::mem::take(&mut self.arena);
         out.reserve(RECORD_BYTES);
         header.encode(&mut out);
+        let pending_bytes = self.outstanding.usage.memory_bytes();
         let result_ops = match make(self, &context, &mut out) {
             Ok(result_ops) => {
+                self.charge_reserve(&context, pending_bytes);
                 if self.config.digest {
                     TxnDigest::new(self.outstanding.digest()).encode(&mut out);
                 }
@@ -419,7 +421,7 @@ impl TxnPreparer {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         let length = create.data.map_or(0, <[u8]>::len);
-        self.check_new_znode(context, &path, length, kind)?;
+        self.check_new_znode(context, &path, length, kind, parent.num_children)?;
 
         let parent_cversion = parent.stat.cversion.wrapping_add(1);
         let acl_bytes = AclBytes::from_valid_bytes(&acl);

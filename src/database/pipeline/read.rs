@@ -3,13 +3,15 @@
 
 mod clickhouse;
 mod multi;
+mod shared;
 mod watch_limits;
 
 use std::sync::Arc;
 
 use self::clickhouse::{Children, put_system_znode};
-pub use self::multi::expected_response_bytes;
 pub(super) use self::multi::{EncodedResults, IfLong, SLICE_BYTES};
+pub(super) use self::shared::expected_response_bytes;
+pub use self::shared::unshared_response_bytes;
 use super::activity::SLOW_MS;
 use super::answer::{put_children, put_path_or_null};
 use super::client_connection::{ClientConnection, ConnectionState, ReadRequest};
@@ -98,17 +100,22 @@ pub(super) fn answer(
         return true;
     }
     let answer = reader.answer(state, decoded);
-    if state.is_cut() {
-        count_operation();
-        return true;
-    }
     if database.tracer().is_on() {
         let result = answer.as_ref().map(|response| response.size().0).map_err(|error| *error);
         TracedRequest::of_read(database, (connection, state.session()), request, now_ms).read(decoded, result);
     }
     let path = decoded.read_path().filter(|_| answer.is_ok());
-    let (counted_bytes, (bytes, latency_ms)) = uncounted_reply(database, state, request, now_ms, answer);
-    tally.add(op, latency_ms, bytes);
+    let counted_bytes = match answer {
+        Ok(response) if response.may_be_large() && reader.shares_responses() => {
+            count_operation();
+            reader.reply_shared(state, (request, decoded), now_ms, response)
+        }
+        answer => {
+            let (counted_bytes, (bytes, latency_ms)) = uncounted_reply(database, state, request, now_ms, answer);
+            tally.add(op, latency_ms, bytes);
+            counted_bytes
+        }
+    };
     if let Some(path) = path {
         database.namespaces().count_read(path, counted_bytes, &mut state.read);
     }
@@ -417,10 +424,7 @@ impl<'a> ReadContext<'a> {
     fn set_watches(&self, state: &mut ConnectionState, wanted: &SetWatches<'_>) {
         let tree = self.database.tree();
         let since = wanted.relative_zxid.0;
-        let lists = [&wanted.data, &wanted.exist, &wanted.child, &wanted.persistent, &wanted.persistent_recursive];
-        if !self.may_restore_watches(state, lists.iter().map(|paths| paths.len()).sum()) {
-            return;
-        }
+        self.database.note_excess_watches();
         for path in &wanted.data {
             match tree.find(path) {
                 None => self.send_event(state, EventType::Deleted, path),

@@ -106,6 +106,13 @@ pub struct WatchSummary {
     pub total: usize,
 }
 
+/// What the paths of one watcher would take if no other watched them, bytes.
+#[derive(Clone, Copy, Debug, Default)]
+struct Holding {
+    bytes: usize,
+    peak_bytes: usize,
+}
+
 /// All watches of one server.
 #[derive(Debug, Default)]
 pub struct WatchTable {
@@ -115,6 +122,8 @@ pub struct WatchTable {
     free: Vec<PathId>,
     /// Indexed by the number of the watcher. Numbers are dense.
     by_watcher: Vec<WatchedPaths>,
+    /// Indexed in the same way.
+    holdings: Vec<Holding>,
     /// Pairs of path and watcher, in both tables.
     total: usize,
     /// Pairs with the recursive mode. While there are none, ancestors of a changed path need not be checked.
@@ -147,8 +156,13 @@ impl WatchTable {
         let number = watcher.0 as usize;
         if number >= self.by_watcher.len() {
             self.by_watcher.resize_with(number + 1, WatchedPaths::default);
+            self.holdings.resize_with(number + 1, Holding::default);
         }
-        self.by_watcher[number].add(id, WATCHED);
+        if self.by_watcher[number].add(id, WATCHED) != WATCHED {
+            let holding = &mut self.holdings[number];
+            holding.bytes += PATH_BYTES + path.len();
+            holding.peak_bytes = holding.peak_bytes.max(holding.bytes);
+        }
     }
 
     /// Triggers the watches on `path` in one table: appends each watcher to `triggered` once, and removes the one-shot
@@ -259,6 +273,23 @@ impl WatchTable {
             self.remove_modes(id, WatchKind::Child, watcher, WatchModes::ANY);
             self.remove_if_unwatched(id);
         }
+        if let Some(holding) = self.holdings.get_mut(watcher.0 as usize) {
+            *holding = Holding::default();
+        }
+    }
+
+    /// The watcher whose paths take the most memory, and those bytes.
+    #[must_use]
+    pub fn largest_holder(&self) -> Option<(WatcherId, usize)> {
+        let all = (0..).map(WatcherId).zip(self.holdings.iter().map(|holding| holding.bytes));
+        all.filter(|(_, bytes)| *bytes > 0).max_by_key(|(_, bytes)| *bytes)
+    }
+
+    /// The bytes that a watcher would hold with one more path, if it has never held as many.
+    #[must_use]
+    pub fn new_peak_with(&self, watcher: WatcherId, path: &str) -> Option<usize> {
+        let holding = self.holdings.get(watcher.0 as usize).copied().unwrap_or_default();
+        Some(holding.bytes + PATH_BYTES + path.len()).filter(|bytes| *bytes > holding.peak_bytes)
     }
 
     /// The metric `watch_count`: pairs of path and connection in both tables.
@@ -366,6 +397,7 @@ impl WatchTable {
             && let Some(paths) = self.by_watcher.get_mut(watcher.0 as usize)
         {
             paths.remove(id, WATCHED);
+            self.holdings[watcher.0 as usize].bytes -= PATH_BYTES + watched.path.len();
         }
     }
 

@@ -6,14 +6,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use socket2::SockRef;
 use tokio::io::AsyncWrite;
 use tokio::time::{Sleep, sleep};
 
 use super::{ConnectionIo, StepResult};
 use crate::net::ResponseSlices;
 use crate::net::word_thread::{NextSlice, send_and_close};
-use crate::platform;
 use crate::security::tls::Stream;
 
 /// A client may read nothing for this many times `nio.sessionlessCnxnTimeout`: a minute by default.
@@ -46,9 +44,6 @@ impl ConnectionIo {
     /// The connection takes no more input from here on.
     pub(super) fn begin_report(&mut self, slices: ResponseSlices) {
         self.connection.lock().wait_for_word_answer();
-        if let Some(socket) = self.stream.socket() {
-            platform::keep_little_unsent(&SockRef::from(socket));
-        }
         let next = self.group.words().next_slice(slices);
         self.report = Some(Box::new(ReportOutput { unsent: Bytes::new(), next, stuck_timer: None }));
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
 
 use super::waiting::{LIGHT_BYTES, NextRequest};
 use super::{ConnectionIo, SPARE_OUTPUT, SPARE_OUTPUT_BYTES_MAX};
@@ -66,11 +67,14 @@ impl ConnectionIo {
                 let now = last_time.take().unwrap_or_else(|| self.context.clock.now());
                 let Now { steady_ms: now_ms, wall_ms } = now;
                 until_ms = until_ms.min(now_ms + LOCKED_MS_MAX);
+                let renews_session = waiting.as_ref().is_none_or(|waiting| waiting.renews_session(&state, now_ms));
                 let frame = match next {
                     NextFrame::Complete(frame) => frame,
                     NextFrame::TooLong(start, length) => {
-                        let (arrival, config) =
-                            (FrameArrival { now_ms, wall_ms, waited_ms: 0 }, self.limits.connections.receive);
+                        let (arrival, config) = (
+                            FrameArrival { now_ms, wall_ms, waited_ms: 0, renews_session },
+                            self.limits.connections.receive,
+                        );
                         receive_too_long(&database, &self.connection, &mut state, (start, length), arrival, config);
                         let rest = &mut waiting.get_or_insert_default().skip;
                         *rest = 4 + length;
@@ -102,7 +106,7 @@ impl ConnectionIo {
                 if self.drops_stale_request(&mut state, frame, waited_ms) {
                     break;
                 }
-                let arrival = FrameArrival { now_ms, wall_ms, waited_ms };
+                let arrival = FrameArrival { now_ms, wall_ms, waited_ms, renews_session };
                 let received = turn.receive(&database, &mut state, frame, arrival, self.limits.connections.receive);
                 if done < input.len() && is_quick(frame) {
                     last_time = Some(now).filter(|_| packets % UNTIMED_MAX != 0);
@@ -133,6 +137,10 @@ impl ConnectionIo {
                 // The connection takes no more requests: discard the rest of the input.
                 done = input.len();
             }
+            drop(state);
+            let mut wake = Vec::new();
+            database.close_largest_watchers(&mut wake);
+            wake.into_iter().for_each(Waker::wake);
         }
         self.waiting = waiting.filter(|waiting| !waiting.is_idle());
         let before = self.context.statistics.received(packets);

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::yield_now;
-use tokio::time::{Instant, Sleep, sleep, timeout};
+use tokio::time::{Instant, Sleep, sleep};
 
+use super::backlog::RequestBacklog;
 use crate::database::pipeline::{
-    ClientConnection, ConnectionState, Database, LongRead, UNREAD_COUNTED_BYTES_MIN, WritePermit,
-    expected_response_bytes, path_of_request,
+    ClientConnection, ConnectionState, Database, LongRead, WritePermit, path_of_request, unshared_response_bytes,
 };
 use crate::metrics::ClientLimit;
 use crate::net::ClientContext;
@@ -22,9 +22,13 @@ use crate::wire::proto::{OpCode, OpKind, RequestHeader};
 /// A connection may have this many bytes of requests in flight without waiting for a turn.
 pub(super) const LIGHT_BYTES: usize = 16 << 10;
 /// How often a read asks whether there is room for its response.
-const ROOM_RETRY: Duration = Duration::from_millis(5);
-/// While others wait for the memory, a client has this long for each MiB of a request.
-const TIME_PER_MIB: Duration = Duration::from_secs(3);
+const ROOM_RETRY: Duration = Duration::from_millis(20);
+/// While others wait for the memory, a client may pause for this long in the middle of a large request.
+const PAUSE_MAX: Duration = Duration::from_secs(3);
+/// During a shorter wait the socket is not read, so that TCP slows a flood down.
+const SHORT_WAIT: Duration = Duration::from_millis(200);
+/// ClickHouse ends its session if a request takes `operation_timeout_ms`, by default 10 s.
+const CLICKHOUSE_DELAY_MAX_MS: u64 = 3000;
 
 type BoxedFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
@@ -37,8 +41,10 @@ enum Granted {
 
 /// The memory for the large request that is being received.
 struct RequestRoom {
-    _permit: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
     deadline: Pin<Box<Sleep>>,
+    /// One session timeout after the room was granted. With Apache, the session would have expired by then.
+    latest: Instant,
 }
 
 /// The state of a connection whose next request is not simply read and handled. Most connections have none.
@@ -47,13 +53,17 @@ pub(super) struct Waiting {
     wait: Option<BoxedFuture<Granted>>,
     /// When the next request may be handled, once the rate limits have counted it, ms.
     not_before_ms: Option<u64>,
-    /// When the next request stops waiting for its turn, or for room for its response, ms.
+    /// When the next request stops waiting for its turn, or is overdue for room for its response, ms.
     until_ms: Option<u64>,
     turn: Option<WriteTurn>,
     /// The bytes of the writes in this turn.
     turn_bytes: usize,
     room: Option<RequestRoom>,
     long_read: Option<BoxedFuture<()>>,
+    /// Ends when the next request has waited for [`SHORT_WAIT`].
+    short_wait: Option<Pin<Box<Sleep>>>,
+    is_rate_limited: bool,
+    pub(super) backlog: Option<RequestBacklog>,
     /// How many more bytes belong to a request that is too long.
     pub(super) skip: usize,
 }
@@ -66,9 +76,13 @@ pub(super) struct NextRequest<'a> {
     pub(super) now_ms: u64,
 }
 
-/// The longest wait of one request. Clients give up a connection after two thirds of their session timeout, and their pings wait too.
+fn timeout_ms(state: &ConnectionState) -> u64 {
+    u64::from(state.timeout_ms().unsigned_abs())
+}
+
+/// The longest wait of one request. Clients give up a connection that is silent for two thirds of their session timeout.
 fn wait_max_ms(state: &ConnectionState) -> u64 {
-    u64::from(state.timeout_ms().unsigned_abs()) / 3
+    timeout_ms(state) / 3
 }
 
 impl Waiting {
@@ -85,21 +99,51 @@ impl Waiting {
         }
         let (is_write, now_ms) = (op.kind() == OpKind::Write, next.now_ms);
         let charge = || now_ms + rate_delay_ms(rates, (database, connection, state), is_write, next);
-        let not_before_ms = *self.not_before_ms.get_or_insert_with(charge);
+        let release_ms = self.release_ms(state, now_ms);
+        let not_before_ms = release_ms.min(*self.not_before_ms.get_or_insert_with(charge));
         let until_ms = *self.until_ms.get_or_insert_with(|| now_ms + wait_max_ms(state));
         if now_ms < not_before_ms {
+            // Others must not wait for the memory of a large request that is delayed.
+            if !std::mem::replace(&mut self.is_rate_limited, true)
+                && let Some(room) = &mut self.room
+                && let Some(permit) = context.admission.backlog_room(0, next.frame.len())
+            {
+                room.permit = Some(permit);
+            }
             return self.sleep(Duration::from_millis(not_before_ms - now_ms));
         }
-        if is_write && !self.take_turn(context, state, next, until_ms) {
-            return false;
+        if is_write {
+            return self.take_turn(context, state, next, until_ms);
         }
-        if !is_write && context.statistics.unread.is_tight() {
-            let bytes = expected_response_bytes(database, op, body);
-            if bytes >= UNREAD_COUNTED_BYTES_MIN && now_ms < until_ms && !context.statistics.unread.find_room(bytes) {
-                return self.sleep(ROOM_RETRY);
-            }
+        let (unread, is_overdue) = (&context.statistics.unread, now_ms >= until_ms.min(release_ms));
+        !unread.is_tight()
+            || unread.find_room(unshared_response_bytes(database, unread, op, body), is_overdue)
+            || self.sleep(ROOM_RETRY)
+    }
+
+    /// When the backlog is no longer delayed, because that would cost the client its session, ms. The C client and Rust's send no
+    /// pings while they get responses, so they have to have them all in time for the next ping.
+    fn release_ms(&self, state: &ConnectionState, now_ms: u64) -> u64 {
+        let (since_ms, heard_ms) =
+            self.backlog.as_ref().map_or((now_ms, now_ms), |backlog| (backlog.since_ms, backlog.heard_ms));
+        let latest_ms = if state.is_clickhouse() { since_ms + CLICKHOUSE_DELAY_MAX_MS } else { u64::MAX };
+        latest_ms.min(heard_ms + timeout_ms(state) / 2)
+    }
+
+    /// Whether handling a request renews the session. One from the backlog did so when it arrived. It does so again if the backlog
+    /// has outlasted its release: then the server is slow, and a client without pings would expire for that.
+    pub(super) fn renews_session(&self, state: &ConnectionState, now_ms: u64) -> bool {
+        self.backlog
+            .as_ref()
+            .is_none_or(|backlog| !backlog.has_ended && now_ms >= backlog.heard_ms + timeout_ms(state) / 5 * 3)
+    }
+
+    /// Ready if the wait is long enough to need a backlog. Under a rate limit, many short waits add up.
+    pub(super) fn poll_is_long(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.is_rate_limited {
+            return Poll::Ready(());
         }
-        true
+        self.short_wait.get_or_insert_with(|| Box::pin(sleep(SHORT_WAIT))).as_mut().poll(cx)
     }
 
     fn sleep(&mut self, time: Duration) -> bool {
@@ -138,6 +182,7 @@ impl Waiting {
     /// The next request is handled; `write_bytes` is 0 unless it has gone to the event loop.
     pub(super) fn handled(&mut self, write_bytes: usize) {
         (self.not_before_ms, self.until_ms, self.room) = (None, None, None);
+        (self.short_wait, self.is_rate_limited) = (None, false);
         if self.turn.is_some() {
             self.turn_bytes += write_bytes;
         }
@@ -167,6 +212,7 @@ impl Waiting {
             && self.not_before_ms.is_none()
             && self.room.is_none()
             && self.long_read.is_none()
+            && self.backlog.is_none()
             && self.skip == 0
     }
 
@@ -184,16 +230,31 @@ impl Waiting {
     }
 
     /// Ready when there is memory to receive the next request, which has `bytes`.
-    pub(super) fn poll_room(&mut self, context: &Arc<ClientContext>, bytes: usize, cx: &mut Context<'_>) -> Poll<()> {
+    pub(super) fn poll_room(
+        &mut self,
+        (context, connection): (&Arc<ClientContext>, &ClientConnection),
+        bytes: usize,
+        cx: &mut Context<'_>,
+    ) -> Poll<()> {
         if self.room.is_none() {
-            let context = Arc::clone(context);
+            let (context, timeout) = (Arc::clone(context), Duration::from_millis(timeout_ms(&connection.lock())));
             self.wait = Some(Box::pin(async move {
-                let _permit = context.admission.request_room(bytes).await;
-                let deadline = Box::pin(sleep(TIME_PER_MIB * bytes.div_ceil(1 << 20) as u32));
-                Granted::Room(RequestRoom { _permit, deadline })
+                let permit = context.admission.request_room(bytes).await;
+                Granted::Room(RequestRoom {
+                    permit,
+                    deadline: Box::pin(sleep(PAUSE_MAX)),
+                    latest: Instant::now() + timeout,
+                })
             }));
         }
         self.poll(cx)
+    }
+
+    /// More of a large request has arrived.
+    pub(super) fn note_progress(&mut self) {
+        if let Some(RequestRoom { deadline, latest, .. }) = &mut self.room {
+            deadline.as_mut().reset((Instant::now() + PAUSE_MAX).min(*latest));
+        }
     }
 
     /// Whether the client is too slow to send its large request, while others wait for that memory.
@@ -252,17 +313,21 @@ fn rate_delay_ms(
 }
 
 async fn answer_long_read(context: Arc<ClientContext>, connection: Arc<ClientConnection>) {
-    let _only_one = context.admission.long_reads.acquire().await;
-    let (bytes, wait_ms) = {
-        let (database, state) = (context.database.read(), connection.lock());
-        (state.long_read_bytes(&database), wait_max_ms(&state))
+    let (unread, until_ms) =
+        (&context.statistics.unread, context.clock.now().steady_ms + wait_max_ms(&connection.lock()));
+    let has_room = || {
+        let database = context.database.read();
+        let bytes = connection.lock().long_read_bytes(&database, unread);
+        unread.find_room(bytes, context.clock.now().steady_ms >= until_ms)
     };
-    let room = async {
-        while !context.statistics.unread.find_room(bytes) {
-            sleep(ROOM_RETRY).await;
+    let _only_one = loop {
+        let turn = context.admission.long_reads.acquire().await;
+        if has_room() {
+            break turn;
         }
+        drop(turn);
+        sleep(ROOM_RETRY).await;
     };
-    let _goes_ahead_anyway = timeout(Duration::from_millis(wait_ms), room).await;
     let mut read = LongRead::default();
     let mut advance = || read.advance(&context.database.read(), &connection, context.clock.now().steady_ms);
     while !advance() {

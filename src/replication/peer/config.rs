@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::config::{DataLimit, LimitErrorCode};
 use crate::database::pipeline::PrepareConfig;
 use crate::database::session::SessionTimeoutBounds;
 use crate::metrics::Metrics;
@@ -36,8 +37,12 @@ pub struct PeerConfig {
 /// What a server limits to save memory.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerLimits {
-    /// The size of the tree that this server can hold, bytes. With `None` it tells no limit to other servers either.
-    pub data_bytes_max: Option<u64>,
+    /// The size of the tree that this server can hold. With `None` it tells no limit to other servers either.
+    pub data: Option<DataLimit>,
+    /// A larger tree is dropped before its replacement is loaded, bytes.
+    pub replaced_tree_bytes_max: u64,
+    /// `limitErrorCode`.
+    pub error_code: LimitErrorCode,
     /// `maxEphemeralsPerSession`.
     pub session_ephemerals_max: Option<usize>,
     /// The size of the txns that are kept in memory for learners, bytes.
@@ -46,7 +51,13 @@ pub struct PeerLimits {
 
 impl PeerLimits {
     /// No limits.
-    pub const NONE: Self = Self { data_bytes_max: None, session_ephemerals_max: None, history_bytes_max: usize::MAX };
+    pub const NONE: Self = Self {
+        data: None,
+        replaced_tree_bytes_max: u64::MAX,
+        error_code: LimitErrorCode::BadArguments,
+        session_ephemerals_max: None,
+        history_bytes_max: usize::MAX,
+    };
 }
 
 /// The settings of a member of an ensemble.

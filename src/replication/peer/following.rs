@@ -295,14 +295,14 @@ impl Learner {
                 LeaderMessage::Packet(packet) => match &mut self.phase {
                     LearnerPhase::Serving(_) => self.serve_packet(core, now, packet, &mut received, wake)?,
                     LearnerPhase::Synchronising(_) => self.synchronise(core, now, packet, wake)?,
-                    _ => self.handshake(core, now, packet)?,
+                    _ => self.handshake(core, now, packet, wake)?,
                 },
             }
         }
         Ok(())
     }
 
-    fn handshake(&mut self, core: &mut Core, now: Now, packet: Packet) -> Outcome {
+    fn handshake(&mut self, core: &mut Core, now: Now, packet: Packet, wake: &mut Vec<Waker>) -> Outcome {
         match (&mut self.phase, packet) {
             (
                 LearnerPhase::AwaitingEpoch,
@@ -349,10 +349,11 @@ impl Learner {
                 Ok(())
             }
             (LearnerPhase::AwaitingSync(epoch), Packet::Snap(zxid)) => {
+                core.unload_large_tree(wake);
                 self.phase = LearnerPhase::Synchronising(Synchronisation::begin(std::mem::take(epoch), zxid));
                 Ok(())
             }
-            (LearnerPhase::AwaitingSync(_), Packet::Trunc(zxid)) => self.truncate(core, now, zxid),
+            (LearnerPhase::AwaitingSync(_), Packet::Trunc(zxid)) => self.truncate(core, now, zxid, wake),
             (phase, packet) => Err(Leave::because(format!(
                 "the leader sent {packet:?} while this server was waiting for {}",
                 phase.awaited()

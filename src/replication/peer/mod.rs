@@ -47,7 +47,7 @@ use crate::database::storage::snapshot::SnapshotDigest;
 use crate::replication::zab::{EnsembleRecord, LeaderMessage, LoggedTxn, Membership, Notification, Packet};
 use crate::wire::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
 
-pub use self::core::{OracleAnswer, RepairState};
+pub use self::core::{OracleAnswer, RepairState, VoterTooSmall};
 pub use crate::replication::zab::MemberCard;
 pub use backups::HistoryExtent;
 pub use config::{EnsembleConfig, PeerConfig, PeerLimits, ReaperConfig, SnapshotConfig};
@@ -98,7 +98,7 @@ pub enum Input {
     PeerInputPaused,
     /// [`Output::WriteEpoch`] is done.
     EpochWritten(EpochFile, Epoch),
-    /// [`Output::Truncate`] is done: the database that is left. `None`: the files on disk do not allow it.
+    /// [`Output::Truncate`] or [`Output::Reload`] is done: the database in the files. `None`: they cannot be truncated there.
     Truncated(Option<Box<ReloadedDatabase>>),
     /// [`Output::TruncateLog`] is done: the new end of the log. `None`: the files on disk do not allow it.
     LogTruncated(Option<Durable>),
@@ -150,6 +150,9 @@ pub enum Output {
     /// Remove the txns after this one from the log. The database has applied none of them. Completion is reported with
     /// [`Input::LogTruncated`].
     TruncateLog(Zxid),
+    /// Load the database from the files again, or stop if they end before this txn. Completion is reported with
+    /// [`Input::Truncated`].
+    Reload(Zxid),
     /// Read the txns between these two from the log for a learner, without the two themselves. The log has to begin at or
     /// before the first. Completion is reported with [`Input::LogRead`].
     ReadLog(LinkId, Zxid, Zxid),

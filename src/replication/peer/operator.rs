@@ -3,9 +3,10 @@
 use std::task::Waker;
 
 use super::config::PeerLimits;
+use super::core::VoterTooSmall;
 use super::leave::Outcome;
 use super::server::{QuorumPeer, Role};
-use crate::replication::zab::{MemberCard, MoveMessage, MoveRequest, Packet};
+use crate::replication::zab::{Ensemble, MemberCard, MoveMessage, MoveRequest, Packet};
 use crate::wire::ids::{Now, SessionId, Sid};
 
 impl QuorumPeer {
@@ -35,6 +36,14 @@ impl QuorumPeer {
             }
             (_, _) => {}
         }
+    }
+
+    /// Checks that the voters of `next` have room for the tree, as far as this server knows their limits.
+    ///
+    /// # Errors
+    /// If the leader would refuse this configuration for that reason.
+    pub fn check_voter_sizes(&self, next: &Ensemble) -> Result<(), VoterTooSmall> {
+        self.core.check_voter_sizes(next, self.core.database.read().tree().memory_bytes())
     }
 
     pub(super) fn close_session(&mut self, now: Now, session: SessionId, wake: &mut Vec<Waker>) -> Outcome {

@@ -66,6 +66,7 @@ impl QuorumPeer {
     /// known to be committed stay unapplied, because the next leader may not have them.
     pub(super) fn try_look(&mut self, now: Now, wake: &mut Vec<Waker>) {
         let Role::WindingUp { not_before_ms, hand_over } = self.role else { return };
+        self.core.reload_if_unloaded();
         self.core.write_unlogged(now, wake);
         if !self.core.is_settled() || now.steady_ms < not_before_ms {
             return;

@@ -101,6 +101,12 @@ impl QuorumPeer {
         self.core.data_bytes_max()
     }
 
+    /// False while the tree is dropped from memory to make room for its replacement.
+    #[must_use]
+    pub const fn has_tree(&self) -> bool {
+        self.core.has_tree()
+    }
+
     /// The numbers that reports show beside the [`RoleStatus`](super::RoleStatus).
     #[must_use]
     pub fn report(&self) -> PeerCounters {

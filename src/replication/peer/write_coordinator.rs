@@ -34,10 +34,17 @@ pub(super) struct WriteCoordinator {
     pub(super) last_expiry: Zxid,
 }
 
+fn apply_limits(core: &Core, prepare: &mut TxnPreparer, tree: &Tree) {
+    let (limits, metrics) = (&core.config.limits, Arc::clone(&core.config.metrics.overload));
+    prepare.limit_sessions(limits.session_ephemerals_max, limits.error_code, metrics);
+    prepare.limit_data(core.data_bytes_max(), tree);
+}
+
 impl WriteCoordinator {
     /// Begins after the txn `last`. All sessions get their full timeouts again, and no connection has them yet.
     pub(super) fn begin(core: &mut Core, now: Now, last: Zxid) -> Result<Self, Leave> {
         core.database.write().follow(true);
+        core.fit_data_limit_to_tree();
         let mut sessions = Sessions::new(core.config.tick_ms);
         let prepare = {
             let database = core.database.read();
@@ -45,9 +52,7 @@ impl WriteCoordinator {
                 sessions.track(now, id, timeout_ms);
             }
             let mut prepare = TxnPreparer::new(core.config.prepare.clone(), database.tree(), last);
-            prepare
-                .limit_sessions(core.config.limits.session_ephemerals_max, Arc::clone(&core.config.metrics.overload));
-            prepare.limit_data(core.data_bytes_max(), database.tree());
+            apply_limits(core, &mut prepare, database.tree());
             prepare
         };
         let reap_at_ms = now.steady_ms + core.config.reaper.interval_ms;
@@ -317,7 +322,6 @@ impl WriteCoordinator {
                     self.prepare.refuse(now, tree, session, cxid, ErrorCode::UNIMPLEMENTED)
                 }
                 Some(tracked) if !tracked.closing => {
-                    tracked.heartbeat.touch(now.steady_ms);
                     // A client may end its session at any server where it was (client-protocol.md 3.4).
                     if *tracked.owner.get_or_insert(here) == here || op == OpCode::CLOSE_SESSION {
                         tracked.closing = op == OpCode::CLOSE_SESSION;
@@ -370,7 +374,10 @@ impl WriteCoordinator {
                 several_addresses: config.several_addresses,
             };
             let next = next_members(membership, request, zxid, limits, follows)?;
-            Ok(next.map(|next| next.text()))
+            let warn =
+                |reason: &_| tracing::warn!(%reason, "refusing a reconfiguration: a new voter has too little memory");
+            let has_room = |next: &_| core.check_voter_sizes(next, tree.memory_bytes()).inspect_err(warn).is_ok();
+            Ok(next.filter(has_room).map(|next| next.text()))
         })
     }
 
@@ -417,9 +424,7 @@ impl WriteCoordinator {
             return Ok(());
         }
         // The voters change, and so do their limits; an operator may change the settings.
-        self.prepare.limit_data(core.data_bytes_max(), core.database.read().tree());
-        self.prepare
-            .limit_sessions(core.config.limits.session_ephemerals_max, Arc::clone(&core.config.metrics.overload));
+        apply_limits(core, &mut self.prepare, core.database.read().tree());
         let may_expire = now.steady_ms >= core.pauses.expires_from_ms();
         for session in if may_expire { self.sessions.expire(now) } else { Vec::new() } {
             tracing::info!(%session, "session expired");

@@ -72,6 +72,27 @@ fn servers_show_each_other_their_certificates() {
 }
 
 #[test]
+fn each_frame_has_a_record_of_its_own() {
+    run(async {
+        let tls = QuorumTls::new(servers(&settings("server.pem", "ca.pem")), true, false, false);
+        let (accepted, connected) = handshake(&tls, &tls, &["localhost"]).await;
+        let (mut server, client) = (accepted.expect("accepts"), connected.expect("dials"));
+        let frames = [10, 30, 20].map(|length: u8| [vec![0, 0, 0, length], vec![0; length.into()]].concat()).concat();
+        let written = std::future::poll_fn(|cx| server.poll_write_frames(cx, &frames)).await;
+        assert_eq!(written.ok(), Some(frames.len()));
+        server.flush().await.expect("sent");
+        let mut wire = [0; 1000];
+        let length = client.socket().expect("TCP").peek(&mut wire).await.expect("all in one segment");
+        let (mut rest, mut records) = (&wire[..length], Vec::new());
+        while let [_, _, _, 0, length, behind @ ..] = rest {
+            records.push(*length);
+            rest = &behind[usize::from(*length)..];
+        }
+        assert_eq!(records, [0, 20, 10].map(|more| records[0] + more));
+    });
+}
+
+#[test]
 fn certificates_of_unknown_authorities_are_refused() {
     run(async {
         let known = QuorumTls::new(servers(&settings("server.pem", "ca.pem")), true, false, false);

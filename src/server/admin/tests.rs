@@ -10,7 +10,7 @@ use crate::database::pipeline::{ClientConnection, ClientPortKind, Database, Serv
 use crate::database::tree::{Tree, TreeOptions};
 use crate::metrics::{AdvancedSummary, Metrics};
 use crate::net::{Clock, Connections, FourLetterWords, Throttles, WordResponse};
-use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, RoleStatus};
+use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, RoleStatus, VoterTooSmall};
 use crate::replication::zab::{Ensemble, Membership};
 use crate::wire::ids::{ConnectionId, Now, SessionId, Sid, Zxid};
 
@@ -33,6 +33,10 @@ impl EventLoopQueries for FixedExpirySets {
 
     fn expiry_sets(&self) -> ExpirySets {
         self.0.clone().expect("only `dump` may query all sessions, because there can be very many")
+    }
+
+    fn too_small_voter(&self, _: Ensemble) -> Option<VoterTooSmall> {
+        None
     }
 
     fn reset(&self) {}

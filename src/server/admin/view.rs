@@ -16,7 +16,8 @@ use crate::config::{ClientAddress, Reloadable};
 use crate::database::pipeline::{ServerStatistics, SharedDatabase};
 use crate::metrics::Metrics;
 use crate::net::{Clock, Connections, Throttles};
-use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, RoleStatus};
+use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, RoleStatus, VoterTooSmall};
+use crate::replication::zab::Ensemble;
 use crate::security::Tls;
 use crate::wire::ids::Sid;
 
@@ -107,6 +108,8 @@ pub trait EventLoopQueries: Send + Sync {
     fn report(&self) -> PeerCounters;
     /// The sessions by expiry time.
     fn expiry_sets(&self) -> ExpirySets;
+    /// Why the voters of `next` have no room for the tree, if that is known.
+    fn too_small_voter(&self, next: Ensemble) -> Option<VoterTooSmall>;
     /// Resets the counts that `srst` resets.
     fn reset(&self);
 }

@@ -23,7 +23,8 @@ use super::work_times::WorkTimer;
 use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use crate::metrics::BasicSummary;
 use crate::net::{ClientEventSink, Clock, FlowPermit, PeerInputSink};
-use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, QuorumPeer, StateMachine};
+use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, QuorumPeer, StateMachine, VoterTooSmall};
+use crate::replication::zab::Ensemble;
 use crate::server::admin::EventLoopQueries;
 use crate::wire::ids::{ConnectionId, Now, Zxid};
 
@@ -131,6 +132,10 @@ impl EventLoopQueries for EventLoopHandle {
         self.inspect(|peer| peer.expiry_sets()).unwrap_or_default()
     }
 
+    fn too_small_voter(&self, next: Ensemble) -> Option<VoterTooSmall> {
+        self.inspect(move |peer| peer.check_voter_sizes(&next))?.err()
+    }
+
     fn reset(&self) {
         self.inspect(QuorumPeer::reset_report);
     }
@@ -223,6 +228,7 @@ impl EventLoop {
                 sessionless_check_ms = now.steady_ms + SESSIONLESS_CHECK_MS;
                 let clients = &self.executor.clients;
                 clients.connections.expire_sessionless(&clients.limits.get().connections, now.steady_ms);
+                clients.database.read().fit_clients_beside_tree(&clients.statistics.unread, &mut wake);
                 clients.statistics.unread.close_stalled(&mut wake);
                 return_free_memory();
             }

@@ -48,12 +48,12 @@ impl LiveSettings {
         view.settings.set(reported_settings(settings));
         self.clients.limits.set(client_limits(settings));
         view.throttles.configure(settings.connection_throttle, settings.request_throttle);
-        view.statistics.unread.limit(settings.limits.unread_bytes_max);
         let auth = Arc::clone(view.database.read().auth());
         let auth = Arc::new(with_passwords(&auth, &settings.auth));
         {
             let mut database = view.database.write();
             database.set_limits(settings.database_limits());
+            view.statistics.unread.limit(database.unread_bytes_max());
             database.set_auth(auth);
         }
         let limits = peer_limits(settings);

@@ -150,11 +150,22 @@ impl LogFiles {
     /// Removes the txns after `zxid` and loads the remaining database. Returns `None` if the files cannot restore the database
     /// at `zxid`.
     pub(super) fn truncate(&mut self, zxid: Zxid) -> anyhow::Result<Option<ReloadedDatabase>> {
-        self.truncate_and(zxid, |log| {
-            let mut loader = DatabaseLoader::new(log.tree, log.history_txns).keep_at_most(log.budget.history);
-            let recovered = load_database(&*log.disk, &log.recovery, &mut loader)?;
-            Ok((recovered.last_zxid, loader.into_reloaded(recovered.durable)))
-        })
+        self.truncate_and(zxid, Self::load)
+    }
+
+    /// Loads the database again, from files that must reach the txn `last`.
+    pub(super) fn reload(&mut self, last: Zxid) -> anyhow::Result<ReloadedDatabase> {
+        self.stop_writer();
+        let (found, database) = self.load()?;
+        anyhow::ensure!(found >= last, "the log ends at {found}, although it was flushed up to {last}");
+        self.start_writer()?;
+        Ok(database)
+    }
+
+    fn load(&self) -> anyhow::Result<(Zxid, ReloadedDatabase)> {
+        let mut loader = DatabaseLoader::new(self.tree, self.history_txns).keep_at_most(self.budget.history);
+        let recovered = load_database(&*self.disk, &self.recovery, &mut loader)?;
+        Ok((recovered.last_zxid, loader.into_reloaded(recovered.durable)))
     }
 
     /// Removes the txns after `zxid`. Returns `None` if the files cannot restore the database at `zxid`.

@@ -18,11 +18,16 @@ pub(super) fn memory_limit(config: &MemoryConfig) -> (u64, &'static str) {
     let limits = [
         (machine_bytes(&read), "the machine"),
         (cgroup_bytes(&read), "cgroup"),
-        (getrlimit(Resource::Data).current, "RLIMIT_DATA"),
+        (mapped_bytes_max(), "RLIMIT_DATA"),
         (super::address_space::usable_bytes(), "RLIMIT_AS"),
     ];
     let known = limits.into_iter().filter_map(|(bytes, source)| Some((bytes?, source)));
     known.min_by_key(|(bytes, _)| *bytes).unwrap_or((FALLBACK_BYTES, "a default"))
+}
+
+/// `RLIMIT_DATA`.
+pub(super) fn mapped_bytes_max() -> Option<u64> {
+    getrlimit(Resource::Data).current
 }
 
 type ReadFile<'a> = &'a dyn Fn(&Path) -> Option<String>;

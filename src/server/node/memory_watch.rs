@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::event_loop::EventLoopHandle;
 use super::settings::ServerSettings;
+use crate::config::DataLimit;
 use crate::database::pipeline::{Database, SEQUENCE_WARNING};
 use crate::database::tree::SubtreeSizes;
 use crate::database::watch::WatchTable;
@@ -16,7 +17,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// After this many intervals the limits may log again.
 const INTERVALS_PER_PERIOD: u32 = 10;
 /// From this part of a limit on there is a warning, percent.
-const WARNING_PERCENT: u64 = 80;
+const WARNING_PERCENT: u64 = DataLimit::CLOSE_PERCENT;
 /// The subtrees are measured from this part of the limit on, so that the first warning knows which of them grows, percent.
 const MEASURED_PERCENT: u64 = 50;
 /// They are measured again, and the warning is logged again, after a change of this size, percent.
@@ -33,7 +34,8 @@ pub(super) fn watch_memory(
     event_loop: &EventLoopHandle,
 ) -> io::Result<()> {
     let budget = settings.budget;
-    let data_max = (budget.data != u64::MAX).then_some(budget.data);
+    let data_max =
+        Some(budget.data.for_tree(view.database.read().tree().memory_bytes())).filter(|bytes| *bytes != u64::MAX);
     tracing::info!(bytes = budget.total, set_by = settings.memory_source, data_max, "memory limit");
     let (event_loop, mut watch) = (event_loop.clone(), MemoryWatch::new(view.clone(), budget.total));
     let work = move || {
@@ -134,8 +136,8 @@ impl MemoryWatch {
         }
         let (connection, paths) = {
             let database = self.view.database.read();
-            let (watcher, paths) = database.with_watches(|watches| watches.most(1)).pop()?;
-            (database.watcher(watcher)?, paths)
+            let (watcher, _) = database.with_watches(WatchTable::largest_holder)?;
+            (database.watcher(watcher)?, database.with_watches(|watches| watches.num_paths_of(watcher)))
         };
         let (client, session) = (connection.address(), connection.lock().session());
         if !std::mem::replace(&mut self.has_warned_of_watches, true) {

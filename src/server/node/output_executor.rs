@@ -69,6 +69,13 @@ impl OutputExecutor {
                     self.event_loop.send(Input::Truncated(reloaded.map(Box::new)));
                 }
             }
+            Output::Reload(last) => {
+                self.snapshots.metrics.pulse.begin_loading();
+                let reloaded = self.log.reload(last);
+                if let Some(reloaded) = self.stop_if_failed(reloaded) {
+                    self.event_loop.send(Input::Truncated(Some(Box::new(reloaded))));
+                }
+            }
             Output::TruncateLog(zxid) => {
                 let truncated = self.log.truncate_log(zxid);
                 if let Some(durable) = self.stop_if_failed(truncated) {

@@ -15,7 +15,9 @@ const EPOCH_TXNS_MAX: u32 = u32::MAX - 1;
 
 pub(super) const fn peer_limits(settings: &ServerSettings) -> PeerLimits {
     PeerLimits {
-        data_bytes_max: Some(settings.budget.data),
+        data: Some(settings.budget.data),
+        replaced_tree_bytes_max: settings.budget.replaced_tree,
+        error_code: settings.memory.error_code,
         session_ephemerals_max: settings.memory.session_ephemerals_max,
         history_bytes_max: settings.budget.history,
     }

@@ -32,7 +32,7 @@ pub(super) fn server_view(
     certificates: Vec<Arc<Tls>>,
 ) -> ServerView {
     let statistics = Arc::new(ServerStatistics::new(Arc::clone(&metrics)));
-    statistics.unread.limit(settings.limits.unread_bytes_max);
+    statistics.unread.limit(database.read().unread_bytes_max());
     if settings.ensemble.is_some() {
         statistics.activity.set_ensemble();
     }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::kerberos_keys::{KerberosKeys, KerberosKeysError};
-use super::memory_limit::memory_limit;
+use super::memory_limit::{mapped_bytes_max, memory_limit};
 use crate::config::{
     AcceptedLogins, ClientAddress, Config, MemoryBudget, MemoryConfig, OwnLogin, PrometheusConfig, RateLimitConfig,
     ServerRole, ServerSpec, SnapshotCompression, TlsConfig, TlsSettings,
@@ -203,7 +203,7 @@ impl ServerSettings {
         let mut kerberos = KerberosKeys::load(config)?;
         let auth = auth(config, &mut kerberos)?;
         let (available, memory_source) = memory_limit(&config.memory);
-        let budget = MemoryBudget::new(&config.memory, available);
+        let budget = MemoryBudget::new(&config.memory, available, mapped_bytes_max());
         let ensemble = config.is_distributed().then(|| ensemble(config, &budget, &mut kerberos)).transpose()?;
         Ok(Self {
             client_address,
@@ -216,7 +216,7 @@ impl ServerSettings {
             autocreate: config.data_dir_autocreate,
             tick_ms: config.tick_ms,
             session_timeouts: SessionTimeoutBounds { min_ms, max_ms },
-            limits: limits(config, &budget),
+            limits: limits(config),
             memory: config.memory,
             budget,
             memory_source,
@@ -299,8 +299,10 @@ impl ServerSettings {
     pub(super) const fn database_limits(&self) -> DatabaseLimits {
         DatabaseLimits {
             request_bytes_max: self.limits.frame_bytes_max,
-            data_bytes_max: self.budget.data,
-            watch_bytes_max: self.budget.watches,
+            old_versions: self.budget.old_versions,
+            unread: self.budget.unread,
+            watches: self.budget.watches,
+            error_code: self.memory.error_code,
             session_watches_max: self.memory.session_watches_max,
         }
     }
@@ -438,7 +440,7 @@ fn body_bytes_max(config: &Config) -> usize {
     config.frame_bytes_max.saturating_add(config.frame_extra_bytes.unwrap_or(config.frame_bytes_max).max(1024))
 }
 
-fn limits(config: &Config, budget: &MemoryBudget) -> ConnectionLimits {
+fn limits(config: &Config) -> ConnectionLimits {
     ConnectionLimits {
         frame_bytes_max: config.frame_bytes_max,
         per_address_max: config.connections_per_address_max,
@@ -455,7 +457,6 @@ fn limits(config: &Config, budget: &MemoryBudget) -> ConnectionLimits {
                 check_acls: config.eager_acl_check && config.is_distributed(),
             },
         },
-        unread_bytes_max: budget.unread,
         sessionless_ms: config.sessionless_ms,
         handshakes_max: config.handshakes_max.unwrap_or(u64::MAX),
         keep_alive: config.client_keep_alive,

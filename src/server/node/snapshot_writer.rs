@@ -124,7 +124,7 @@ impl SnapshotTask {
                     WalkProgress::More => thread::sleep(pace.rest_after(step.len(), Instant::now())),
                     WalkProgress::Done => return Ok(trailer),
                     WalkProgress::Lost => {
-                        return Err(io::Error::other("the database was replaced while the snapshot was being written"));
+                        return Err(io::Error::other("the database was replaced, or has changed too much meanwhile"));
                     }
                 }
             }

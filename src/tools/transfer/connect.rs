@@ -116,6 +116,11 @@ pub(super) fn explain(client: &Client, error: ClientError) -> anyhow::Error {
             format!("the server does not accept the ACL of {path}: it does not know its scheme or id")
         }
         ErrorCode::QUOTA_EXCEEDED => format!("{path} would exceed a quota of the server"),
+        ErrorCode::BAD_ARGUMENTS => {
+            format!(
+                "the request for {path} is invalid, or exceeds a limit of the server such as dataMaxBytes or jute.maxbuffer"
+            )
+        }
         ErrorCode::CONNECTION_LOSS => "the connection to the server was lost".to_owned(),
         ErrorCode::REQUEST_TIMEOUT => "the server has not responded within --timeout".to_owned(),
         ErrorCode::SESSION_EXPIRED => "the session has expired".to_owned(),

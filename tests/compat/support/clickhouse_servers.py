@@ -147,7 +147,8 @@ class NewestClickHouse:
         with open(self.log_file, "wb") as log:
             self.process = subprocess.Popen(
                 [sys.executable, "-c", PROGRAM, "%s/session?config-file=%s&verbose" % (self.work, config)],
-                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
+                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True,
+                env={**os.environ, "AWS_EC2_METADATA_DISABLED": "true"})
 
     def query(self, text):
         """The rows of the answer, each a tuple of texts."""

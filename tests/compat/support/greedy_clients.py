@@ -10,7 +10,7 @@ import time
 from collections import Counter
 
 from support.client import Client, Refused, multi_codes, zkwire
-from support.codes import EPHEMERAL, NO_NODE, QUOTA_EXCEEDED, RUNTIME_INCONSISTENCY, SESSION_EXPIRED, SESSION_MOVED
+from support.codes import BAD_ARGUMENTS, EPHEMERAL, NO_NODE, RUNTIME_INCONSISTENCY, SESSION_EXPIRED, SESSION_MOVED
 from support.ensemble import Member
 from support.request_bodies import create_body, delete_body, read_body, set_data_body
 
@@ -62,11 +62,11 @@ class GreedyClient:
             if body.startswith(zkwire.i32(-1)):
                 error = next(code for code in multi_codes(body) if code not in (0, RUNTIME_INCONSISTENCY))
             codes[error] += 1
-        for code in codes.keys() - {success, QUOTA_EXCEEDED}:
+        for code in codes.keys() - {success, BAD_ARGUMENTS}:
             raise Refused(code)
         self.acks += codes[success]
-        self.refusals += codes[QUOTA_EXCEEDED]
-        return not codes[QUOTA_EXCEEDED]
+        self.refusals += codes[BAD_ARGUMENTS]
+        return not codes[BAD_ARGUMENTS]
 
 
 class Flooder(GreedyClient):

@@ -171,6 +171,23 @@ impl Client {
 
     fn exchange(&mut self, xid: i32, op: OpCode, body: &[u8]) -> Result<Vec<u8>, ErrorCode> {
         self.write(xid, op, body)?;
+        let (header, record) = self.receive()?;
+        assert_eq!(header.xid, xid, "an answer to another request");
+        if header.error == ErrorCode::OK { Ok(record) } else { Err(header.error) }
+    }
+
+    /// Sends a ping and does not read the reply.
+    pub(crate) fn send_ping(&mut self) -> Result<(), ErrorCode> {
+        self.write(ReplyHeader::PING_XID, OpCode::PING, &[])
+    }
+
+    /// Waits until the first byte of a reply has arrived, and leaves it unread.
+    pub(crate) fn wait_for_reply(&self) {
+        assert_eq!(self.stream.peek(&mut [0]).ok(), Some(1));
+    }
+
+    /// Reads the next reply, and the events before it.
+    pub(crate) fn receive(&mut self) -> Result<(ReplyHeader, Vec<u8>), ErrorCode> {
         loop {
             let reply = read_frame(&mut self.stream).map_err(lost)?;
             let (record, header) = ReplyHeader::decode(&reply).expect("a reply header");
@@ -180,9 +197,8 @@ impl Client {
                 self.events.push((event, text(record).expect("a path").1.into_owned()));
                 continue;
             }
-            assert_eq!(header.xid, xid, "an answer to another request");
             self.last_zxid = self.last_zxid.max(header.zxid);
-            return if header.error == ErrorCode::OK { Ok(record.to_vec()) } else { Err(header.error) };
+            return Ok((header, record.to_vec()));
         }
     }
 }
@@ -190,7 +206,7 @@ impl Client {
 /// The xid of every auth packet.
 const AUTH_XID: i32 = -4;
 
-fn path_body(path: &str) -> Vec<u8> {
+pub(crate) fn path_body(path: &str) -> Vec<u8> {
     let mut body = Vec::new();
     body.ustring(path);
     body

@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 pub(crate) use admin::{ADMIN_SERVER, Answer, LOCALHOST_ADMIN_SERVER, admin_address, ask_admin};
-pub(crate) use client::{Client, EPHEMERAL, PERSISTENT};
+pub(crate) use client::{Client, EPHEMERAL, PERSISTENT, path_body};
 pub(crate) use command::{binary, command, succeed, zkd};
 pub(crate) use ensemble::Ensemble;
 pub(crate) use server::{Server, unused_address};

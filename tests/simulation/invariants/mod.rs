@@ -289,10 +289,15 @@ impl Invariants {
     }
 
     /// Checks a server's state after each of its steps.
-    pub(crate) fn observe(&mut self, node: usize, committed: Zxid, database: &Database) {
+    pub(crate) fn observe(&mut self, node: usize, committed: Zxid, database: Option<&Database>) {
         if committed > Zxid::ZERO {
             self.commits(node, committed);
         }
+        let Some(database) = database else {
+            let status = &self.role_status[node];
+            assert!(!status.serves && status.epoch == 0, "[same state] {} serves without its tree", name(node));
+            return self.states.forget(node);
+        };
         let applied = self.lineage.canonical(database.last_zxid());
         self.states.at(node, applied, database);
         if self.role_status[node].serves {

@@ -13,18 +13,14 @@ use crate::wire::ids::Zxid;
 impl ConnectionState {
     /// Withholds everything that is added to the output from now on.
     pub fn hold(&mut self) {
-        self.queue.get_or_insert_default().out_before_hold = Some(std::mem::take(&mut self.out));
-    }
-
-    /// Returns the output from before the hold, if there was a hold.
-    pub(super) fn end_hold(&mut self) -> Option<Vec<u8>> {
-        self.queue.as_mut()?.out_before_hold.take()
+        let pieces = self.all_in_pieces();
+        pieces.before_hold = Some(pieces.bytes);
     }
 
     /// Whether the output is withheld.
     #[must_use]
     pub fn is_held(&self) -> bool {
-        self.queue.as_ref().is_some_and(|queue| queue.out_before_hold.is_some())
+        self.queue.as_ref().is_some_and(|queue| queue.pieces.before_hold.is_some())
     }
 
     /// The activity of the session.
@@ -69,12 +65,13 @@ impl ClientConnection {
     /// Sends what was withheld, and answers the reads that have waited for nothing else.
     pub fn release(self: &Arc<Self>, database: &Database, now_ms: u64, wake: &mut Vec<Waker>) {
         let mut state = self.lock();
-        let Some(before) = state.end_hold() else { return };
-        state.out.splice(..0, before);
+        if state.queue.as_mut().and_then(|queue| queue.pieces.before_hold.take()).is_none() {
+            return;
+        }
         let _reads = answer_waiting(database, self, &mut state, now_ms);
         state.queue.take_if(|queue| queue.is_unused());
         wake.extend(state.take_waker());
-        let unsent = state.unsent();
+        let unsent = state.unsent_memory();
         drop(state);
         self.statistics.unread.raise(self, unsent, wake);
     }

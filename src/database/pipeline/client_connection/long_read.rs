@@ -1,44 +1,10 @@
-//! A multiRead that is answered in slices by the connection's own thread, and its response, which is sent in pieces.
+//! A multiRead that is answered in slices by the connection's own thread.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
-
 use super::{ClientConnection, ConnectionState, QueuedRequest, ReadRequest, WaitingRead, answer_waiting_with};
-use crate::database::pipeline::read::{EncodedResults, expected_response_bytes};
-use crate::database::pipeline::{Database, ServerStatistics};
-use crate::metrics::AdvancedSummary;
-use crate::wire::proto::{OpCode, ReplyHeader, start_reply};
-
-/// How much of the pieces goes into one buffer for the socket, bytes.
-const BUFFER_BYTES: usize = 256 << 10;
-
-/// Output that is sent before the connection's buffer.
-#[derive(Debug, Default)]
-pub(super) struct OutputPieces {
-    pieces: VecDeque<Bytes>,
-    pub(super) bytes: usize,
-}
-
-impl OutputPieces {
-    #[cold]
-    pub(super) fn take_buffer(&mut self) -> Vec<u8> {
-        let length = self.bytes.min(BUFFER_BYTES);
-        let mut buffer = Vec::with_capacity(length);
-        while let Some(piece) = self.pieces.front_mut().filter(|_| buffer.len() < length) {
-            let taken = piece.len().min(length - buffer.len());
-            buffer.extend_from_slice(&piece[..taken]);
-            piece.advance(taken);
-            self.pieces.pop_front_if(|piece| piece.is_empty());
-        }
-        self.bytes -= length;
-        if self.bytes == 0 {
-            *self = Self::default();
-        }
-        buffer
-    }
-}
+use crate::database::pipeline::read::{EncodedResults, unshared_response_bytes};
+use crate::database::pipeline::{Database, UnreadResponses};
 
 /// The progress of a deferred multiRead.
 #[derive(Debug, Default)]
@@ -76,30 +42,9 @@ impl ConnectionState {
         self.deferred_read().is_some()
     }
 
-    /// The approximate size of its response, bytes.
+    /// The approximate memory that its response needs, bytes.
     #[must_use]
-    pub fn long_read_bytes(&self, database: &Database) -> usize {
-        self.deferred_read().map_or(0, |read| expected_response_bytes(database, read.header.op, &read.body))
-    }
-
-    /// Appends a reply without copying its record. The connection must not be held.
-    pub(in crate::database::pipeline) fn push_reply_in_pieces(
-        &mut self,
-        server: &ServerStatistics,
-        (op, received_ms, now_ms): (OpCode, u64, u64),
-        header: ReplyHeader,
-        record: Vec<Bytes>,
-    ) {
-        let mut before = std::mem::take(&mut self.out);
-        let frame = start_reply(&mut before, header);
-        let record_bytes: usize = record.iter().map(Bytes::len).sum();
-        let length = before.len() - frame - 4 + record_bytes;
-        before[frame..frame + 4].copy_from_slice(&(length as u32).to_be_bytes());
-        let output = &mut self.queue.get_or_insert_default().pieces;
-        output.bytes += before.len() + record_bytes;
-        output.pieces.extend([before.into()].into_iter().chain(record));
-        let latency_ms = now_ms.saturating_sub(received_ms);
-        server.count_reply(length, Some(AdvancedSummary::readlatency), latency_ms);
-        self.statistics.count_reply(op, header.xid, header.zxid.0, now_ms, latency_ms);
+    pub fn long_read_bytes(&self, database: &Database, unread: &UnreadResponses) -> usize {
+        self.deferred_read().map_or(0, |read| unshared_response_bytes(database, unread, read.header.op, &read.body))
     }
 }

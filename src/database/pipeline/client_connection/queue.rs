@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 
-use super::long_read::OutputPieces;
+use super::pieces::OutputPieces;
 use crate::database::auth::Identities;
 use crate::database::pipeline::audit::AuditRecord;
 use crate::database::pipeline::early_refusal::RefusalReason;
@@ -45,9 +45,7 @@ pub(super) struct RequestQueue {
     /// Audit records of the writes that the event loop is handling. They are logged even if the client disconnects. Empty
     /// without an audit log.
     pub(super) audit_records: VecDeque<AuditRecord>,
-    /// Set while the connection is held: the output from before, which is still sent.
-    pub(super) out_before_hold: Option<Vec<u8>>,
-    /// Output from before that.
+    /// Output that comes before the connection's buffer.
     pub(super) pieces: OutputPieces,
 }
 

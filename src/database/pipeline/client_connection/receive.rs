@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{
     ClientConnection, ConnectionPhase, ConnectionState, LargeRequest, ReadRequest, WaitingRead, WriteRequest,
-    answer_waiting, authentication, end_of_lease,
+    answer_waiting, authentication, check_lease, end_of_lease,
 };
 use crate::database::auth::Identities;
 use crate::database::pipeline::activity::is_sampled;
@@ -46,13 +46,15 @@ pub struct FrameArrival {
     pub wall_ms: i64,
     /// How long the frame waited because too many requests were in flight, ms.
     pub waited_ms: u64,
+    /// False for a frame that was delayed: [`keep_alive`] has renewed the session when it arrived.
+    pub renews_session: bool,
 }
 
 impl FrameArrival {
     /// A frame that did not wait, while both clocks show the same time.
     #[must_use]
     pub const fn at(now_ms: u64) -> Self {
-        Self { now_ms, wall_ms: now_ms.cast_signed(), waited_ms: 0 }
+        Self { now_ms, wall_ms: now_ms.cast_signed(), waited_ms: 0, renews_session: true }
     }
 }
 
@@ -138,6 +140,24 @@ pub fn receive_too_long(
     state.cut();
 }
 
+/// Renews the session, because bytes of its client have arrived. If it may have expired, closes the connection and returns false.
+#[inline]
+pub fn keep_alive(
+    database: &Database,
+    connection: &ClientConnection,
+    state: &mut ConnectionState,
+    now_ms: u64,
+) -> bool {
+    if let Some(heartbeat) = &state.heartbeat
+        && !heartbeat.renew(now_ms, database.confirmed_ms(), state.timeout_ms)
+        && !state.is_held()
+    {
+        end_of_lease(connection, state);
+        return false;
+    }
+    true
+}
+
 #[inline]
 fn receive_or_refuse(
     database: &Database,
@@ -175,11 +195,12 @@ fn receive_or_refuse(
         state.close();
         return Received::Done;
     }
-    if let Some(heartbeat) = &state.heartbeat
-        && !heartbeat.renew(now_ms, database.confirmed_ms(), state.timeout_ms)
-        && !state.is_held()
-    {
-        end_of_lease(connection, state);
+    let has_lease = if arrival.renews_session {
+        keep_alive(database, connection, state, now_ms)
+    } else {
+        check_lease(database, connection, state, now_ms)
+    };
+    if !has_lease {
         return Received::Done;
     }
     let received_ms = now_ms.saturating_sub(arrival.waited_ms);
@@ -220,7 +241,7 @@ fn receive_or_refuse(
     turn.identities.take_if(|known| !Arc::ptr_eq(known, &state.identities));
     let identities = &*turn.identities.get_or_insert_with(|| Arc::clone(&state.identities));
     let expected =
-        match state.queue.as_mut().filter(|queue| queue.out_before_hold.is_some() || !queue.waiting.is_empty()) {
+        match state.queue.as_mut().filter(|queue| queue.pieces.before_hold.is_some() || !queue.waiting.is_empty()) {
             Some(queue) => queue.expect(database, header.op, body),
             None => {
                 let request = ReadRequest { header, body, identities, received_ms, refusal };

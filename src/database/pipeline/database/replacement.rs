@@ -67,6 +67,11 @@ impl Database {
         self.settle_watches(&old, since, wake);
     }
 
+    /// Frees the tree until [`Database::install`] brings another. Snapshots that are being written or sent are aborted.
+    pub fn drop_tree(&mut self) {
+        self.tree = Tree::new(self.tree.options());
+    }
+
     fn settle_watches(&mut self, old: &Tree, since: Zxid, wake: &mut Vec<Waker>) {
         let watchers = self.watchers.get_mut();
         let mut told = Vec::new();

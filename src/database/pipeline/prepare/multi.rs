@@ -17,16 +17,22 @@ impl TxnPreparer {
         ops: &[MultiOp<'_>],
         out: &mut BytesMut,
     ) -> Result<Box<[OpCode]>, ErrorCode> {
-        let (savepoint, pending_bytes) = (self.outstanding.begin(), self.begin_multi());
         let list = out.len();
         out.length(ops.len());
-        let (mut records, mut failure) = (0, None);
+        // A limit fails an operation, not the request: the C client aborts if a multi has no results.
+        if self.takes_too_long(ops, context.identities) {
+            put_errors(ops.len(), ErrorCode::BAD_ARGUMENTS, out);
+            return Ok(Box::default());
+        }
+        let (savepoint, pending_bytes) = (self.outstanding.begin(), self.begin_multi());
+        let (mut records, mut failure, mut is_too_long) = (0, None, false);
         for (at, op) in ops.iter().enumerate() {
             let start = out.len();
             self.limits.part = Some(at);
             match self.part(context, op, out) {
                 Ok(added) => records += added,
                 Err(error) => {
+                    is_too_long = !self.fits(out);
                     out.truncate(start);
                     failure = Some((at, error));
                     break;
@@ -45,12 +51,13 @@ impl TxnPreparer {
             // A part that cannot be encoded makes the whole multi an error txn.
             return Err(error);
         }
-        if records != at {
+        put_errors(ops.len() - at, error, out);
+        if records != at || is_too_long || !self.fits(out) {
             // The response has one result for each operation, so the record needs one part for each.
             out.truncate(list + 4);
             (0..at).for_each(|_| put_error(ErrorCode::OK, out));
+            put_errors(ops.len() - at, error, out);
         }
-        put_errors(ops.len() - at, error, out);
         self.check_length(path_of(at), out)?;
         Ok(Box::default())
     }

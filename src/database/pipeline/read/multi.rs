@@ -7,28 +7,25 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
-use super::{LATENCY, ReadContext, ReadResponse, clickhouse, reply};
-use crate::database::pipeline::client_connection::{ClientConnection, ConnectionState, ReadRequest};
+use super::shared::{EncodedResult, expected_response_bytes, record_key};
+use super::{ReadContext, ReadResponse, clickhouse, reply};
+use crate::database::pipeline::client_connection::{ClientConnection, ConnectionState, OutputPiece, ReadRequest};
 use crate::database::pipeline::database::Database;
 use crate::database::pipeline::early_refusal::{CHECKS_LIMIT, are_too_many_checks, log_too_large};
 use crate::database::pipeline::trace::TracedRequest;
 use crate::database::tree::ZnodeId;
 use crate::database::watch::WatchKind;
 use crate::wire::jute::JuteWrite;
-use crate::wire::proto::{ChildFilter, ErrorCode, List, MultiHeader, OpCode, ReplyHeader, Request, Stat};
+use crate::wire::proto::{ErrorCode, List, MultiHeader, OpCode, ReplyHeader, Request, Stat};
 
 /// The most bytes that a multiRead adds around each result.
-const RESULT_BYTES: usize = 100;
+pub(super) const RESULT_BYTES: usize = 100;
 /// The work of one slice, in bytes of data. It takes about 2 ms.
 pub(in crate::database::pipeline) const SLICE_BYTES: usize = 2 << 20;
 /// Listing one child takes as long as encoding this many bytes of data: the name is looked up and sorted into Apache's order.
 const NAME_BYTES: usize = 128;
 /// The same for ClickHouse's own lists, which are not sorted.
 const CLICKHOUSE_NAME_BYTES: usize = 16;
-/// What a child's name is assumed to take in a response, bytes.
-const EXPECTED_NAME_BYTES: usize = 64;
 /// The response may always have this many bytes, or `jute.maxbuffer`.
 const RESPONSE_BYTES_MIN: usize = 8 << 20;
 
@@ -42,9 +39,6 @@ pub(in crate::database::pipeline) enum IfLong<'a> {
     Finish(&'a mut EncodedResults),
 }
 
-/// A result, and the bytes of data or names in it.
-type EncodedResult = (Bytes, usize);
-
 /// The results that are encoded ahead, each with the Stat that its znode had.
 #[derive(Debug, Default)]
 pub(in crate::database::pipeline) struct EncodedResults {
@@ -55,21 +49,6 @@ pub(in crate::database::pipeline) struct EncodedResults {
     /// The work so far, in bytes of data: for results that can be kept, and for the others.
     work: usize,
     unsliced_work: usize,
-}
-
-/// The approximate size of the response to a read, bytes.
-#[must_use]
-pub fn expected_response_bytes(database: &Database, op: OpCode, body: &[u8]) -> usize {
-    let of = |read: &Request<'_>| match (read, read.read_path().and_then(|path| database.tree().find(path))) {
-        (Request::Exists(_), _) | (_, None) => RESULT_BYTES,
-        (Request::GetData(_), Some(znode)) => RESULT_BYTES + znode.data().map_or(0, <[u8]>::len),
-        (_, Some(znode)) => RESULT_BYTES + znode.num_children() as usize * EXPECTED_NAME_BYTES,
-    };
-    match Request::decode(op, body) {
-        Ok((_, Request::MultiRead(reads))) => reads.iter().map(of).sum(),
-        Ok((_, read)) => of(&read),
-        Err(_) => 0,
-    }
 }
 
 impl EncodedResults {
@@ -85,23 +64,13 @@ impl EncodedResults {
         let reader = ReadContext { database, connection, identities: request.identities, sets_watches: false };
         let until = self.work + SLICE_BYTES;
         while let Some(read) = reads.get(self.parts).filter(|_| self.work < until) {
-            if can_be_kept(read) {
+            if record_key(database, read).is_some() {
                 let _kept = reader.encoded(state, read, self);
             }
             self.parts += 1;
         }
         self.parts >= reads.len() || self.bytes > reader.response_bytes_max()
     }
-}
-
-/// Whether the result stays the same as long as the znode's Stat does. The server changes its own znodes without their Stats.
-fn can_be_kept(read: &Request<'_>) -> bool {
-    let is_plain = match read {
-        Request::GetData(_) | Request::GetChildren(_) | Request::GetChildren2(_) => true,
-        Request::List(list) => list.op == OpCode::FILTERED_LIST && list.filter == ChildFilter::All,
-        _ => false,
-    };
-    is_plain && read.read_path().is_some_and(|path| !path.starts_with("/zookeeper/") && !path.starts_with("/keeper/"))
 }
 
 /// Answers a multiRead. Returns false if it is deferred; then nothing has changed.
@@ -121,17 +90,23 @@ pub(super) fn answer(
         reply(database, connection, state, request, now_ms, Err(error))
     };
     let is_apaches = |read: &Request<'_>| matches!(read, Request::GetData(_) | Request::GetChildren(_));
-    let is_too_much = are_too_many_checks(reads.len(), request.identities);
-    if is_too_much {
+    if are_too_many_checks(reads.len(), request.identities) {
         log_too_large(database.overload(), first_path(reads), reads.len(), CHECKS_LIMIT);
+        refuse(state, ErrorCode::BAD_ARGUMENTS);
+        return true;
     }
-    if is_too_much || !(state.is_clickhouse || reads.iter().all(is_apaches)) {
+    if !(state.is_clickhouse || reads.iter().all(is_apaches)) {
         refuse(state, ErrorCode::MARSHALLING);
         return true;
     }
-    let (mut none, is_sliced) = (EncodedResults::default(), matches!(if_long, IfLong::Finish(_)));
+    let mut none = EncodedResults::default();
     let encoded = match if_long {
         IfLong::Finish(encoded) => encoded,
+        _ if reader.shares_responses()
+            && expected_response_bytes(database, OpCode::MULTI_READ, request.body) <= SLICE_BYTES =>
+        {
+            &mut none
+        }
         IfLong::Defer | IfLong::Answer => match reader.short_results(state, reads, traced.as_ref()) {
             Some(results) => {
                 reply(database, connection, state, request, now_ms, Ok(results));
@@ -145,12 +120,7 @@ pub(super) fn answer(
         Ok(pieces) => {
             let header = ReplyHeader { xid: request.header.xid, zxid: database.last_zxid(), error: ErrorCode::OK };
             let times = (OpCode::MULTI_READ, request.received_ms, now_ms);
-            if is_sliced {
-                state.push_reply_in_pieces(connection.statistics(), times, header, pieces);
-            } else {
-                let record = |out: &mut Vec<u8>| pieces.iter().for_each(|piece| out.extend_from_slice(piece));
-                state.push_reply(connection.statistics(), LATENCY, times, header, record);
-            }
+            state.push_reply_in_pieces(connection.statistics(), times, header, pieces);
         }
         Err(error) => drop(refuse(state, error)),
     }
@@ -199,7 +169,7 @@ impl<'a> ReadContext<'a> {
         reads: &[Request<'_>],
         encoded: &mut EncodedResults,
         traced: Option<&TracedRequest<'_>>,
-    ) -> Result<Vec<Bytes>, ErrorCode> {
+    ) -> Result<Vec<OutputPiece>, ErrorCode> {
         let (mut results, mut total) = (Vec::with_capacity(reads.len()), 0);
         for read in reads {
             let result = self.encoded(state, read, encoded);
@@ -241,9 +211,9 @@ impl<'a> ReadContext<'a> {
         encoded: &mut EncodedResults,
     ) -> Result<EncodedResult, ErrorCode> {
         encoded.work += RESULT_BYTES;
-        let znode = read.read_path().filter(|_| can_be_kept(read)).map(|path| self.readable(path)).transpose()?;
-        let op = if let Request::List(list) = read { list.op } else { result_op(read) };
-        let key = znode.map(|znode| ((znode.id(), op), znode.stat()));
+        let record = record_key(self.database, read);
+        let key =
+            record.map(|key| self.readable(key.path).map(|znode| ((znode.id(), key.op), key.stat))).transpose()?;
         if let Some((key, stat)) = key
             && let Some((_, result)) = encoded.results.get(&key).filter(|(then, _)| *then == stat)
         {
@@ -251,9 +221,7 @@ impl<'a> ReadContext<'a> {
         }
         let response = self.answer(state, read)?;
         let (bytes, names) = response.size();
-        let mut out = Vec::with_capacity(bytes + 4 * names + RESULT_BYTES);
-        response.encode(&mut out);
-        let result = (Bytes::from(out), bytes);
+        let result = self.encode_once(record.as_ref(), response);
         match key {
             Some((key, stat)) => {
                 encoded.work += bytes + NAME_BYTES * names;
@@ -310,7 +278,7 @@ pub(super) fn put_result_header(op: OpCode, error: Option<ErrorCode>, is_clickho
 }
 
 /// The op code under which a part of a multiRead is answered.
-fn result_op(read: &Request<'_>) -> OpCode {
+pub(super) fn result_op(read: &Request<'_>) -> OpCode {
     match read {
         Request::GetData(_) => OpCode::GET_DATA,
         Request::GetChildren(_) => OpCode::GET_CHILDREN,

@@ -7,12 +7,8 @@ use crate::database::watch::{WatchKind, WatchModes, WatchTable, WatcherId};
 use crate::metrics::ClientLimit;
 use crate::wire::proto::{ErrorCode, WatcherType};
 
-/// A connection that watches fewer paths is not the one that leaks watches. It may use the reserve, so that locks go on.
-const FEW_PATHS: usize = 256;
-/// A longer path cannot use the reserve, bytes.
-const SHORT_PATH_BYTES: usize = 1024;
-/// The reserve is this part of the memory for watches.
-const RESERVE_PART: u64 = 4;
+/// A connection whose watches take less does not leak them, even if no other has more, bytes.
+const LEAK_BYTES_MIN: usize = 64 << 10;
 
 impl ReadContext<'_> {
     /// Sets a one-shot watch, if the request asks for one.
@@ -40,7 +36,7 @@ impl ReadContext<'_> {
     ) -> Result<(), ErrorCode> {
         let limits = self.database.limits();
         let added = self.database.watch(self.connection, state, |watches, id| {
-            if limits.session_watches_max.is_some() || watches.memory_bytes() > limits.watch_bytes_max {
+            if limits.session_watches_max.is_some() || watches.memory_bytes() > limits.watches.least() {
                 self.check_limits(watches, id, path)?;
             }
             add(watches, id);
@@ -55,48 +51,33 @@ impl ReadContext<'_> {
             let (client, session) = (self.connection.address(), state.session());
             tracing::warn!(%client, %session, path = cut(path), paths, limit, "refusing a watch");
         }
-        ErrorCode::QUOTA_EXCEEDED
+        self.database.limits().error_code.into()
     }
 
     /// The error has the number of paths that the connection watches, and the limit that it has reached.
     #[inline(never)]
     fn check_limits(&self, watches: &WatchTable, id: WatcherId, path: &str) -> Result<(), (usize, &'static str)> {
         let paths = watches.num_paths_of(id);
-        let may_use_reserve = paths < FEW_PATHS && path.len() <= SHORT_PATH_BYTES;
         let limit = if self.database.limits().session_watches_max.is_some_and(|max| paths >= max) {
             "maxWatchesPerSession"
-        } else if watches.memory_bytes() > self.watch_bytes_max(may_use_reserve) {
+        } else if watches.memory_bytes() <= self.database.watch_bytes_max() {
+            return Ok(());
+        } else if self.is_leak(watches, id, path) {
             "the share of memoryMaxBytes for watches"
         } else {
+            self.database.note_excess_watches();
             return Ok(());
         };
         if watches.contains(path, id, WatcherType::Any) { Ok(()) } else { Err((paths, limit)) }
     }
 
-    fn watch_bytes_max(&self, with_reserve: bool) -> u64 {
-        let bytes = self.database.watch_bytes_max();
-        // The share shrinks while the tree grows, and the watches that exist stay. So the reserve follows the largest share.
-        let largest = self.database.limits().watch_bytes_max.saturating_add(self.database.limits().data_bytes_max / 2);
-        if with_reserve { largest.saturating_add(self.database.limits().watch_bytes_max / RESERVE_PART) } else { bytes }
-    }
-
-    /// Whether a client that has reconnected gets `count` more of its watches back. They cannot be refused one by one: it would
-    /// miss events. So they may exceed the reserve, and beyond that the connection of a client with many is closed.
-    pub(super) fn may_restore_watches(&self, state: &mut ConnectionState, count: usize) -> bool {
-        let max = self.watch_bytes_max(true).saturating_add(self.database.limits().watch_bytes_max / RESERVE_PART);
-        let (bytes, paths) = self.database.with_watches(|watches| {
-            (watches.memory_bytes(), count + state.watcher.map_or(0, |id| watches.num_paths_of(id)))
-        });
-        if bytes <= max || paths < FEW_PATHS {
-            return true;
-        }
-        if self.database.overload().reach(ClientLimit::Watches) {
-            tracing::warn!(
-                client = %self.connection.address(), session = %state.session(), paths, bytes,
-                "closing a client's connection: its watches do not fit into the share of memoryMaxBytes for watches"
-            );
-        }
-        state.cut_unwoken();
-        false
+    /// Whether one of the largest holders wants more than it has ever had, for a znode that does not exist. No other watch may be
+    /// refused: caches do not retry, and they watch existing znodes, or set a watch again that has fired.
+    fn is_leak(&self, watches: &WatchTable, id: WatcherId, path: &str) -> bool {
+        watches.new_peak_with(id, path).is_some_and(|bytes| {
+            bytes >= LEAK_BYTES_MIN
+                && self.database.tree().find(path).is_none()
+                && watches.largest_holder().is_none_or(|(_, most)| bytes >= most / 2)
+        })
     }
 }

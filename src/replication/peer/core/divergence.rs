@@ -4,7 +4,10 @@
 //! wrong directory, or after a restored backup. The leader's quorum cannot know that, but a member that still has the data can.
 //! Everything that would remove or continue a learner's txns asks here first.
 
+use std::hash::BuildHasher;
+
 use bytes::Bytes;
+use foldhash::quality::FixedState;
 
 use super::Core;
 use crate::database::pipeline::DatabaseBuilder;
@@ -22,14 +25,26 @@ const CHANGES_COMPARED: usize = 20;
 /// times.
 const AVOID_DOUBLINGS_MAX: u32 = 4;
 
-/// Whether `own` has znodes of clients, and `other` has none of them. A znode is identified by its path, and by the zxid and the
-/// time of its creation. It cannot outlive its parent, so the children of the root tell.
-fn has_nothing_in_common(own: &Tree, other: &Tree) -> bool {
-    let creation =
-        |tree: &Tree, path: &str| tree.find(path).map(|znode| (znode.stored_stat().czxid, znode.stored_stat().ctime));
-    let names = own.find("/").into_iter().flat_map(ZnodeRef::children).filter(|name| *name != "zookeeper");
-    let mut paths = names.map(|name| format!("/{name}")).peekable();
-    paths.peek().is_some() && !paths.any(|path| creation(own, &path) == creation(other, &path))
+/// The children of the root that clients have created, as sorted hashes of their path and of the zxid and time of their creation.
+#[derive(Debug)]
+pub(super) struct TopZnodes(Vec<u64>);
+
+impl TopZnodes {
+    pub(super) fn of(tree: &Tree) -> Self {
+        let names = tree.find("/").into_iter().flat_map(ZnodeRef::children).filter(|name| *name != "zookeeper");
+        let hash = |name| {
+            let stat = tree.find(&format!("/{name}"))?.stored_stat();
+            Some(FixedState::default().hash_one((name, stat.czxid, stat.ctime)))
+        };
+        let mut hashes: Vec<_> = names.filter_map(hash).collect();
+        hashes.sort_unstable();
+        Self(hashes)
+    }
+
+    /// Whether their tree has znodes of clients, and `other` has none of them. No znode outlives its parent, so these tell.
+    fn is_unrelated_to(&self, other: &Tree) -> bool {
+        !self.0.is_empty() && Self::of(other).0.iter().all(|hash| self.0.binary_search(hash).is_err())
+    }
 }
 
 /// Whether a tree can include this txn. Each create, change or delete leaves its zxid in the tree, and a later txn leaves a
@@ -164,9 +179,10 @@ impl Core {
         self.has_committed_after(load.last_zxid())
             || !committed.all(|entry| shows(tree, entry.header.zxid, &entry.txn))
             || self.doubts_origin(epochs)
-                && match &self.repairs.remains {
-                    Some(remains) => remains.is_unrelated_to(tree),
-                    None => has_nothing_in_common(self.database.read().tree(), tree),
+                && match (&self.repairs.remains, &self.snapshots.unloaded) {
+                    (Some(remains), _) => remains.is_unrelated_to(tree),
+                    (None, Some(top)) => top.is_unrelated_to(tree),
+                    (None, None) => TopZnodes::of(self.database.read().tree()).is_unrelated_to(tree),
                 }
     }
 
@@ -182,7 +198,7 @@ impl Core {
             LogEntry::decode(txn)
                 .is_ok_and(|entry| matches!(entry.txn, Txn::CreateSession(_) | Txn::CloseSession(_) | Txn::Error(_)))
         };
-        self.database.read().tree().is_untouched() && self.log.in_flight.txns().all(changes_no_znode)
+        self.has_tree() && self.database.read().tree().is_untouched() && self.log.in_flight.txns().all(changes_no_znode)
     }
 
     /// D4: of two diverged histories, one to which no client has written is given up. Returns whether this server's is.
@@ -250,7 +266,7 @@ mod tests {
     #[test]
     fn trees_are_related_if_they_have_one_znode_in_common() {
         let unrelated = |own: &[(i64, Txn<'_>)], other: &[(i64, Txn<'_>)]| {
-            has_nothing_in_common(load(own).tree().expect("a tree"), load(other).tree().expect("a tree"))
+            TopZnodes::of(load(own).tree().expect("a tree")).is_unrelated_to(load(other).tree().expect("a tree"))
         };
         let (own, session) = ([(1, create("/a")), (2, create("/b"))], [(1, Txn::CreateSession(1000))]);
         assert!(!unrelated(&own, &[(2, create("/b")), (3, create("/c"))]));

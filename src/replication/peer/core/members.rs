@@ -23,11 +23,19 @@ pub(crate) struct Members {
     voters_of: BTreeMap<Sid, BTreeSet<Sid>>,
     /// For each other server, the size of the tree that it can hold, bytes.
     pub(super) data_limits: BTreeMap<Sid, u64>,
+    /// The largest tree with which this server has begun to serve, bytes.
+    pub(super) given_tree_bytes: u64,
 }
 
 impl Members {
     pub(super) const fn new(membership: Option<Membership>) -> Self {
-        Self { membership, oracle_answer: None, voters_of: BTreeMap::new(), data_limits: BTreeMap::new() }
+        Self {
+            membership,
+            oracle_answer: None,
+            voters_of: BTreeMap::new(),
+            data_limits: BTreeMap::new(),
+            given_tree_bytes: 0,
+        }
     }
 
     /// Whether `candidate` is not a voter in the static configuration of `server`, as far as this server has heard.

@@ -12,11 +12,13 @@ mod pauses;
 mod repair;
 mod snapshot_schedule;
 mod snapshots;
+mod unloading;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) use self::clients::{drop_request, refuse_all};
+pub use self::data_limit::VoterTooSmall;
 pub(super) use self::held::{Fenced, ResumedSession};
 pub(super) use self::log::age_ms;
 pub use self::oracle::OracleAnswer;
@@ -113,6 +115,7 @@ impl Core {
         core.note_committed(committed);
         core.infer_committed();
         core.recover_members(now);
+        core.fit_data_limit_to_tree();
         core
     }
 
@@ -223,7 +226,7 @@ impl Core {
 
     /// Whether no work on disk is under way that a new role has to wait for, except for the log.
     pub(super) fn is_free(&self) -> bool {
-        self.disk_work == 0 && !self.snapshots.is_installing()
+        self.disk_work == 0 && !self.snapshots.is_installing() && self.has_tree()
     }
 
     /// Whether everything that this server has begun to write is on disk.

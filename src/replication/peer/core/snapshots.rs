@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use super::Core;
+use super::divergence::TopZnodes;
 use super::snapshot_schedule::SnapshotSchedule;
 use crate::database::pipeline::{Database, DatabaseBuilder, InFlight};
 use crate::database::storage::Durable;
@@ -30,13 +31,15 @@ pub(crate) struct Snapshots {
     /// The tree walks for learners.
     transfers: BTreeMap<u64, LinkId>,
     installing: Option<Installing>,
+    /// Set while the tree is dropped from memory: what a leader's snapshot is compared with.
+    pub(super) unloaded: Option<TopZnodes>,
     /// This server was an observer without a log, and has become a voter. Its database has to go to disk before it votes.
     pub(crate) has_unlogged: bool,
 }
 
 impl Snapshots {
     pub(super) const fn new(schedule: SnapshotSchedule) -> Self {
-        Self { schedule, file: None, transfers: BTreeMap::new(), installing: None, has_unlogged: false }
+        Self { schedule, file: None, transfers: BTreeMap::new(), installing: None, unloaded: None, has_unlogged: false }
     }
 
     /// Notes the time, after each input.
@@ -56,6 +59,9 @@ impl Snapshots {
 
     /// Begins to walk the tree for a file. An input tells the end of the walk. `None` while another file is being written.
     fn begin_file_walk(&mut self, database: &mut Database) -> Option<SnapshotStart> {
+        if self.unloaded.is_some() {
+            return None;
+        }
         let mut head = Vec::new();
         let walk = database.begin_snapshot(&mut head)?;
         self.file = Some(walk);
@@ -203,7 +209,7 @@ impl Core {
         self.log.last = load.last_zxid();
         self.log.history.clear();
         history.into_iter().for_each(|(zxid, body)| self.log.history.push(zxid, body));
-        self.snapshots.file = None;
+        (self.snapshots.file, self.snapshots.unloaded) = (None, None);
         self.snapshots.transfers.clear();
         self.database.write().install(load, wake);
         self.snapshots.schedule.resize(self.database.read().tree().snapshot_bytes());

@@ -45,6 +45,7 @@ pub(super) struct Serving {
 impl Serving {
     pub(super) fn begin(core: &mut Core, now: Now, epoch: Epoch, acknowledges: bool, has_heartbeats: bool) -> Self {
         core.database.read().confirm(if has_heartbeats { 0 } else { NO_LEASES });
+        core.fit_data_limit_to_tree();
         if let Some(limits) = core.data_limits().filter(|_| has_heartbeats) {
             core.outbox.send_to_leader(&limits);
         }

@@ -172,7 +172,7 @@ impl Synchronisation {
 
 impl Learner {
     /// TRUNC: the leader has fewer txns than this server. A txn that is known to be committed is never removed (zab.md 12.2).
-    pub(super) fn truncate(&mut self, core: &mut Core, now: Now, zxid: Zxid) -> Outcome {
+    pub(super) fn truncate(&mut self, core: &mut Core, now: Now, zxid: Zxid, wake: &mut Vec<Waker>) -> Outcome {
         let LearnerPhase::AwaitingSync(epoch) = &mut self.phase else { return Ok(()) };
         if core.has_committed_after(zxid) {
             if epoch.history.is_some() {
@@ -191,7 +191,12 @@ impl Learner {
         let synchronisation = Synchronisation::begin(std::mem::take(epoch), zxid);
         synchronisation.record_leader(core);
         self.phase = LearnerPhase::Truncating(synchronisation);
-        core.disk_work(if core.is_unapplied_after(zxid) { Output::TruncateLog(zxid) } else { Output::Truncate(zxid) });
+        if core.is_unapplied_after(zxid) {
+            core.disk_work(Output::TruncateLog(zxid));
+        } else {
+            core.unload_large_tree(wake);
+            core.disk_work(Output::Truncate(zxid));
+        }
         Ok(())
     }
 

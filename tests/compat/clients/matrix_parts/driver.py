@@ -1,4 +1,4 @@
-"""A running driver. matrix_drivers/README.md has the line protocol."""
+"""A running driver. tests/compat/clients/matrix_drivers/README.md has the line protocol."""
 import contextlib
 import subprocess
 import threading

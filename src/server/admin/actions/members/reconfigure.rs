@@ -65,6 +65,10 @@ pub(super) async fn carry_out(
         let halted =
             |error: ActionError| ActionError::failed(format!("server {id} remains an observer: {}", error.text));
         check(change, &current, &live, force).map_err(halted)?;
+        let (view, next) = (call.view.clone(), target.clone());
+        if let Ok(Some(reason)) = spawn_blocking(move || view.event_loop.too_small_voter(next)).await {
+            return Err(halted(ActionError::refused(format!("{reason}; then {CONTINUE}"))));
+        }
         // The leader requires a quorum of the new voters among its followers, and an observer is not a follower. A server that is
         // not in the configuration is one.
         if !target.is_quorum(|sid| sid.0 != id && live.following.contains(&sid)) {

@@ -56,6 +56,9 @@ impl From<ClientError> for ConsoleError {
             ErrorCode::QUOTA_EXCEEDED => {
                 conflict(format!("A quota or the memory limit does not permit this for {path}."))
             }
+            ErrorCode::BAD_ARGUMENTS => Self::invalid(format!(
+                "The request for {path} is invalid, or exceeds a limit such as dataMaxBytes; the leader logs each limit that is reached."
+            )),
             ErrorCode::INVALID_ACL => {
                 Self::invalid("The ACL is invalid: an id is malformed, or a scheme is not enabled on this server.")
             }
