@@ -217,7 +217,8 @@ fn a_server_gets_a_vote_only_if_the_data_fit_into_its_limit() {
     // The session's txn follows the new server's limit on its way to the leader.
     new.connect();
     expect(&at, &["add", &entry], 1, "has a data limit of 524288 bytes");
-    zkd(&["cli", "-server", &at, "reconfig", "-add", &entry]);
+    let all = ensemble.sids().map(|sid| ensemble[sid].member_line(sid)).collect::<String>() + &entry;
+    zkd(&["cli", "-server", &at, "reconfig", "-members", &all.trim().replace('\n', ",")]);
     assert!(leader.log().contains("a new voter has too little memory"));
     assert_eq!(voters(&at), [1, 2, 3]);
 
