@@ -23,6 +23,8 @@ const PING: [u8; 12] = [0, 0, 0, 8, 255, 255, 255, 254, 0, 0, 0, 11];
 const FREE_BYTES: usize = 16 << 10;
 /// The rest of a longer backlog stays in the socket.
 const BYTES_MAX: usize = 64 << 20;
+/// The same for a client that does not read its responses.
+const SLOW_READER_BYTES_MAX: usize = 256 << 10;
 
 /// The bytes that follow those in a connection's input, without the pings.
 #[derive(Debug, Default)]
@@ -75,11 +77,11 @@ impl RequestBacklog {
     }
 
     /// How many more bytes it can take now. It asks for more memory if it is full.
-    fn make_room(&mut self, admission: &AdmissionControl) -> usize {
+    fn make_room(&mut self, admission: &AdmissionControl, bytes_max: usize) -> usize {
         let used = self.bytes.len() + self.head.len();
         let mut allowed = FREE_BYTES + self.room.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
-        if (allowed..BYTES_MAX).contains(&used)
-            && let Some(mut more) = admission.backlog_room(allowed, (2 * used).min(BYTES_MAX) - allowed)
+        if (allowed..bytes_max).contains(&used)
+            && let Some(mut more) = admission.backlog_room(allowed, (2 * used).min(bytes_max) - allowed)
         {
             allowed += more.num_permits();
             self.room.take().into_iter().for_each(|room| more.merge(room));
@@ -115,7 +117,8 @@ impl ConnectionIo {
             }
             return Poll::Ready(Ok(StepResult::More));
         };
-        let room = backlog.make_room(&self.context.admission).min(SHARED_BUFFER_BYTES);
+        let bytes_max = if is_delayed { BYTES_MAX } else { SLOW_READER_BYTES_MAX };
+        let room = backlog.make_room(&self.context.admission, bytes_max).min(SHARED_BUFFER_BYTES);
         if backlog.has_ended || room == 0 && !is_delayed {
             return Poll::Pending;
         }
