@@ -1,6 +1,5 @@
 //! The ACL scheme `digest`: an id is `user:base64(hash(user:password))` (AC-06).
 
-use aws_lc_rs::digest::{Algorithm, SHA3_256, SHA3_384, SHA3_512, digest};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use sha1::Digest;
@@ -18,9 +17,9 @@ pub(super) fn identity(algorithm: DigestAlgorithm, credentials: &[u8]) -> String
         DigestAlgorithm::Sha512 => hash::<sha2::Sha512>(&text),
         DigestAlgorithm::Sha512To224 => hash::<sha2::Sha512_224>(&text),
         DigestAlgorithm::Sha512To256 => hash::<sha2::Sha512_256>(&text),
-        DigestAlgorithm::Sha3To256 => sha3(&SHA3_256, &text),
-        DigestAlgorithm::Sha3To384 => sha3(&SHA3_384, &text),
-        DigestAlgorithm::Sha3To512 => sha3(&SHA3_512, &text),
+        DigestAlgorithm::Sha3To256 => hash::<sha3::Sha3_256>(&text),
+        DigestAlgorithm::Sha3To384 => hash::<sha3::Sha3_384>(&text),
+        DigestAlgorithm::Sha3To512 => hash::<sha3::Sha3_512>(&text),
         DigestAlgorithm::Md5 => hash::<md5::Md5>(&text),
     };
     let user = text.split(':').next().unwrap_or_default();
@@ -29,10 +28,6 @@ pub(super) fn identity(algorithm: DigestAlgorithm, credentials: &[u8]) -> String
 
 fn hash<H: Digest>(text: &str) -> String {
     BASE64_STANDARD.encode(H::digest(text.as_bytes()))
-}
-
-fn sha3(algorithm: &'static Algorithm, text: &str) -> String {
-    BASE64_STANDARD.encode(digest(algorithm, text.as_bytes()))
 }
 
 /// Whether an ACL may contain this id: two parts, separated by a colon. As in Java's `split`, trailing empty parts are ignored.

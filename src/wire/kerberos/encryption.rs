@@ -6,10 +6,10 @@ use std::fmt;
 
 use aes::cipher::{BlockCipherDecrypt, BlockCipherEncrypt, KeyInit};
 use aes::{Aes128, Aes256};
-use aws_lc_rs::constant_time::verify_slices_are_equal;
-use aws_lc_rs::hmac;
 use cts::cipher::InnerIvInit;
 use cts::{CbcCs3, Decrypt, Encrypt};
+use hmac::{Hmac, Mac};
+use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use super::random::RandomBytes;
@@ -97,11 +97,16 @@ impl EncryptionType {
         }
     }
 
-    fn hash(self) -> hmac::Algorithm {
+    /// The first `length` bytes of the HMAC of the concatenation of `parts`.
+    fn hmac(self, key: &[u8], parts: &[&[u8]], length: usize) -> Vec<u8> {
+        fn with<M: Mac + KeyInit>(key: &[u8], parts: &[&[u8]], length: usize) -> Vec<u8> {
+            let mac = M::new_from_slice(key).expect("an HMAC takes a key of any length");
+            parts.iter().fold(mac, Mac::chain_update).finalize().as_bytes()[..length].to_vec()
+        }
         match self {
-            Self::Aes128Sha1 | Self::Aes256Sha1 => hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
-            Self::Aes128Sha256 => hmac::HMAC_SHA256,
-            Self::Aes256Sha384 => hmac::HMAC_SHA384,
+            Self::Aes128Sha1 | Self::Aes256Sha1 => with::<Hmac<sha1::Sha1>>(key, parts, length),
+            Self::Aes128Sha256 => with::<Hmac<sha2::Sha256>>(key, parts, length),
+            Self::Aes256Sha384 => with::<Hmac<sha2::Sha384>>(key, parts, length),
         }
     }
 }
@@ -212,7 +217,7 @@ impl EncryptionKey {
             EncryptionType::Aes128Sha1 | EncryptionType::Aes256Sha1 => self.sign(&integrity, &[&plain]),
             EncryptionType::Aes128Sha256 | EncryptionType::Aes256Sha384 => self.sign(&integrity, &[&[0; BLOCK], text]),
         };
-        verify_slices_are_equal(&expected, signature).ok()?;
+        bool::from(expected.ct_eq(signature)).then_some(())?;
         plain.drain(..BLOCK);
         Some(plain)
     }
@@ -224,15 +229,11 @@ impl EncryptionKey {
 
     /// Whether `checksum` is that of the message.
     pub(super) fn is_checksum(&self, usage: KeyUsage, parts: &[&[u8]], checksum: &[u8]) -> bool {
-        verify_slices_are_equal(&self.checksum(usage, parts), checksum).is_ok()
+        self.checksum(usage, parts).ct_eq(checksum).into()
     }
 
     fn sign(&self, key: &[u8], parts: &[&[u8]]) -> Vec<u8> {
-        let mut context = hmac::Context::with_key(&hmac::Key::new(self.encryption_type.hash(), key));
-        for part in parts {
-            context.update(part);
-        }
-        context.sign().as_ref()[..self.encryption_type.checksum_length()].to_vec()
+        self.encryption_type.hmac(key, parts, self.encryption_type.checksum_length())
     }
 
     fn derive(&self, usage: KeyUsage, kind: Derived) -> Zeroizing<Vec<u8>> {
@@ -246,12 +247,8 @@ impl EncryptionKey {
                     Derived::Encryption => self.encryption_type.key_length(),
                     Derived::Integrity | Derived::Checksum => self.encryption_type.checksum_length(),
                 };
-                let mut context = hmac::Context::with_key(&hmac::Key::new(self.encryption_type.hash(), &self.bytes));
-                context.update(&1_u32.to_be_bytes());
-                context.update(&constant);
-                context.update(&[0]);
-                context.update(&(length as u32 * 8).to_be_bytes());
-                Zeroizing::new(context.sign().as_ref()[..length].to_vec())
+                let parts: [&[u8]; 4] = [&1_u32.to_be_bytes(), &constant, &[0], &(length as u32 * 8).to_be_bytes()];
+                Zeroizing::new(self.encryption_type.hmac(&self.bytes, &parts, length))
             }
         }
     }

@@ -10,11 +10,11 @@
 //!   accept ◄─────────────────── rspauth ───────────────────────
 //! ```
 
-use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use md5::Md5;
 use sha2::{Digest, Sha256};
+use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
 use super::SaslError;
@@ -189,8 +189,7 @@ fn check_response(
         authzid,
     };
     let key = input.key(&password.0);
-    verify_slices_are_equal(directives.required("response")?, input.response(&key, "AUTHENTICATE").as_bytes())
-        .map_err(|_| SaslError::Password)?;
+    check_proof(directives.required("response")?, input.response(&key, "AUTHENTICATE").as_bytes())?;
     let acts_as = authzid.map_or_else(|| user.clone(), |authzid| String::from_utf8_lossy(authzid).into_owned());
     let token = format!("rspauth={}", input.response(&key, "")).into_bytes();
     Ok(SaslStep::Done { user, acts_as, token })
@@ -261,7 +260,7 @@ impl ExpectedProof {
             return Err(SaslError::Long(token.len()));
         }
         let directives = Directives::parse(token)?;
-        verify_slices_are_equal(directives.required("rspauth")?, self.0.as_bytes()).map_err(|_| SaslError::Password)
+        check_proof(directives.required("rspauth")?, self.0.as_bytes())
     }
 }
 
@@ -307,6 +306,11 @@ fn latin_1(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     bytes.extend(text.chars().filter_map(|letter| u8::try_from(letter).ok()));
     bytes
+}
+
+/// Compares in constant time.
+fn check_proof(given: &[u8], expected: &[u8]) -> Result<(), SaslError> {
+    if given.ct_eq(expected).into() { Ok(()) } else { Err(SaslError::Password) }
 }
 
 #[cfg(test)]
