@@ -7,16 +7,13 @@
 pub mod apache;
 pub mod cli;
 pub mod client;
-pub mod config;
-pub mod database;
 pub mod disk;
-pub mod metrics;
 pub mod net;
 mod platform;
-pub mod replication;
 pub mod security;
 pub mod server;
 mod sockets;
 mod terminal;
 pub mod tools;
-pub mod wire;
+
+pub use zkd_core::{config, database, metrics, replication, wire};

@@ -175,7 +175,7 @@ fn markdown_links_are_valid() {
 /// The beginnings of all warnings and errors in this source, up to the first value or punctuation mark.
 fn logged_problems(source: &str) -> Vec<String> {
     let code = source.split("\n#[cfg(test)]\nmod tests").next().unwrap();
-    let calls = ["tracing::warn!(", "tracing::error!("].into_iter().flat_map(|call| code.split(call).skip(1));
+    let calls = ["warn!(", "error!("].into_iter().flat_map(|call| code.split(call).skip(1));
     let message = |call: &str| {
         // The message is the longest literal: others are names of fields.
         let call = call.split(");\n").next().unwrap();

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 /// The layers from the bottom up: a module may import only from those before it. A module belongs to the longest path that
 /// contains it.
 const LAYERS: &[&str] = &[
+    "logging",
     "wire::ids",
     "wire::id_table",
     "wire::path",
@@ -116,7 +117,11 @@ fn sources() -> Vec<Source> {
             }
             if path.extension().is_some_and(|extension| extension == "rs") {
                 let name = path.strip_prefix(&root).unwrap().to_str().unwrap();
-                let module = name.trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::");
+                let module = name
+                    .trim_start_matches("core/")
+                    .trim_end_matches(".rs")
+                    .trim_end_matches("/mod")
+                    .replace('/', "::");
                 let text = fs::read_to_string(&path).unwrap();
                 sources.push(Source { path, module, text });
             }
@@ -209,6 +214,17 @@ fn the_core_uses_no_io_clock_or_randomness() {
         }
     }
     complain("I/O in the core", &complaints);
+}
+
+#[test]
+fn the_core_logs_with_the_targets_that_filters_name() {
+    let mut complaints = Vec::new();
+    for source in sources().iter().filter(|source| layer(&source.module) < layer(FIRST_WITH_IO)) {
+        for (number, _) in source.lines().filter(|(_, line)| line.contains("tracing::") && !line.contains("target:")) {
+            complaints.push(format!("{}:{number}", source.path.display()));
+        }
+    }
+    complain("events that need the macros of src/core/logging.rs", &complaints);
 }
 
 #[test]

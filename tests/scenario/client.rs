@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf, BytesMut};
-use zkd::database::session::password;
-use zkd::wire::ids::{ConnectionId, SessionId, Zxid};
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{
+use zkd_core::database::session::password;
+use zkd_core::wire::ids::{ConnectionId, SessionId, Zxid};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{
     ConnectRequest, ConnectResponse, ErrorCode, FEATURE_FLAGS_PATH, MultiHeader, OPEN_ACL, OpCode, ReplyHeader,
     RequestHeader,
 };

@@ -2,9 +2,9 @@
 //! messages wait until the scenario releases them.
 
 use bytes::{Bytes, BytesMut};
-use zkd::replication::peer::{Input, LearnerPort};
-use zkd::replication::zab::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Notification, Packet};
-use zkd::wire::ids::{LinkId, Sid};
+use zkd_core::replication::peer::{Input, LearnerPort};
+use zkd_core::replication::zab::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Notification, Packet};
+use zkd_core::wire::ids::{LinkId, Sid};
 
 use super::initial_files::TREE;
 use super::packet_text;

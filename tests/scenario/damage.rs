@@ -1,10 +1,10 @@
 //! The steps that damage a server's files or its tree, and the scrub that finds damage.
 
-use zkd::database::storage::Dir;
-use zkd::replication::peer::Input;
-use zkd::wire::ids::SessionId;
-use zkd::wire::proto::OpCode;
-use zkd::wire::txn::{LogEntry, SetDataTxn, Txn, TxnHeader};
+use zkd_core::database::storage::Dir;
+use zkd_core::replication::peer::Input;
+use zkd_core::wire::ids::SessionId;
+use zkd_core::wire::proto::OpCode;
+use zkd_core::wire::txn::{LogEntry, SetDataTxn, Txn, TxnHeader};
 
 use super::support::executor::{OutputExecutor, Scrubbed};
 use super::world::{Node, World};

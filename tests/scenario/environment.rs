@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use zkd::replication::peer::{Input, LearnerPort, Mode, Output, RoleStatus};
-use zkd::replication::zab::{Ensemble, Membership, Notification};
-use zkd::wire::ids::{LinkId, Sid};
+use zkd_core::replication::peer::{Input, LearnerPort, Mode, Output, RoleStatus};
+use zkd_core::replication::zab::{Ensemble, Membership, Notification};
+use zkd_core::wire::ids::{LinkId, Sid};
 
 use super::connections::Message;
 use super::server::Role;

@@ -3,17 +3,17 @@
 
 use std::sync::Arc;
 
-use zkd::database::auth::AuthConfig;
-use zkd::database::pipeline::Database;
-use zkd::database::storage::epochs::{EpochFile, write_epoch};
-use zkd::database::storage::recovery::RecoveryTarget;
-use zkd::database::storage::snapshot::SnapshotDigest;
-use zkd::database::tree::{TreeOptions, TtlEncoding};
-use zkd::replication::peer::{DatabaseLoader, SnapshotStart};
-use zkd::replication::zab::{EnsembleRecord, EpochStart, LoggedTxn};
-use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::proto::{OPEN_ACL, OpCode};
-use zkd::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnHeader};
+use zkd_core::database::auth::AuthConfig;
+use zkd_core::database::pipeline::Database;
+use zkd_core::database::storage::epochs::{EpochFile, write_epoch};
+use zkd_core::database::storage::recovery::RecoveryTarget;
+use zkd_core::database::storage::snapshot::SnapshotDigest;
+use zkd_core::database::tree::{TreeOptions, TtlEncoding};
+use zkd_core::replication::peer::{DatabaseLoader, SnapshotStart};
+use zkd_core::replication::zab::{EnsembleRecord, EpochStart, LoggedTxn};
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::proto::{OPEN_ACL, OpCode};
+use zkd_core::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnHeader};
 
 use super::support::disk::SimDisk;
 use super::support::log_writer::{LogFiles, LogWriter, Started};

@@ -1,7 +1,7 @@
 //! The steps of an operator, and what servers report to one.
 
-use zkd::replication::peer::{Input, MemberCard, RoleStatus};
-use zkd::wire::ids::Sid;
+use zkd_core::replication::peer::{Input, MemberCard, RoleStatus};
+use zkd_core::wire::ids::Sid;
 
 use super::steps::node;
 use super::support::environment::Environment;

@@ -1,12 +1,12 @@
 //! Formats packets and votes for the output, and parses those that scripted peers send.
 
 use bytes::Bytes;
-use zkd::replication::zab::{
+use zkd_core::replication::zab::{
     DigestMessage, LearnerInfo, LearnerRequest, MoveMessage, Notification, PROTOCOL_VERSION, Packet, PeerState,
     SNAPSHOT_SIGNATURE, Vote,
 };
-use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::txn::{LogEntry, Txn};
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::txn::{LogEntry, Txn};
 
 use super::client::request;
 use super::initial_files::{create, create_session, database, txn, zxid, zxids};
@@ -154,7 +154,9 @@ pub(crate) fn packet_bytes(from: Node, words: &[&str], requested: Option<Session
             let rest: Vec<&str> = words[1..].iter().copied().filter(|word| !word.contains('=')).collect();
             let session = SessionId(number(words, "session", 0)?);
             let (op, body) = match rest.first() {
-                Some(&"createSession") => (zkd::wire::proto::OpCode::CREATE_SESSION, 10_000_i32.to_be_bytes().to_vec()),
+                Some(&"createSession") => {
+                    (zkd_core::wire::proto::OpCode::CREATE_SESSION, 10_000_i32.to_be_bytes().to_vec())
+                }
                 Some(_) => request(&rest)?,
                 None => return Err("what is asked?".to_owned()),
             };

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use zkd::replication::zab::{LeaderMessage, Notification, Packet};
-use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::proto::OpCode;
+use zkd_core::replication::zab::{LeaderMessage, Notification, Packet};
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::proto::OpCode;
 
 use super::connections::Message;
 use super::packet_text;
@@ -54,7 +54,7 @@ impl World {
         let known = self.link_between(node, to).filter(|_| !begins);
         let id = match known {
             Some(id) => id,
-            None if begins => self.connect(node, zkd::wire::ids::LinkId(0), to),
+            None if begins => self.connect(node, zkd_core::wire::ids::LinkId(0), to),
             None => return Err(format!("{node} and {to} are not connected")),
         };
         if words[0] == "UPTODATE" {

@@ -4,18 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use zkd::config::ServerSpec;
-use zkd::database::auth::AuthConfig;
-use zkd::database::pipeline::PrepareConfig;
-use zkd::database::session::SessionTimeoutBounds;
-use zkd::database::storage::recovery::RecoveryOptions;
-use zkd::database::storage::repair::{RepairCause, RepairHistory};
-use zkd::replication::peer::{
+use zkd_core::config::ServerSpec;
+use zkd_core::database::auth::AuthConfig;
+use zkd_core::database::pipeline::PrepareConfig;
+use zkd_core::database::session::SessionTimeoutBounds;
+use zkd_core::database::storage::recovery::RecoveryOptions;
+use zkd_core::database::storage::repair::{RepairCause, RepairHistory};
+use zkd_core::replication::peer::{
     EnsembleConfig, Input, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState, RepairState, RoleStatus,
     SnapshotConfig, StateMachine, can_be_repaired,
 };
-use zkd::replication::zab::{ElectionConfig, Ensemble, Membership};
-use zkd::wire::ids::{Sid, Zxid};
+use zkd_core::replication::zab::{ElectionConfig, Ensemble, Membership};
+use zkd_core::wire::ids::{Sid, Zxid};
 
 use super::initial_files::TREE;
 use super::support::client_port::ClientPort;

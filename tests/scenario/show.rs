@@ -1,12 +1,12 @@
 //! Shows the state of servers. Servers with the same state share a line.
 
-use zkd::database::pipeline::Database;
-use zkd::database::storage::Disk;
-use zkd::database::storage::epochs::{EpochFile, read_epoch};
-use zkd::database::storage::log_files::{LogWalk, list_logs};
-use zkd::database::storage::recovery::RecoveryOptions;
-use zkd::database::storage::snapshot_files::list_snapshots;
-use zkd::wire::ids::{SessionId, Zxid};
+use zkd_core::database::pipeline::Database;
+use zkd_core::database::storage::Disk;
+use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
+use zkd_core::database::storage::log_files::{LogWalk, list_logs};
+use zkd_core::database::storage::recovery::RecoveryOptions;
+use zkd_core::database::storage::snapshot_files::list_snapshots;
+use zkd_core::wire::ids::{SessionId, Zxid};
 
 use super::world::{Node, World};
 

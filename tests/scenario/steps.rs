@@ -41,11 +41,11 @@
 //! N falls quiet                        a scripted peer stops answering pings
 //! ```
 
-use zkd::config::ServerSpec;
-use zkd::database::storage::{Dir, Disk};
-use zkd::replication::peer::{Input, OracleAnswer};
-use zkd::replication::zab::{Ensemble, EnsembleRecord, Membership};
-use zkd::wire::ids::{Sid, Zxid};
+use zkd_core::config::ServerSpec;
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::replication::peer::{Input, OracleAnswer};
+use zkd_core::replication::zab::{Ensemble, EnsembleRecord, Membership};
+use zkd_core::wire::ids::{Sid, Zxid};
 
 use super::initial_files::{self, zxid, zxids};
 use super::server::Server;

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zkd::replication::peer::{Input, LearnerPort};
-use zkd::wire::ids::{LinkId, Now};
+use zkd_core::replication::peer::{Input, LearnerPort};
+use zkd_core::wire::ids::{LinkId, Now};
 
 use super::client::Client;
 use super::connections::{Link, Message};

@@ -1,14 +1,14 @@
 //! Bit rot: single bits flip in the files of members, which run or are down. Nothing limits how many members are damaged at once,
 //! so the ensemble may have to wait for an operator. No acknowledged write may be lost even then.
 
-use zkd::database::storage::epochs::{EpochFile, read_epoch};
-use zkd::database::storage::last_logged::LAST_LOGGED_FILE;
-use zkd::database::storage::log_files::list_logs;
-use zkd::database::storage::recovery::{RecoveryOptions, recover};
-use zkd::database::storage::snapshot_files::list_snapshots;
-use zkd::database::storage::{Dir, Disk};
-use zkd::replication::peer::DatabaseLoader;
-use zkd::replication::zab::EnsembleRecord;
+use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
+use zkd_core::database::storage::last_logged::LAST_LOGGED_FILE;
+use zkd_core::database::storage::log_files::list_logs;
+use zkd_core::database::storage::recovery::{RecoveryOptions, recover};
+use zkd_core::database::storage::snapshot_files::list_snapshots;
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::replication::peer::DatabaseLoader;
+use zkd_core::replication::zab::EnsembleRecord;
 
 use super::plan::pick;
 use super::schedule::{Event, ms};

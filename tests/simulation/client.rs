@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 
 use bytes::{Buf, BytesMut};
-use zkd::database::session::password;
-use zkd::wire::ids::{Epoch, SessionId, Zxid};
-use zkd::wire::proto::{ConnectRequest, ConnectResponse, OpCode, OpKind, ReplyHeader, RequestHeader};
+use zkd_core::database::session::password;
+use zkd_core::wire::ids::{Epoch, SessionId, Zxid};
+use zkd_core::wire::proto::{ConnectRequest, ConnectResponse, OpCode, OpKind, ReplyHeader, RequestHeader};
 
 use super::invariants::barrier::Barrier;
 use super::invariants::persistent_watches::PersistentWatch;
@@ -429,7 +429,7 @@ impl World {
             Some(watch) => watch.has_all_up_to(header.zxid, &self.invariants.model),
             None => client.persistent_watch = PersistentWatch::added(&pending, &header),
         }
-        if pending.request.op().kind() == OpKind::Write && header.error == zkd::wire::proto::ErrorCode::OK {
+        if pending.request.op().kind() == OpKind::Write && header.error == zkd_core::wire::proto::ErrorCode::OK {
             client.served += 1;
         }
         if pending.request.op() == OpCode::CLOSE_SESSION {

@@ -1,6 +1,6 @@
 //! Connections to client ports.
 
-use zkd::wire::ids::ConnectionId;
+use zkd_core::wire::ids::ConnectionId;
 
 use super::support::environment::{ConnId, Environment};
 use super::world::World;

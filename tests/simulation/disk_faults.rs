@@ -3,8 +3,8 @@
 
 use std::rc::Rc;
 
-use zkd::database::storage::last_logged::write_last_logged;
-use zkd::wire::ids::Zxid;
+use zkd_core::database::storage::last_logged::write_last_logged;
+use zkd_core::wire::ids::Zxid;
 
 use super::plan::{node as node_of, sid};
 use super::server::Death;

@@ -2,9 +2,9 @@
 //! server is kept. A new connection drops the message that waited for it, because it may belong to an earlier
 //! election.
 
-use zkd::replication::peer::Input;
-use zkd::replication::zab::Notification;
-use zkd::wire::ids::Sid;
+use zkd_core::replication::peer::Input;
+use zkd_core::replication::zab::Notification;
+use zkd_core::wire::ids::Sid;
 
 use super::plan::{node as node_of, sid};
 use super::schedule::{Event, Purpose};

@@ -2,11 +2,11 @@
 
 use std::rc::Rc;
 
-use zkd::database::storage::Dir;
-use zkd::database::storage::repair::RepairStep;
-use zkd::replication::peer::{Input, LearnerPort, Output};
-use zkd::replication::zab::{Membership, Notification};
-use zkd::wire::ids::{LinkId, Sid, Zxid};
+use zkd_core::database::storage::Dir;
+use zkd_core::database::storage::repair::RepairStep;
+use zkd_core::replication::peer::{Input, LearnerPort, Output};
+use zkd_core::replication::zab::{Membership, Notification};
+use zkd_core::wire::ids::{LinkId, Sid, Zxid};
 
 use super::plan::node as node_of;
 use super::schedule::{Event, Purpose, Us, ms};

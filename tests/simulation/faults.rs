@@ -1,6 +1,6 @@
 //! Faults: one at a time, at random times, and chosen by the weights of the plan.
 
-use zkd::replication::zab::Membership;
+use zkd_core::replication::zab::Membership;
 
 use super::network::ConnectionKind;
 use super::plan::{pick, sid};
@@ -168,7 +168,7 @@ impl World {
         if self.servers[node].process.is_some() && !self.servers[node].paused {
             self.trace(|world| format!("an operator stops {}", world.name(node)));
             self.process(node).stopping = true;
-            self.give(node, zkd::replication::peer::Input::Stop);
+            self.give(node, zkd_core::replication::peer::Input::Stop);
         }
     }
 

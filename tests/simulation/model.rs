@@ -1,12 +1,12 @@
 //! A simple model of an ensemble: one sequence of txns, and the state after each of them. The tests compare it with
-//! the state of servers and the answers to clients. It shares no code with `zkd::database::tree`.
+//! the state of servers and the answers to clients. It shares no code with `zkd_core::database::tree`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::jute::{int, ustring};
-use zkd::wire::proto::OpCode;
-use zkd::wire::txn::{CreateKind, LogEntry, Txn};
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::jute::{int, ustring};
+use zkd_core::wire::proto::OpCode;
+use zkd_core::wire::txn::{CreateKind, LogEntry, Txn};
 
 /// A znode after some txn.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use zkd::wire::ids::LinkId;
+use zkd_core::wire::ids::LinkId;
 
 use super::schedule::{Event, Purpose, Us, ms};
 use super::support::environment::ConnId;

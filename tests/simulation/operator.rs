@@ -1,7 +1,7 @@
 //! An operator who moves the leader, changes priorities, drains members and closes sessions, while the faults happen.
 
-use zkd::replication::peer::{Input, MemberCard};
-use zkd::wire::ids::SessionId;
+use zkd_core::replication::peer::{Input, MemberCard};
+use zkd_core::wire::ids::SessionId;
 
 use super::plan::{pick, sid};
 use super::schedule::Event;

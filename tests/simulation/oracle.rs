@@ -1,6 +1,6 @@
 //! The oracle of two voters. It changes its mind at random, within the rules of docs/membership.md.
 
-use zkd::replication::peer::{Input, Mode, OracleAnswer, RoleStatus};
+use zkd_core::replication::peer::{Input, Mode, OracleAnswer, RoleStatus};
 
 use super::plan::{node, sid};
 use super::schedule::{Event, ms};

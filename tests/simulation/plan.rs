@@ -1,9 +1,9 @@
 //! The plan of a run, drawn from its seed: the members, how fast everything is, and which faults can happen. Each run
 //! leaves out some kinds of faults, because a fault that happens all the time hides the effects of others.
 
-use zkd::config::{ServerRole, ServerSpec};
-use zkd::replication::zab::{ElectionConfig, Ensemble};
-use zkd::wire::ids::Sid;
+use zkd_core::config::{ServerRole, ServerSpec};
+use zkd_core::replication::zab::{ElectionConfig, Ensemble};
+use zkd_core::wire::ids::Sid;
 
 use super::schedule::{Us, ms};
 

@@ -1,7 +1,7 @@
 //! Connections to quorum ports.
 
-use zkd::replication::peer::Input;
-use zkd::replication::zab::{LeaderMessage, Packet};
+use zkd_core::replication::peer::Input;
+use zkd_core::replication::zab::{LeaderMessage, Packet};
 
 use super::network::ConnectionKind;
 use super::support::environment::{ConnId, Environment, LEADER_END, LEARNER_END};

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use zkd::replication::peer::Mode;
-use zkd::wire::ids::SessionId;
+use zkd_core::replication::peer::Mode;
+use zkd_core::wire::ids::SessionId;
 
 use super::plan::sid;
 use super::schedule::{Event, ms};

@@ -1,10 +1,10 @@
 //! The random requests of clients.
 
-use zkd::config::ServerRole;
-use zkd::replication::zab::Ensemble;
-use zkd::wire::ids::Zxid;
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{MultiHeader, OPEN_ACL, OpCode};
+use zkd_core::config::ServerRole;
+use zkd_core::replication::zab::Ensemble;
+use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{MultiHeader, OPEN_ACL, OpCode};
 
 use super::invariants::watches::Watches;
 use super::plan::{Plan, pick, server, sid};

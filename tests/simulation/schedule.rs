@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-use zkd::replication::peer::LearnerPort;
-use zkd::wire::ids::{LinkId, Sid};
+use zkd_core::replication::peer::LearnerPort;
+use zkd_core::wire::ids::{LinkId, Sid};
 
 use super::network::Chunk;
 use super::support::environment::{ConnId, Work};

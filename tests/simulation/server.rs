@@ -4,18 +4,18 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use zkd::database::auth::AuthConfig;
-use zkd::database::pipeline::PrepareConfig;
-use zkd::database::session::SessionTimeoutBounds;
-use zkd::database::storage::recovery::RecoveryOptions;
-use zkd::database::storage::repair::RepairHistory;
-use zkd::database::tree::{TreeOptions, TtlEncoding};
-use zkd::replication::peer::{
+use zkd_core::database::auth::AuthConfig;
+use zkd_core::database::pipeline::PrepareConfig;
+use zkd_core::database::session::SessionTimeoutBounds;
+use zkd_core::database::storage::recovery::RecoveryOptions;
+use zkd_core::database::storage::repair::RepairHistory;
+use zkd_core::database::tree::{TreeOptions, TtlEncoding};
+use zkd_core::replication::peer::{
     EnsembleConfig, Input, MemberCard, OracleAnswer, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState,
     RepairState, SnapshotConfig, StateMachine,
 };
-use zkd::replication::zab::Membership;
-use zkd::wire::ids::{Sid, Zxid};
+use zkd_core::replication::zab::Membership;
+use zkd_core::wire::ids::{Sid, Zxid};
 
 use super::bit_rot::Rot;
 use super::election::ElectionPeer;

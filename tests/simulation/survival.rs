@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use zkd::replication::peer::Mode;
-use zkd::replication::zab::{Ensemble, EnsembleRecord};
-use zkd::wire::ids::Sid;
+use zkd_core::replication::peer::Mode;
+use zkd_core::replication::zab::{Ensemble, EnsembleRecord};
+use zkd_core::wire::ids::Sid;
 
 use super::bit_rot::Rot;
 use super::network::{DIAL_TIMEOUT, TCP_TIMEOUT_MAX};

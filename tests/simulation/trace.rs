@@ -1,7 +1,7 @@
 //! Prints the inputs and outputs of all servers, for `--trace`.
 
-use zkd::replication::peer::{Input, Output};
-use zkd::replication::zab::{Packet, Recipient};
+use zkd_core::replication::peer::{Input, Output};
+use zkd_core::replication::zab::{Packet, Recipient};
 
 use super::world::World;
 

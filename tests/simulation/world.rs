@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use zkd::replication::peer::Input;
-use zkd::wire::ids::Now;
+use zkd_core::replication::peer::Input;
+use zkd_core::wire::ids::Now;
 
 use super::client::{Client, Kept};
 use super::invariants::Invariants;

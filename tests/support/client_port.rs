@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
-use zkd::database::pipeline::{
+use zkd_core::database::pipeline::{
     ClientConnection, ConnectionPhase, EarlyRefusalConfig, FrameArrival, LargeRequestConfig, ReceiveConfig, Received,
     ServerStatistics, SharedDatabase, disconnect, receive, receive_connect_request,
 };
-use zkd::replication::peer::Input;
-use zkd::wire::ids::ConnectionId;
+use zkd_core::replication::peer::Input;
+use zkd_core::wire::ids::ConnectionId;
 
 /// Requests are not limited.
 pub(crate) const NO_LIMIT: ReceiveConfig =

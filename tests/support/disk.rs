@@ -5,8 +5,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, Cursor, ErrorKind, Read, Write};
 
-use zkd::database::storage::disk::temporary_name;
-use zkd::database::storage::{Dir, Disk};
+use zkd_core::database::storage::disk::temporary_name;
+use zkd_core::database::storage::{Dir, Disk};
 
 type Name = (Dir, String);
 

@@ -1,9 +1,9 @@
 //! What a test program provides for its simulated servers: time, a network, and faults.
 
-use zkd::database::storage::epochs::EpochFile;
-use zkd::replication::peer::{Input, LearnerPort, Output};
-use zkd::replication::zab::{Membership, Notification};
-use zkd::wire::ids::{Epoch, LinkId, Sid, Zxid};
+use zkd_core::database::storage::epochs::EpochFile;
+use zkd_core::replication::peer::{Input, LearnerPort, Output};
+use zkd_core::replication::zab::{Membership, Notification};
+use zkd_core::wire::ids::{Epoch, LinkId, Sid, Zxid};
 
 use super::quorum_port::QuorumPort;
 use super::storage::Storage;

@@ -2,18 +2,18 @@
 
 use std::fmt::Display;
 
-use zkd::database::storage::epochs::write_epoch;
-use zkd::database::storage::last_logged::write_last_logged;
-use zkd::database::storage::log_range::read_txns_between;
-use zkd::database::storage::recovery::RecoveryOptions;
-use zkd::database::storage::repair::RepairStep;
-use zkd::database::storage::scrub::{find_damage, has_epochs};
-use zkd::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
-use zkd::database::storage::{Disk, Durable};
-use zkd::database::tree::WalkProgress;
-use zkd::replication::peer::{ExpectedFiles, Input, Output, QuorumPeer, SnapshotStart};
-use zkd::replication::zab::EnsembleRecord;
-use zkd::wire::ids::{LinkId, Zxid};
+use zkd_core::database::storage::epochs::write_epoch;
+use zkd_core::database::storage::last_logged::write_last_logged;
+use zkd_core::database::storage::log_range::read_txns_between;
+use zkd_core::database::storage::recovery::RecoveryOptions;
+use zkd_core::database::storage::repair::RepairStep;
+use zkd_core::database::storage::scrub::{find_damage, has_epochs};
+use zkd_core::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
+use zkd_core::database::storage::{Disk, Durable};
+use zkd_core::database::tree::WalkProgress;
+use zkd_core::replication::peer::{ExpectedFiles, Input, Output, QuorumPeer, SnapshotStart};
+use zkd_core::replication::zab::EnsembleRecord;
+use zkd_core::wire::ids::{LinkId, Zxid};
 
 use super::disk::SimDisk;
 use super::environment::{DiskChange, Environment, Work};

@@ -4,12 +4,12 @@
 use std::collections::VecDeque;
 use std::io;
 
-use zkd::database::storage::disk::temporary_name;
-use zkd::database::storage::log_files::LogFile;
-use zkd::database::storage::txn_log::{put_header, put_record};
-use zkd::database::storage::{Dir, Disk};
-use zkd::replication::zab::LoggedTxn;
-use zkd::wire::ids::Zxid;
+use zkd_core::database::storage::disk::temporary_name;
+use zkd_core::database::storage::log_files::LogFile;
+use zkd_core::database::storage::txn_log::{put_header, put_record};
+use zkd_core::database::storage::{Dir, Disk};
+use zkd_core::replication::zab::LoggedTxn;
+use zkd_core::wire::ids::Zxid;
 
 use super::disk::SimDisk;
 

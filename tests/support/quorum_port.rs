@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::BytesMut;
-use zkd::database::tree::WalkProgress;
-use zkd::replication::peer::{Input, LearnerPort, SnapshotStart};
-use zkd::replication::zab::{
+use zkd_core::database::tree::WalkProgress;
+use zkd_core::replication::peer::{Input, LearnerPort, SnapshotStart};
+use zkd_core::replication::zab::{
     FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, Packet, SNAPSHOT_SIGNATURE, StreamError,
 };
-use zkd::wire::ids::{LinkId, Sid};
+use zkd_core::wire::ids::{LinkId, Sid};
 
 use super::environment::{ConnId, Environment, LEADER_END, LEARNER_END, Work};
 

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::Bytes;
-use zkd::database::auth::AuthConfig;
-use zkd::database::pipeline::{
+use zkd_core::database::auth::AuthConfig;
+use zkd_core::database::pipeline::{
     ClientConnection, FrameArrival, PrepareConfig, ReceiveConfig, Received, ServerStatistics, SessionRequest,
     SharedDatabase, WriteRequest, receive,
 };
-use zkd::database::session::SessionTimeoutBounds;
-use zkd::database::storage::recovery::RecoveryOptions;
-use zkd::database::tree::TreeOptions;
-use zkd::replication::peer::{
+use zkd_core::database::session::SessionTimeoutBounds;
+use zkd_core::database::storage::recovery::RecoveryOptions;
+use zkd_core::database::tree::TreeOptions;
+use zkd_core::replication::peer::{
     Input, Output, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig, StateMachine,
 };
-use zkd::wire::ids::{ConnectionId, Now, SessionId, Sid};
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{ErrorCode, OPEN_ACL, OpCode, ReplyHeader, RequestHeader};
+use zkd_core::wire::ids::{ConnectionId, Now, SessionId, Sid};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{ErrorCode, OPEN_ACL, OpCode, ReplyHeader, RequestHeader};
 
 pub(crate) use super::client_port::NO_LIMIT;
 use super::environment::{Environment, Work};

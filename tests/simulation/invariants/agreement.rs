@@ -1,6 +1,6 @@
 //! All servers commit the same txns in the same order (Zab, DSN 2011, section 3: "agreement" and "total order").
 
-use zkd::wire::ids::Zxid;
+use zkd_core::wire::ids::Zxid;
 
 use super::lineage::Lineage;
 

@@ -1,8 +1,8 @@
 //! `sync` followed by a read is linearizable: the response to a `sync`, and every later read on its connection, reflects each txn that
 //! any client had seen when the `sync` was sent (Herlihy and Wing, TOPLAS 1990). Apache does not guarantee this.
 
-use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::proto::{ErrorCode, ReplyHeader};
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::proto::{ErrorCode, ReplyHeader};
 
 use super::super::client::Pending;
 use super::super::requests::Request;

@@ -1,8 +1,8 @@
 //! A committed txn is on stable storage on a quorum, and no crash removes a flushed txn (Zab, DSN 2011, section 4;
 //! zab.md 5 and 6; ZOOKEEPER-3911, -4646, -4785).
 
-use zkd::replication::zab::Ensemble;
-use zkd::wire::ids::Zxid;
+use zkd_core::replication::zab::Ensemble;
+use zkd_core::wire::ids::Zxid;
 
 use super::super::plan::node;
 use super::lineage::Lineage;

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::proto::OpCode;
-use zkd::wire::txn::{LogEntry, Txn};
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::proto::OpCode;
+use zkd_core::wire::txn::{LogEntry, Txn};
 
 use super::super::client::Pending;
 use super::super::requests::Request;

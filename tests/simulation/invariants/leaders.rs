@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use zkd::wire::ids::{Epoch, Zxid};
+use zkd_core::wire::ids::{Epoch, Zxid};
 
 use super::lineage::Lineage;
 

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
-use zkd::wire::ids::{Epoch, SessionId, Zxid};
-use zkd::wire::proto::OpCode;
-use zkd::wire::txn::LogEntry;
+use zkd_core::wire::ids::{Epoch, SessionId, Zxid};
+use zkd_core::wire::proto::OpCode;
+use zkd_core::wire::txn::LogEntry;
 
 /// All txns that any log ever had, and the txn before each.
 pub(crate) struct Lineage {

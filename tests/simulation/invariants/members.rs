@@ -2,8 +2,8 @@
 //! quorum of the new members (zab.md 11; Shraer, Reed, Malkhi, Junqueira: "Dynamic Reconfiguration of Primary/Backup
 //! Clusters", USENIX ATC 2012, section 3).
 
-use zkd::replication::zab::{Ensemble, reconfiguration};
-use zkd::wire::ids::Zxid;
+use zkd_core::replication::zab::{Ensemble, reconfiguration};
+use zkd_core::wire::ids::Zxid;
 
 use super::lineage::Lineage;
 

@@ -19,13 +19,13 @@ pub(crate) mod writes;
 
 use std::collections::BTreeSet;
 
-use zkd::database::pipeline::Database;
-use zkd::database::storage::epochs::{EpochFile, Epochs};
-use zkd::replication::peer::{Mode, RoleStatus};
-use zkd::replication::zab::{Ensemble, LoggedTxn, Packet, Recipient};
-use zkd::wire::ids::{Epoch, LinkId, SessionId, Zxid};
-use zkd::wire::proto::{ErrorCode, OpCode, OpKind, ReplyHeader};
-use zkd::wire::txn::LogEntry;
+use zkd_core::database::pipeline::Database;
+use zkd_core::database::storage::epochs::{EpochFile, Epochs};
+use zkd_core::replication::peer::{Mode, RoleStatus};
+use zkd_core::replication::zab::{Ensemble, LoggedTxn, Packet, Recipient};
+use zkd_core::wire::ids::{Epoch, LinkId, SessionId, Zxid};
+use zkd_core::wire::proto::{ErrorCode, OpCode, OpKind, ReplyHeader};
+use zkd_core::wire::txn::LogEntry;
 
 use self::agreement::Agreement;
 use self::durability::Durability;

@@ -1,8 +1,8 @@
 //! While its connection is open, a persistent watch fires once for each committed change, in the order of the txns, and before the
 //! client sees any newer state (ZooKeeper Programmer's Guide, "Persistent, Recursive Watches").
 
-use zkd::wire::ids::Zxid;
-use zkd::wire::proto::{ErrorCode, ReplyHeader};
+use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::proto::{ErrorCode, ReplyHeader};
 
 use super::super::client::Pending;
 use super::super::model::{CHILDREN_CHANGED, Model, WatchEvent};

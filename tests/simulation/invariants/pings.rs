@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::jute::buffer;
-use zkd::wire::proto::ReplyHeader;
-use zkd::wire::txn::{LogEntry, Txn};
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::jute::buffer;
+use zkd_core::wire::proto::ReplyHeader;
+use zkd_core::wire::txn::{LogEntry, Txn};
 
 /// The cxid of a txn that no client has requested. The xids of clients begin at 1.
 const NO_REQUEST: i32 = 0;

@@ -2,9 +2,9 @@
 //! remembers the last epoch that it joined, and joins an epoch only with the history of its leader on disk (zab.md 3
 //! and 5, storage.md 1.1; ZOOKEEPER-4643, -335).
 
-use zkd::database::storage::epochs::{EpochFile, Epochs};
-use zkd::replication::zab::{Packet, Recipient};
-use zkd::wire::ids::{Epoch, Zxid};
+use zkd_core::database::storage::epochs::{EpochFile, Epochs};
+use zkd_core::replication::zab::{Packet, Recipient};
+use zkd_core::wire::ids::{Epoch, Zxid};
 
 use super::lineage::Lineage;
 

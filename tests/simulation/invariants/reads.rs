@@ -1,9 +1,9 @@
 //! The zxids in a session's answers never decrease, even if the client changes servers, and a read returns the state
 //! at its zxid (ZooKeeper, USENIX ATC 2010, section 2.3: "FIFO client order"; client-protocol.md on `zxid`).
 
-use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::jute::{buffer, text, vector};
-use zkd::wire::proto::{ErrorCode, ReplyHeader, Stat};
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::jute::{buffer, text, vector};
+use zkd_core::wire::proto::{ErrorCode, ReplyHeader, Stat};
 
 use super::super::client::Pending;
 use super::super::model::{Model, without_built_in};

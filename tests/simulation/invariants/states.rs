@@ -3,8 +3,8 @@
 
 use std::collections::HashMap;
 
-use zkd::database::pipeline::Database;
-use zkd::wire::ids::Zxid;
+use zkd_core::database::pipeline::Database;
+use zkd_core::wire::ids::Zxid;
 
 /// The state at each zxid, as the first server there had it.
 #[derive(Default)]

@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use zkd::replication::zab::{LearnerRequest, Packet};
-use zkd::wire::ids::{LinkId, SessionId, Zxid};
-use zkd::wire::proto::OpCode;
-use zkd::wire::txn::LogEntry;
+use zkd_core::replication::zab::{LearnerRequest, Packet};
+use zkd_core::wire::ids::{LinkId, SessionId, Zxid};
+use zkd_core::wire::proto::OpCode;
+use zkd_core::wire::txn::LogEntry;
 
 use super::lineage::Lineage;
 

@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zkd::wire::ids::Zxid;
-use zkd::wire::proto::{ErrorCode, ReplyHeader};
+use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::proto::{ErrorCode, ReplyHeader};
 
 use super::super::client::Pending;
 use super::super::model::{CHILDREN_CHANGED, CREATED, DATA_CHANGED, DELETED, Model, WatchEvent};

@@ -1,10 +1,10 @@
 //! Writes are linearizable: each write takes effect between its request and its answer, and the answer has the result
 //! at this point (ZooKeeper, USENIX ATC 2010, section 2.3: "linearizable writes").
 
-use zkd::wire::ids::{SessionId, Zxid};
-use zkd::wire::jute::{buffer, int, ustring};
-use zkd::wire::proto::{ErrorCode, MultiHeader, OpCode, ReplyHeader, Stat};
-use zkd::wire::txn::{LogEntry, Txn};
+use zkd_core::wire::ids::{SessionId, Zxid};
+use zkd_core::wire::jute::{buffer, int, ustring};
+use zkd_core::wire::proto::{ErrorCode, MultiHeader, OpCode, ReplyHeader, Stat};
+use zkd_core::wire::txn::{LogEntry, Txn};
 
 use super::super::client::Pending;
 

@@ -1,6 +1,6 @@
 //! One run of the search, and what has to hold in it.
 
-use zkd::replication::peer::Mode;
+use zkd_core::replication::peer::Mode;
 
 use super::setup::{Data, Fate, Setup};
 use super::world::{Delay, World};

@@ -5,20 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use zkd::config::ServerSpec;
-use zkd::database::auth::AuthConfig;
-use zkd::database::pipeline::PrepareConfig;
-use zkd::database::session::SessionTimeoutBounds;
-use zkd::database::storage::recovery::RecoveryOptions;
-use zkd::database::tree::{TreeOptions, TtlEncoding};
-use zkd::replication::peer::{
+use zkd_core::config::ServerSpec;
+use zkd_core::database::auth::AuthConfig;
+use zkd_core::database::pipeline::PrepareConfig;
+use zkd_core::database::session::SessionTimeoutBounds;
+use zkd_core::database::storage::recovery::RecoveryOptions;
+use zkd_core::database::tree::{TreeOptions, TtlEncoding};
+use zkd_core::replication::peer::{
     EnsembleConfig, Input, LearnerPort, Mode, OracleAnswer, Output, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig,
     RecoveredState, SnapshotConfig, StateMachine,
 };
-use zkd::replication::zab::{ElectionConfig, Ensemble, Membership, Notification};
-use zkd::wire::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{ConnectRequest, OPEN_ACL, OpCode, RequestHeader};
+use zkd_core::replication::zab::{ElectionConfig, Ensemble, Membership, Notification};
+use zkd_core::wire::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{ConnectRequest, OPEN_ACL, OpCode, RequestHeader};
 
 use crate::support::client_port::ClientPort;
 use crate::support::disk::SimDisk;

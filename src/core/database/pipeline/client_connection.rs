@@ -1,0 +1,574 @@
+//! The state of a client connection, without its socket: identities, session, pending requests and unsent responses. ZooKeeper
+//! calls this a ServerCnxn.
+//!
+//! A client sees its requests take effect in order (CL-56). If nothing before a read is unanswered, the thread that
+//! received the read answers it at once. Otherwise the read waits in the queue until the write before it is applied,
+//! and is answered before any later txn is applied.
+
+mod authentication;
+mod hold;
+mod info;
+mod long_read;
+mod pieces;
+mod queue;
+mod receive;
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::task::Waker;
+
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
+
+pub use info::ConnectionInfo;
+pub use long_read::LongRead;
+pub(super) use pieces::OutputPiece;
+pub use pieces::UnsentMemory;
+pub use queue::WritePermit;
+pub use receive::{
+    FrameArrival, LargeRequestConfig, ReceiveConfig, ReceiveTurn, Received, keep_alive, receive, receive_too_long,
+};
+
+use self::queue::{LargeRequest, QueuedRequest, RequestQueue, WaitingRead};
+
+use super::audit::AuditRecord;
+use super::database::Database;
+use super::early_refusal::RefusalReason;
+use super::read::{self, EncodedResults, IfLong};
+use super::read_tally::ReadTally;
+use super::statistics::{ConnectionStatistics, ServerStatistics};
+use crate::database::auth::sasl::LoginExchange;
+use crate::database::auth::{Identities, Identity};
+use crate::database::session::{Heartbeat, NO_LEASES};
+use crate::database::watch::WatcherId;
+use crate::metrics::{AdvancedSummary, CachedNamespace};
+use crate::wire::id_table::HasId;
+use crate::wire::ids::{ConnectionId, SessionId};
+use crate::wire::proto::{ConnectResponse, OpCode, ReplyHeader, RequestHeader, end_frame, start_frame, start_reply};
+
+/// The phase of a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ConnectionPhase {
+    /// The client has sent nothing yet.
+    New,
+    /// The client has sent a connect request or a four-letter word, and waits for the response.
+    Connecting,
+    /// The client has a session and sends requests.
+    Open,
+    /// The output buffer is still sent; then the socket is closed. Nothing more is read.
+    Closing,
+}
+
+/// The port to which a client has connected.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum ClientPortKind {
+    /// `clientPort`. With port unification it also accepts TLS.
+    Plain,
+    /// `secureClientPort`.
+    Secure,
+}
+
+/// One client connection.
+#[derive(Debug)]
+pub struct ClientConnection {
+    /// The number of the connection.
+    pub id: ConnectionId,
+    /// Stored separately, IP address and port take less memory than a `SocketAddr`.
+    ip: IpAddr,
+    port: u16,
+    /// The server's port.
+    pub port_kind: ClientPortKind,
+    accepts_read_only: AtomicBool,
+    /// When it was accepted, ms since the Unix epoch.
+    pub established_ms: i64,
+    state: Mutex<ConnectionState>,
+    statistics: Arc<ServerStatistics>,
+}
+
+impl HasId for ClientConnection {
+    type Id = ConnectionId;
+
+    fn id(&self) -> ConnectionId {
+        self.id
+    }
+}
+
+/// The part of a connection that its lock protects.
+#[derive(Debug)]
+pub struct ConnectionState {
+    phase: ConnectionPhase,
+    /// Whether the connection is closed without sending the rest.
+    is_cut: bool,
+    /// Whether it is a TLS connection.
+    secure: bool,
+    /// Whether the client has asked for the features of ClickHouse Keeper.
+    pub(super) is_clickhouse: bool,
+    session: SessionId,
+    timeout_ms: i32,
+    identities: Identities,
+    /// Created when it is needed, and boxed: an idle connection stays small.
+    sasl: Option<Box<LoginExchange>>,
+    /// Created with the first write: most connections only read, and stay small.
+    queue: Option<Box<RequestQueue>>,
+    heartbeat: Option<Arc<Heartbeat>>,
+    out: Vec<u8>,
+    waker: Option<Waker>,
+    pub(super) watcher: Option<WatcherId>,
+    /// The namespace of the last read.
+    pub(super) read: CachedNamespace,
+    pub(super) statistics: ConnectionStatistics,
+}
+
+/// A request that the connection's own thread answers: it reads the database, or is refused.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReadRequest<'a> {
+    pub(super) header: RequestHeader,
+    pub(super) body: &'a [u8],
+    pub(super) identities: &'a [Identity],
+    pub(super) received_ms: u64,
+    pub(super) refusal: Option<RefusalReason>,
+}
+
+/// A write that is passed to the event loop.
+#[derive(Debug)]
+pub struct WriteRequest {
+    /// The client that waits for the response.
+    pub connection: Arc<ClientConnection>,
+    /// The client's session.
+    pub session: SessionId,
+    /// The client's id for the request.
+    pub xid: i32,
+    /// The requested operation.
+    pub op: OpCode,
+    /// The request's record, encoded.
+    pub body: Bytes,
+    /// The identities of the client when the request came in.
+    pub identities: Identities,
+    /// When the request came in, monotonic clock, ms.
+    pub received_ms: u64,
+}
+
+impl ClientConnection {
+    /// A new connection from `address`.
+    #[must_use]
+    pub fn new(
+        id: ConnectionId,
+        address: SocketAddr,
+        established_ms: i64,
+        statistics: Arc<ServerStatistics>,
+    ) -> Arc<Self> {
+        let identities = [Identity::ip(address.ip())].into();
+        Self::of(identities, id, address, ClientPortKind::Plain, established_ms, statistics)
+    }
+
+    /// A new connection with these identities. Connections from one address can share them.
+    #[must_use]
+    pub fn of(
+        identities: Identities,
+        id: ConnectionId,
+        address: SocketAddr,
+        port_kind: ClientPortKind,
+        established_ms: i64,
+        statistics: Arc<ServerStatistics>,
+    ) -> Arc<Self> {
+        let state = ConnectionState {
+            phase: ConnectionPhase::New,
+            is_cut: false,
+            secure: false,
+            is_clickhouse: false,
+            session: SessionId::NONE,
+            timeout_ms: 0,
+            identities,
+            sasl: None,
+            queue: None,
+            heartbeat: None,
+            out: Vec::new(),
+            waker: None,
+            watcher: None,
+            read: None,
+            statistics: ConnectionStatistics::default(),
+        };
+        let (ip, port) = (address.ip(), address.port());
+        Arc::new(Self {
+            id,
+            ip,
+            port,
+            port_kind,
+            accepts_read_only: AtomicBool::new(false),
+            established_ms,
+            state: Mutex::new(state),
+            statistics,
+        })
+    }
+
+    /// The client's address.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        SocketAddr::new(self.ip, self.port)
+    }
+
+    /// Locks the state.
+    pub fn lock(&self) -> MutexGuard<'_, ConnectionState> {
+        self.state.lock()
+    }
+
+    /// The statistics of the server.
+    #[must_use]
+    pub const fn statistics(&self) -> &Arc<ServerStatistics> {
+        &self.statistics
+    }
+
+    /// Marks a TLS connection and adds the identities of the client's certificate, if it has presented one.
+    pub fn secure(&self, identities: Vec<Identity>) {
+        let mut state = self.lock();
+        state.secure = true;
+        state.identities = state.identities.iter().cloned().chain(identities).collect();
+    }
+
+    /// Answers the connect request with a session. If the session still has writes in flight, the client's reads wait for
+    /// them, until [`Origin::Reconnected`](super::Origin::Reconnected) is answered.
+    pub fn open(
+        &self,
+        session: SessionId,
+        timeout_ms: i32,
+        heartbeat: Arc<Heartbeat>,
+        read_only: Option<bool>,
+        has_writes_in_flight: bool,
+    ) -> Option<Waker> {
+        let mut state = self.lock();
+        if state.phase != ConnectionPhase::Connecting {
+            return None;
+        }
+        state.phase = ConnectionPhase::Open;
+        if has_writes_in_flight {
+            state.queue.get_or_insert_default().push_write(0, LargeRequest::default());
+        }
+        (state.session, state.timeout_ms, state.heartbeat) = (session, timeout_ms, Some(heartbeat));
+        let password = crate::database::session::password(session);
+        state.push_connect_response(&ConnectResponse { timeout_ms, session, password, read_only });
+        state.statistics.last_op = Some(OpCode::CREATE_SESSION);
+        state.statistics.last_cxid = -1;
+        self.statistics.sent();
+        state.take_waker()
+    }
+
+    /// Answers the connect request: the session is not valid. Then the connection is closed (CL-11).
+    pub fn refuse(&self, read_only: Option<bool>) -> Option<Waker> {
+        let mut state = self.lock();
+        state.push_connect_response(&ConnectResponse::invalid(read_only));
+        self.statistics.sent();
+        state.close()
+    }
+}
+
+impl ConnectionState {
+    /// The phase of the connection.
+    #[must_use]
+    pub const fn phase(&self) -> ConnectionPhase {
+        self.phase
+    }
+
+    /// Whether the connection is closed without sending the rest.
+    #[must_use]
+    pub const fn is_cut(&self) -> bool {
+        self.is_cut
+    }
+
+    /// Whether the client has asked for the features of ClickHouse Keeper.
+    #[must_use]
+    pub const fn is_clickhouse(&self) -> bool {
+        self.is_clickhouse
+    }
+
+    /// The session; [`SessionId::NONE`] before there is one.
+    #[must_use]
+    pub const fn session(&self) -> SessionId {
+        self.session
+    }
+
+    /// The identities that the client has proven.
+    #[must_use]
+    pub fn identities(&self) -> &[Identity] {
+        &self.identities
+    }
+
+    /// The session's timeout, ms; 0 before there is one.
+    #[must_use]
+    pub const fn timeout_ms(&self) -> i32 {
+        self.timeout_ms
+    }
+
+    /// Bytes of the requests that are not answered yet.
+    #[must_use]
+    pub fn waiting_bytes(&self) -> usize {
+        self.queue.as_ref().map_or(0, |queue| queue.waiting_bytes)
+    }
+
+    /// How many requests are not answered yet.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        self.queue.as_ref().map_or(0, |queue| queue.waiting.len())
+    }
+
+    /// Whether the responses to the waiting reads will be so large that the connection should take no more requests.
+    #[must_use]
+    pub fn expects_much(&self) -> bool {
+        self.queue.as_ref().is_some_and(|queue| queue.expected_bytes >= read::SLICE_BYTES)
+    }
+
+    /// Keeps `permit` until the last write that was received is answered.
+    pub fn keep_until_written(&mut self, permit: WritePermit) {
+        if let Some(queue) = &mut self.queue {
+            queue.attach(permit);
+        }
+    }
+
+    /// Notes that the connect request goes to the event loop.
+    pub fn connecting(&mut self) {
+        self.statistics.received += 1;
+        self.phase = ConnectionPhase::Connecting;
+    }
+
+    /// Takes the next buffer to be sent. [`ConnectionState::recycle`] gives it back.
+    #[inline]
+    pub fn take_out(&mut self) -> Vec<u8> {
+        if self.has_pieces() || self.is_held() { self.take_pieces() } else { std::mem::take(&mut self.out) }
+    }
+
+    /// Whether there is something to send.
+    #[must_use]
+    pub fn has_out(&self) -> bool {
+        self.has_pieces() || !self.out.is_empty() && !self.is_held()
+    }
+
+    /// Whether the socket is to be closed, because nothing more will be sent.
+    #[must_use]
+    pub fn is_finished(&self) -> bool {
+        self.phase == ConnectionPhase::Closing && !self.is_held() && self.unsent() == 0
+    }
+
+    /// Bytes of responses and events that [`ConnectionState::take_out`] has not taken yet.
+    #[must_use]
+    #[inline]
+    pub fn unsent(&self) -> usize {
+        self.out.len() + self.queue.as_ref().map_or(0, |queue| queue.pieces.bytes)
+    }
+
+    /// Sends text without a frame, then closes the connection: the response to a four-letter word.
+    pub fn send_text_and_close(&mut self, text: &[u8]) -> Option<Waker> {
+        self.out.extend_from_slice(text);
+        self.close()
+    }
+
+    /// Reads nothing more until the response to a four-letter word is ready.
+    pub fn wait_for_word_answer(&mut self) {
+        if self.phase == ConnectionPhase::New {
+            self.phase = ConnectionPhase::Connecting;
+        }
+    }
+
+    /// Gives back a buffer whose content was sent.
+    pub fn recycle(&mut self, mut buffer: Vec<u8>) {
+        if self.out.capacity() == 0 {
+            buffer.clear();
+            self.out = buffer;
+        }
+    }
+
+    /// Makes room for `bytes` more of output. If little is waiting, that moves into `spare`, which is probably in the CPU's cache.
+    pub fn reserve_out(&mut self, bytes: usize, spare: impl FnOnce() -> Vec<u8>) {
+        if self.out.capacity() - self.out.len() < bytes && self.out.len() <= bytes {
+            let mut buffer = spare();
+            buffer.clear();
+            buffer.reserve(self.out.len() + bytes);
+            buffer.extend_from_slice(&self.out);
+            self.out = buffer;
+        }
+    }
+
+    /// Sets the waker for the task of the socket. It is woken when there is something to send or the connection has to
+    /// close.
+    pub fn set_waker(&mut self, waker: &Waker) {
+        if !self.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
+            self.waker = Some(waker.clone());
+        }
+    }
+
+    /// Takes the waker. The caller has to wake it.
+    pub fn take_waker(&mut self) -> Option<Waker> {
+        self.waker.take()
+    }
+
+    /// Closes the connection after sending the output buffer. Waiting requests are dropped.
+    pub fn close(&mut self) -> Option<Waker> {
+        self.phase = ConnectionPhase::Closing;
+        if let Some(queue) = &mut self.queue {
+            queue.clear();
+        }
+        self.take_waker()
+    }
+
+    /// Closes the connection at once, without sending the rest.
+    pub fn cut(&mut self) -> Option<Waker> {
+        (self.out, self.is_cut) = (Vec::new(), true);
+        if let Some(queue) = &mut self.queue {
+            queue.pieces = Default::default();
+        }
+        self.close()
+    }
+
+    /// Like [`ConnectionState::cut`], but the waker stays for the caller's next `take_waker`.
+    pub(super) fn cut_unwoken(&mut self) {
+        let waker = self.cut();
+        self.waker = waker;
+    }
+
+    /// Like [`ConnectionState::close`], but the waker stays for the caller's next `take_waker`.
+    pub(super) fn close_unwoken(&mut self) {
+        let waker = self.close();
+        self.waker = waker;
+    }
+
+    #[inline]
+    pub(super) fn push_event(&mut self, frame: &[u8]) {
+        if self.phase != ConnectionPhase::Open {
+            return;
+        }
+        self.statistics.sent += 1;
+        self.out.extend_from_slice(frame);
+    }
+
+    fn push_connect_response(&mut self, response: &ConnectResponse) {
+        let frame = start_frame(&mut self.out);
+        response.encode(&mut self.out);
+        end_frame(&mut self.out, frame);
+        self.statistics.sent += 1;
+    }
+
+    /// Appends a reply: its header, and what `record` writes. `kind` selects the latency metric, of reads or of
+    /// updates.
+    pub(super) fn push_reply(
+        &mut self,
+        server: &ServerStatistics,
+        kind: Option<AdvancedSummary>,
+        (op, received_ms, now_ms): (OpCode, u64, u64),
+        header: ReplyHeader,
+        record: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let (bytes, latency_ms) = self.push_uncounted_reply((op, received_ms, now_ms), header, record);
+        server.count_reply(bytes, kind, latency_ms);
+    }
+
+    /// The same, but the caller adds the reply to the server's statistics. Returns its size in bytes and its latency in ms.
+    #[inline]
+    pub(super) fn push_uncounted_reply(
+        &mut self,
+        (op, received_ms, now_ms): (OpCode, u64, u64),
+        header: ReplyHeader,
+        record: impl FnOnce(&mut Vec<u8>),
+    ) -> (usize, u64) {
+        let frame = start_reply(&mut self.out, header);
+        record(&mut self.out);
+        end_frame(&mut self.out, frame);
+        let latency_ms = now_ms.saturating_sub(received_ms);
+        self.statistics.count_reply(op, header.xid, header.zxid.0, now_ms, latency_ms);
+        (self.out.len() - frame - 4, latency_ms)
+    }
+
+    /// Takes the audit record of a request.
+    pub(super) fn take_audit_record(&mut self, xid: i32) -> Option<AuditRecord> {
+        self.queue.as_mut()?.audit_records.pop_front_if(|record| record.xid == xid)
+    }
+
+    /// Removes the write that was just committed from the queue. Returns false if the connection was closed meanwhile.
+    pub(super) fn pop_write(&mut self) -> bool {
+        if self.phase != ConnectionPhase::Open {
+            return false;
+        }
+        let was_first = self.queue.as_mut().is_some_and(|queue| queue.pop_write());
+        assert!(was_first, "a write was committed that the connection does not wait for: {:?}", self.queue);
+        true
+    }
+}
+
+/// Whether requests may be answered. If not, the connection is closed.
+#[inline]
+fn check_lease(database: &Database, connection: &ClientConnection, state: &mut ConnectionState, now_ms: u64) -> bool {
+    let confirmed_ms = database.confirmed_ms();
+    let is_valid = confirmed_ms == NO_LEASES || state.is_held() || now_ms < state.lease_end_ms(confirmed_ms);
+    if !is_valid {
+        end_of_lease(connection, state);
+    }
+    is_valid
+}
+
+/// Closes a connection whose session may have expired. The client finds out when it reconnects.
+#[cold]
+fn end_of_lease(connection: &ClientConnection, state: &mut ConnectionState) {
+    info!(
+        client = %connection.address(), session = %state.session,
+        "closing a client's connection: no leader has confirmed its session within the session timeout"
+    );
+    state.cut_unwoken();
+}
+
+/// Handles the end of a socket: nothing more is sent, and the watches of the connection are removed.
+pub fn disconnect(database: &Database, connection: &ClientConnection) {
+    connection.statistics.unread.forget(connection.id);
+    let mut state = connection.lock();
+    let _closed_already = state.cut();
+    if let Some(watcher) = state.watcher.take() {
+        database.forget_watcher(watcher);
+    }
+}
+
+/// Answers the reads at the front of the queue, after the write before them was applied. Returns how many there were.
+pub(super) fn answer_waiting(
+    database: &Database,
+    connection: &Arc<ClientConnection>,
+    state: &mut ConnectionState,
+    now_ms: u64,
+) -> usize {
+    answer_waiting_with(database, connection, state, now_ms, None)
+}
+
+/// The same, with the results that were encoded ahead for the first read.
+fn answer_waiting_with(
+    database: &Database,
+    connection: &Arc<ClientConnection>,
+    state: &mut ConnectionState,
+    now_ms: u64,
+    mut encoded: Option<&mut EncodedResults>,
+) -> usize {
+    let (mut answered, mut tally) = (0, ReadTally::new(&connection.statistics));
+    while let Some(read) = state.queue.as_mut().and_then(|queue| queue.pop_read()) {
+        if !check_lease(database, connection, state, now_ms) {
+            break;
+        }
+        let WaitingRead { header, received_ms, refusal, .. } = *read;
+        let request = ReadRequest { header, body: &read.body, identities: &read.identities, received_ms, refusal };
+        let if_long = match encoded.take() {
+            Some(encoded) => IfLong::Finish(encoded),
+            None if state.waiting() == 0 => IfLong::Defer,
+            None => IfLong::Answer,
+        };
+        if !read::answer(database, connection, state, &request, (now_ms, &mut tally), if_long) {
+            state.queue.get_or_insert_default().push_read(read, read::SLICE_BYTES);
+            break;
+        }
+        answered += 1;
+    }
+    answered
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ClientConnection;
+
+    /// With the two counters of its `Arc`, a connection fits into 256 bytes. The allocator's next size class is 320.
+    #[test]
+    fn a_connection_is_small() {
+        assert!(size_of::<ClientConnection>() + 2 * size_of::<usize>() <= 256, "{}", size_of::<ClientConnection>());
+    }
+}

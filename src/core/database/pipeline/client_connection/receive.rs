@@ -1,0 +1,278 @@
+//! Handles a request of a connection that has a session.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+
+use super::{
+    ClientConnection, ConnectionPhase, ConnectionState, LargeRequest, ReadRequest, WaitingRead, WriteRequest,
+    answer_waiting, authentication, check_lease, end_of_lease,
+};
+use crate::database::auth::Identities;
+use crate::database::pipeline::activity::is_sampled;
+use crate::database::pipeline::audit::{AuditRecord, logged_in};
+use crate::database::pipeline::early_refusal::{EarlyRefusalConfig, RefusalReason, refuse_early};
+use crate::database::pipeline::read::{self, IfLong, SLICE_BYTES};
+use crate::database::pipeline::read_tally::ReadTally;
+use crate::database::pipeline::{Database, path_of_request};
+use crate::metrics::ClientLimit;
+use crate::wire::proto::{ErrorCode, OpCode, OpKind, RequestHeader};
+
+/// The limit for large requests in flight (TH-07).
+#[derive(Clone, Copy, Debug)]
+pub struct LargeRequestConfig {
+    /// `zookeeper.largeRequestThreshold`: a request with more bytes is large. `None`: no request is.
+    pub threshold: Option<usize>,
+    /// `zookeeper.largeRequestMaxBytes`: if another large request exceeds this sum, its connection is closed.
+    pub bytes_max: usize,
+}
+
+/// The limits for incoming requests.
+#[derive(Clone, Copy, Debug)]
+pub struct ReceiveConfig {
+    /// How many bytes of large requests may be in flight.
+    pub large: LargeRequestConfig,
+    /// Which requests are refused at once.
+    pub early: EarlyRefusalConfig,
+}
+
+/// When a frame came in.
+#[derive(Clone, Copy, Debug)]
+pub struct FrameArrival {
+    /// When the frame is handled, monotonic clock, ms.
+    pub now_ms: u64,
+    /// The same time, ms since the Unix epoch. Kerberos tickets are validated against it.
+    pub wall_ms: i64,
+    /// How long the frame waited because too many requests were in flight, ms.
+    pub waited_ms: u64,
+    /// False for a frame that was delayed: [`keep_alive`] has renewed the session when it arrived.
+    pub renews_session: bool,
+}
+
+impl FrameArrival {
+    /// A frame that did not wait, while both clocks show the same time.
+    #[must_use]
+    pub const fn at(now_ms: u64) -> Self {
+        Self { now_ms, wall_ms: now_ms.cast_signed(), waited_ms: 0, renews_session: true }
+    }
+}
+
+/// What the caller of [`receive`] has to do.
+#[derive(Debug)]
+pub enum Received {
+    /// Nothing: the request is answered, or waits in the queue.
+    Done,
+    /// Pass this write to the event loop.
+    Write(WriteRequest),
+}
+
+/// Handles the frames that have arrived on one connection together. The server's statistics have its reads once it is dropped.
+#[derive(Debug)]
+pub struct ReceiveTurn<'a> {
+    connection: &'a Arc<ClientConnection>,
+    reads: ReadTally<'a>,
+    /// Those of the last read. The next one saves two atomic operations if they are the same.
+    identities: Option<Identities>,
+}
+
+impl<'a> ReceiveTurn<'a> {
+    /// Begins a turn of `connection`.
+    #[must_use]
+    pub fn new(connection: &'a Arc<ClientConnection>) -> Self {
+        Self { connection, reads: ReadTally::new(&connection.statistics), identities: None }
+    }
+
+    /// Like [`receive`].
+    pub fn receive(
+        &mut self,
+        database: &Database,
+        state: &mut ConnectionState,
+        frame: &[u8],
+        arrival: FrameArrival,
+        config: ReceiveConfig,
+    ) -> Received {
+        receive_or_refuse(database, self, state, frame, (arrival, None), config)
+    }
+}
+
+/// Handles one request frame: answers it, puts it into the queue, or returns a write for the event loop.
+pub fn receive(
+    database: &Database,
+    connection: &Arc<ClientConnection>,
+    state: &mut ConnectionState,
+    frame: &[u8],
+    arrival: FrameArrival,
+    config: ReceiveConfig,
+) -> Received {
+    ReceiveTurn::new(connection).receive(database, state, frame, arrival, config)
+}
+
+/// Handles a request of `length` bytes that exceeds `jute.maxbuffer`, of which `start` has arrived. It gets an error in its turn.
+/// The connection is closed instead if the client would not notice that error.
+pub fn receive_too_long(
+    database: &Database,
+    connection: &Arc<ClientConnection>,
+    state: &mut ConnectionState,
+    (start, length): (&[u8], usize),
+    arrival: FrameArrival,
+    config: ReceiveConfig,
+) {
+    let unnoticed = [OpCode::SET_WATCHES, OpCode::SET_WATCHES2, OpCode::PING, OpCode::CLOSE_SESSION];
+    let is_answered = |op: OpCode| matches!(op.kind(), OpKind::Read | OpKind::Write) && !unnoticed.contains(&op);
+    let (client, path, max) = (connection.address(), path_of_request(start), database.limits().request_bytes_max);
+    let is_logged = database.overload().reach(ClientLimit::Size);
+    if let Some((body, _)) = RequestHeader::decode(start).ok().filter(|(_, header)| is_answered(header.op)) {
+        if is_logged {
+            warn!(%client, path, bytes = length, max, "refusing a request: it is longer than jute.maxbuffer allows");
+        }
+        let header = &start[..start.len() - body.len()];
+        let turn = &mut ReceiveTurn::new(connection);
+        receive_or_refuse(database, turn, state, header, (arrival, Some(RefusalReason::TooLong)), config);
+        return;
+    }
+    if is_logged {
+        warn!(
+            %client, path, bytes = length, max,
+            "closing a client's connection: its request is longer than jute.maxbuffer allows"
+        );
+    }
+    state.cut();
+}
+
+/// Renews the session, because bytes of its client have arrived. If it may have expired, closes the connection and returns false.
+#[inline]
+pub fn keep_alive(
+    database: &Database,
+    connection: &ClientConnection,
+    state: &mut ConnectionState,
+    now_ms: u64,
+) -> bool {
+    if let Some(heartbeat) = &state.heartbeat
+        && !heartbeat.renew(now_ms, database.confirmed_ms(), state.timeout_ms)
+        && !state.is_held()
+    {
+        end_of_lease(connection, state);
+        return false;
+    }
+    true
+}
+
+#[inline]
+fn receive_or_refuse(
+    database: &Database,
+    turn: &mut ReceiveTurn<'_>,
+    state: &mut ConnectionState,
+    frame: &[u8],
+    (arrival, refusal): (FrameArrival, Option<RefusalReason>),
+    config: ReceiveConfig,
+) -> Received {
+    let (connection, now_ms) = (turn.connection, arrival.now_ms);
+    if state.phase != ConnectionPhase::Open {
+        return Received::Done;
+    }
+    state.statistics.received += 1;
+    let Some(size) = admit_size(connection, frame.len(), config.large) else {
+        state.cut();
+        return Received::Done;
+    };
+    let Ok((body, header)) = RequestHeader::decode(frame) else {
+        state.cut();
+        return Received::Done;
+    };
+    if is_sampled(state.statistics.received) {
+        connection.statistics.activity.count(header.op, body, now_ms);
+    }
+    if header.op.kind() == OpKind::Connection {
+        let known = state.identities.len();
+        authentication::authenticate(database, connection, state, header, body, arrival.wall_ms);
+        logged_in(connection.address(), database.auth(), state.identities.get(known..).unwrap_or_default());
+        return Received::Done;
+    }
+    if !database.auth().admits(&state.identities) {
+        let reply = authentication::connection_reply(header.xid, ErrorCode::SESSION_CLOSED_REQUIRE_AUTH);
+        state.push_reply(&connection.statistics, None, (header.op, now_ms, now_ms), reply, |_| ());
+        state.close();
+        return Received::Done;
+    }
+    let has_lease = if arrival.renews_session {
+        keep_alive(database, connection, state, now_ms)
+    } else {
+        check_lease(database, connection, state, now_ms)
+    };
+    if !has_lease {
+        return Received::Done;
+    }
+    let received_ms = now_ms.saturating_sub(arrival.waited_ms);
+    let refusal = refusal
+        .or_else(|| refuse_early(database, &state.identities, (header.op, body), arrival.waited_ms, config.early));
+    if refusal == Some(RefusalReason::Throttled) {
+        connection.statistics.throttled_ops.fetch_add(1, Relaxed);
+    }
+    let asks_event_loop = header.op.kind() == OpKind::Write || header.op == OpCode::SYNC;
+    if asks_event_loop && refusal.is_none() {
+        let identities = Arc::clone(&state.identities);
+        let queue = state.queue.get_or_insert_default();
+        queue.push_write(body.len(), size);
+        if database.audits() {
+            let asked = (header.op, header.xid, body);
+            queue.audit_records.extend(AuditRecord::new(
+                asked,
+                state.session,
+                connection.ip,
+                (database.auth(), &identities),
+            ));
+        }
+        // A read that was deferred must not see this write.
+        if state.has_long_read() {
+            let _reads = answer_waiting(database, connection, state, now_ms);
+        }
+        connection.statistics.outstanding.fetch_add(1, Relaxed);
+        return Received::Write(WriteRequest {
+            connection: Arc::clone(connection),
+            session: state.session,
+            xid: header.xid,
+            op: header.op,
+            body: Bytes::copy_from_slice(body),
+            identities,
+            received_ms,
+        });
+    }
+    turn.identities.take_if(|known| !Arc::ptr_eq(known, &state.identities));
+    let identities = &*turn.identities.get_or_insert_with(|| Arc::clone(&state.identities));
+    let expected =
+        match state.queue.as_mut().filter(|queue| queue.pieces.before_hold.is_some() || !queue.waiting.is_empty()) {
+            Some(queue) => queue.expect(database, header.op, body),
+            None => {
+                let request = ReadRequest { header, body, identities, received_ms, refusal };
+                if read::answer(database, connection, state, &request, (now_ms, &mut turn.reads), IfLong::Defer) {
+                    return Received::Done;
+                }
+                SLICE_BYTES
+            }
+        };
+    let (body, identities) = (Bytes::copy_from_slice(body), Arc::clone(identities));
+    let read = WaitingRead { header, body, identities, received_ms, refusal, expected_bytes: 0, _size: size };
+    state.queue.get_or_insert_default().push_read(Box::new(read), expected);
+    Received::Done
+}
+
+/// Counts a request if it is large. Returns `None` if too many bytes of large requests are in flight.
+fn admit_size(connection: &ClientConnection, bytes: usize, config: LargeRequestConfig) -> Option<LargeRequest> {
+    if config.threshold.is_none_or(|threshold| bytes <= threshold) {
+        return Some(LargeRequest::default());
+    }
+    let statistics = &connection.statistics;
+    let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
+    let in_flight = statistics.large_request_bytes.fetch_add(bytes, Relaxed).saturating_add(bytes);
+    let counted = LargeRequest(Some((Arc::clone(statistics), bytes)));
+    if usize::try_from(in_flight).is_ok_and(|in_flight| in_flight <= config.bytes_max) {
+        return Some(counted);
+    }
+    statistics.large_requests_rejected.fetch_add(1, Relaxed);
+    warn!(
+        client = %connection.address(), bytes, in_flight,
+        "large requests in flight exceed largeRequestMaxBytes; closing this connection"
+    );
+    None
+}

@@ -1,0 +1,526 @@
+//! The database of a server: its tree, the watches on it, the sessions, and the last applied zxid.
+
+mod limits;
+mod replacement;
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::task::Waker;
+
+use parking_lot::{Mutex, RwLock};
+
+pub use self::limits::DatabaseLimits;
+use super::audit::ephemeral_deleted;
+use super::client_connection::{ClientConnection, ConnectionState};
+use super::trace::Tracer;
+use crate::database::auth::AuthConfig;
+use crate::database::session::{LastWrites, NO_LEASES};
+use crate::database::storage::snapshot::SnapshotDigest;
+use crate::database::tree::{ChangeListener, Tree, TreeChange, WalkProgress};
+use crate::database::watch::{WatchKind, WatchTable, WatcherId};
+use crate::metrics::{CachedNamespace, Counter, Metrics, Namespaces, OverloadMetrics};
+use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::proto::{EventType, Perms, Stat, StoredAcl, put_event};
+use crate::wire::txn::{LogEntry, Txn, TxnDigest};
+
+/// The database, as it is shared: connections read it, and the event loop applies txns.
+///
+/// Lock order: the database, its watches, connections. Only a thread that holds the database lock may lock watches and
+/// connections together. So the event loop, which locks the database exclusively, never waits for such a thread.
+pub type SharedDatabase = Arc<RwLock<Database>>;
+
+/// The database of a server.
+#[derive(Debug)]
+pub struct Database {
+    tree: Tree,
+    last_zxid: Zxid,
+    /// The sessions of the log and the snapshots, with their timeouts, ms.
+    sessions: BTreeMap<SessionId, i32>,
+    last_writes: LastWrites,
+    /// See [`Database::confirmed_ms`].
+    confirmed_ms: AtomicU64,
+    watchers: Mutex<Watchers>,
+    auth: Arc<AuthConfig>,
+    digests: DigestLog,
+    /// The user who runs this server, if there is an audit log.
+    audit: Option<Box<str>>,
+    metrics: Arc<Metrics>,
+    tracer: Arc<Tracer>,
+    /// The namespace of the last write.
+    written: CachedNamespace,
+    /// The tree came from a leader that applied txns while it sent the snapshot. Digests are compared only from the
+    /// first one that matches.
+    pub(super) is_fuzzy: bool,
+    /// The number of the last snapshot: see [`Database::begin_snapshot`].
+    walk: u64,
+    /// The snapshot that is being written to a file, and whether the next one waits for it.
+    file_walk: Option<(u64, bool)>,
+    limits: DatabaseLimits,
+    /// Whether [`Database::close_largest_watchers`] may have something to do.
+    has_excess_watches: AtomicBool,
+    /// See [`Database::leader_knows_clickhouse`].
+    leader_knows_clickhouse: bool,
+    /// See [`Database::stats`].
+    stats: Vec<Option<Stat>>,
+}
+
+/// An earlier tree digest, which the four-letter word `hash` prints.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DigestSample {
+    /// The last txn before it was computed.
+    pub zxid: Zxid,
+    /// The digest of the tree.
+    pub digest: u64,
+}
+
+/// Earlier tree digests, one every 128 txns, and how often a digest differed from the leader's (ST-16).
+#[derive(Debug, Default)]
+pub struct DigestLog {
+    samples: VecDeque<DigestSample>,
+    /// The number of txns after which the tree's digest differed from the one in the txn.
+    pub mismatches: u64,
+}
+
+const DIGEST_SAMPLE_ZXIDS: u32 = 128;
+const DIGEST_SAMPLES_MAX: usize = 1024;
+
+impl DigestLog {
+    /// The digests, oldest first.
+    pub fn samples(&self) -> impl Iterator<Item = DigestSample> + '_ {
+        self.samples.iter().copied()
+    }
+
+    fn note(&mut self, zxid: Zxid, digest: u64) {
+        if !zxid.counter().is_multiple_of(DIGEST_SAMPLE_ZXIDS) {
+            return;
+        }
+        if self.samples.len() == DIGEST_SAMPLES_MAX {
+            self.samples.pop_front();
+        }
+        self.samples.push_back(DigestSample { zxid, digest });
+    }
+}
+
+/// The watches, and the connection of each watcher id.
+#[derive(Debug)]
+pub(super) struct Watchers {
+    table: WatchTable,
+    connections: Vec<Option<Arc<ClientConnection>>>,
+    free: Vec<WatcherId>,
+}
+
+impl Database {
+    /// A database with a tree that has applied all txns up to `last_zxid`.
+    #[must_use]
+    pub fn new(tree: Tree, sessions: BTreeMap<SessionId, i32>, last_zxid: Zxid, auth: Arc<AuthConfig>) -> Self {
+        let table = WatchTable::new(tree.options().hash_seed);
+        let watchers = Mutex::new(Watchers { table, connections: Vec::new(), free: Vec::new() });
+        Self {
+            tree,
+            last_zxid,
+            last_writes: LastWrites::at_most(last_zxid, sessions.keys().copied()),
+            sessions,
+            confirmed_ms: AtomicU64::new(NO_LEASES),
+            watchers,
+            auth,
+            digests: DigestLog::default(),
+            audit: None,
+            metrics: Arc::default(),
+            tracer: Arc::default(),
+            written: None,
+            is_fuzzy: false,
+            walk: 0,
+            file_walk: None,
+            limits: DatabaseLimits::NONE,
+            has_excess_watches: AtomicBool::new(false),
+            leader_knows_clickhouse: false,
+            stats: Vec::new(),
+        }
+    }
+
+    /// Whether the tree may contain effects of txns after the last one.
+    #[must_use]
+    pub const fn is_fuzzy(&self) -> bool {
+        self.is_fuzzy
+    }
+
+    /// The digest that a snapshot of the current tree contains; `None` if digests are disabled.
+    #[must_use]
+    pub fn snapshot_digest(&self) -> Option<SnapshotDigest> {
+        if !self.tree.options().digest {
+            return None;
+        }
+        // The digest of a tree between two txns has no meaning, but Apache does not read a snapshot without one.
+        Some(if self.is_fuzzy {
+            SnapshotDigest::UNKNOWN
+        } else {
+            SnapshotDigest { zxid: self.last_zxid, version: TxnDigest::VERSION, tree: self.tree.digest() }
+        })
+    }
+
+    /// Writes the configuration of the ensemble to `/zookeeper/config`, where clients read it.
+    pub fn publish_config(&mut self, text: &str, version: i64, wall_ms: i64) {
+        self.tree.publish_config(text, version, wall_ms);
+    }
+
+    /// Begins a leader's epoch. Its zxid is before that of the first txn.
+    pub fn begin_epoch(&mut self, zxid: Zxid) {
+        self.last_zxid = self.last_zxid.max(zxid);
+    }
+
+    /// The tree.
+    #[must_use]
+    pub const fn tree(&self) -> &Tree {
+        &self.tree
+    }
+
+    /// The last txn applied.
+    #[must_use]
+    pub const fn last_zxid(&self) -> Zxid {
+        self.last_zxid
+    }
+
+    /// The sessions of the log, with their timeouts, ms.
+    #[must_use]
+    pub const fn sessions(&self) -> &BTreeMap<SessionId, i32> {
+        &self.sessions
+    }
+
+    /// When each global session has written last.
+    #[must_use]
+    pub const fn last_writes(&self) -> &LastWrites {
+        &self.last_writes
+    }
+
+    /// When each global session has written last, mutable.
+    pub const fn last_writes_mut(&mut self) -> &mut LastWrites {
+        &mut self.last_writes
+    }
+
+    /// The time that the leases of sessions depend on: see [`Heartbeat`](crate::database::session::Heartbeat).
+    #[must_use]
+    pub fn confirmed_ms(&self) -> u64 {
+        self.confirmed_ms.load(Relaxed)
+    }
+
+    /// Sets [`Database::confirmed_ms`].
+    pub fn confirm(&self, confirmed_ms: u64) {
+        self.confirmed_ms.store(confirmed_ms, Relaxed);
+    }
+
+    /// How clients authenticate, and what ACLs allow.
+    #[must_use]
+    pub const fn auth(&self) -> &Arc<AuthConfig> {
+        &self.auth
+    }
+
+    /// Replaces the passwords. Connections keep the identities that they have proven.
+    pub fn set_auth(&mut self, auth: Arc<AuthConfig>) {
+        self.auth = auth;
+    }
+
+    /// The traces that are running.
+    #[must_use]
+    pub const fn tracer(&self) -> &Arc<Tracer> {
+        &self.tracer
+    }
+
+    /// Sets the metrics in which reads and writes are counted.
+    pub fn set_metrics(&mut self, metrics: &Arc<Metrics>) {
+        self.metrics = Arc::clone(metrics);
+    }
+
+    /// The metrics that count reads and writes by namespace.
+    #[must_use]
+    pub fn namespaces(&self) -> &Arc<Namespaces> {
+        self.metrics.namespaces()
+    }
+
+    /// Counts the requests that reach a limit.
+    #[must_use]
+    pub fn overload(&self) -> &OverloadMetrics {
+        &self.metrics.overload
+    }
+
+    /// Whether the current leader can prepare ClickHouse's additional writes. Apache servers and older zkd versions cannot.
+    #[must_use]
+    pub const fn leader_knows_clickhouse(&self) -> bool {
+        self.leader_knows_clickhouse
+    }
+
+    /// Records the capabilities of the new leader, which may be this server.
+    pub const fn follow(&mut self, leader_knows_clickhouse: bool) {
+        self.leader_knows_clickhouse = leader_knows_clickhouse;
+    }
+
+    /// Switches the audit log on. What the server does by itself is logged in the name of `user`.
+    pub fn audit_as(&mut self, user: &str) {
+        self.audit = Some(user.into());
+    }
+
+    /// Whether there is an audit log.
+    #[must_use]
+    pub const fn audits(&self) -> bool {
+        self.audit.is_some()
+    }
+
+    /// Logs the ephemerals that are deleted with a session.
+    fn audit_session_end(&self, entry: &LogEntry<'_>) {
+        let (Some(user), Txn::CloseSession(_)) = (&self.audit, &entry.txn) else { return };
+        let session = entry.header.session;
+        self.tree.unsorted_ephemerals_of(session).iter().for_each(|path| ephemeral_deleted(user, session, path));
+    }
+
+    /// Earlier tree digests.
+    #[must_use]
+    pub const fn digests(&self) -> &DigestLog {
+        &self.digests
+    }
+
+    /// Calls `look` with the watches.
+    pub fn with_watches<T>(&self, look: impl FnOnce(&WatchTable) -> T) -> T {
+        look(&self.watchers.lock().table)
+    }
+
+    /// Calls `change` with the watches.
+    pub(super) fn with_watches_mut<T>(&self, change: impl FnOnce(&mut WatchTable) -> T) -> T {
+        change(&mut self.watchers.lock().table)
+    }
+
+    /// The connection of a watcher, if it is still open.
+    #[must_use]
+    pub fn watcher(&self, id: WatcherId) -> Option<Arc<ClientConnection>> {
+        self.watchers.lock().connections.get(id.0 as usize).cloned().flatten()
+    }
+
+    /// Calls `act` with the watches and the connection's watcher id, which the first call assigns.
+    pub(super) fn watch<T>(
+        &self,
+        connection: &Arc<ClientConnection>,
+        state: &mut ConnectionState,
+        act: impl FnOnce(&mut WatchTable, WatcherId) -> T,
+    ) -> T {
+        let mut watchers = self.watchers.lock();
+        let id = match state.watcher {
+            Some(id) => id,
+            None => *state.watcher.insert(watchers.admit(connection)),
+        };
+        act(&mut watchers.table, id)
+    }
+
+    /// Removes the watches of a closed connection.
+    pub(super) fn forget_watcher(&self, id: WatcherId) {
+        let mut watchers = self.watchers.lock();
+        watchers.table.remove_watcher(id);
+        watchers.connections[id.0 as usize] = None;
+        watchers.free.push(id);
+    }
+
+    /// Applies one txn and triggers the watches on the changed znodes. Connections that have to be woken to send events
+    /// are added to `wake`.
+    pub fn apply(&mut self, entry: &LogEntry<'_>, wake: &mut Vec<Waker>) {
+        self.audit_session_end(entry);
+        let Self { tree, watchers, auth, stats, metrics, written, tracer, .. } = self;
+        stats.clear();
+        let (watchers, zxid) = (watchers.get_mut(), entry.header.zxid);
+        let mut trigger = WatchTrigger { watchers, auth, zxid, triggered: Vec::new(), wake, metrics, written, tracer };
+        tree.apply(&entry.header, &entry.txn, &mut trigger, stats);
+        self.apply_outside_tree(entry);
+        if self.tree.walks().len() > 0 {
+            self.limit_old_versions();
+        }
+    }
+
+    /// The Stat of each znode that the last txn changed, right after that txn, in the order of its parts.
+    pub(super) fn stats(&self) -> &[Option<Stat>] {
+        &self.stats
+    }
+
+    /// Applies what a txn changes outside of the tree.
+    fn apply_outside_tree(&mut self, entry: &LogEntry<'_>) {
+        let session = entry.header.session;
+        match entry.txn {
+            Txn::CreateSession(timeout_ms) => {
+                self.sessions.insert(session, timeout_ms);
+                self.last_writes.begin(session);
+            }
+            Txn::CloseSession(_) => {
+                self.sessions.remove(&session);
+                self.last_writes.end(session);
+            }
+            Txn::Error(_) => {}
+            _ => self.last_writes.note(session, entry.header.zxid),
+        }
+        self.last_zxid = self.last_zxid.max(entry.header.zxid);
+        if self.tree.options().digest {
+            self.compare_digest(entry);
+        }
+    }
+
+    fn compare_digest(&mut self, entry: &LogEntry<'_>) {
+        let (zxid, digest) = (entry.header.zxid, self.tree.digest());
+        self.digests.note(zxid, digest);
+        let Some(said) = entry.digest.filter(|said| said.version == TxnDigest::VERSION) else { return };
+        self.is_fuzzy &= said.tree != digest;
+        if said.tree != digest && !self.is_fuzzy {
+            self.digests.mismatches += 1;
+            if self.digests.mismatches == 1 {
+                error!(%zxid, said = said.tree, found = digest, "tree digest differs from the txn's");
+            }
+        }
+    }
+
+    /// Begins a snapshot of the current database for a file, and returns its number. Returns `None` while another snapshot file
+    /// is being written.
+    pub fn begin_snapshot(&mut self, out: &mut Vec<u8>) -> Option<u64> {
+        if let Some((_, is_awaited)) = &mut self.file_walk {
+            *is_awaited = true;
+            return None;
+        }
+        let number = self.begin_transfer(out);
+        self.file_walk = Some((number, false));
+        Some(number)
+    }
+
+    /// Begins a snapshot of the current database for a learner, and returns its number. It waits for no other snapshot.
+    pub fn begin_transfer(&mut self, out: &mut Vec<u8>) -> u64 {
+        self.walk += 1;
+        let sessions = self.sessions.iter().map(|(&id, &timeout_ms)| (id, timeout_ms));
+        self.tree.begin_walk(self.walk, sessions, out);
+        self.walk
+    }
+
+    /// Encodes the next part of a snapshot; see [`Tree::walk`].
+    pub fn continue_snapshot(&self, number: u64, bytes_max: usize, out: &mut Vec<u8>) -> WalkProgress {
+        self.tree.walk(number, bytes_max, out)
+    }
+
+    /// Whether a snapshot file is being written.
+    #[must_use]
+    pub const fn is_writing_snapshot(&self) -> bool {
+        self.file_walk.is_some()
+    }
+
+    /// Whether the snapshot file has to be written at full speed: the next one waits for it, or old versions of znodes pile up.
+    #[must_use]
+    pub fn snapshot_is_awaited(&self) -> bool {
+        self.file_walk.is_some_and(|(_, is_awaited)| is_awaited)
+            || self.tree.walks().any(|(_, bytes)| bytes > self.old_version_bytes_max() / 8)
+    }
+
+    /// Ends a snapshot.
+    pub fn end_snapshot(&mut self, number: u64) {
+        self.file_walk.take_if(|(walk, _)| *walk == number);
+        self.tree.end_walk(number);
+    }
+}
+
+impl Watchers {
+    fn admit(&mut self, connection: &Arc<ClientConnection>) -> WatcherId {
+        let id = self.free.pop().unwrap_or_else(|| {
+            self.connections.push(None);
+            WatcherId((self.connections.len() - 1) as u32)
+        });
+        self.connections[id.0 as usize] = Some(Arc::clone(connection));
+        id
+    }
+}
+
+/// A connection with more unsent output shares further events with other connections, bytes.
+const COPIED_EVENT_BYTES_MAX: usize = 2048;
+
+/// Counts the changes of one txn and triggers watches, while the txn is applied.
+struct WatchTrigger<'a> {
+    watchers: &'a mut Watchers,
+    auth: &'a AuthConfig,
+    zxid: Zxid,
+    /// Watchers whose watch has been triggered. Not all of them may read the znode.
+    triggered: Vec<WatcherId>,
+    wake: &'a mut Vec<Waker>,
+    metrics: &'a Metrics,
+    written: &'a mut CachedNamespace,
+    tracer: &'a Arc<Tracer>,
+}
+
+impl WatchTrigger<'_> {
+    /// Sends an event to the triggered watchers, beginning at index `from`, that may read the znode. The one-shot watches of
+    /// the others are used up as well.
+    fn send_event(&mut self, from: usize, event: EventType, path: &str, acl: StoredAcl<'_>) {
+        if self.triggered.len() == from {
+            return;
+        }
+        let mut frame = Vec::new();
+        put_event(&mut frame, self.zxid, event, path);
+        let (mut statistics, mut notified, is_traced) = (None, 0, self.tracer.is_on());
+        let (is_for_several, mut shared) = (self.triggered.len() - from > 1, None);
+        for id in &self.triggered[from..] {
+            let Some(Some(connection)) = self.watchers.connections.get(id.0 as usize) else { continue };
+            statistics = Some(connection.statistics());
+            let mut state = connection.lock();
+            if self.auth.allows_stored(acl, Perms::READ, state.identities()) {
+                if is_for_several && state.unsent() >= COPIED_EVENT_BYTES_MAX {
+                    let output = &connection.statistics().unread.shared;
+                    state.push_shared_event(shared.get_or_insert_with(|| output.add_event(&frame)));
+                } else {
+                    state.push_event(&frame);
+                }
+                if is_traced {
+                    self.tracer.notification(self.auth, (connection, &state), event, path);
+                }
+                notified += 1;
+                self.wake.extend(state.take_waker());
+                let unsent = state.unsent_memory();
+                drop(state);
+                connection.statistics().unread.raise(connection, unsent, self.wake);
+            }
+        }
+        if let Some(statistics) = statistics {
+            statistics.count_event(event, self.triggered.len() - from, (notified, frame.len()));
+        }
+    }
+
+    fn fire(&mut self, kind: WatchKind, event: EventType, path: &str, acl: StoredAcl<'_>) {
+        self.triggered.clear();
+        self.watchers.table.trigger(kind, path, &mut self.triggered);
+        self.send_event(0, event, path, acl);
+    }
+}
+
+impl ChangeListener for WatchTrigger<'_> {
+    fn on_change(&mut self, change: TreeChange<'_>) {
+        let (path, length) = match change {
+            TreeChange::Created { path, length, .. } | TreeChange::DataChanged { path, length, .. } => (path, length),
+            TreeChange::Deleted { path, .. } => (path, 0),
+        };
+        self.metrics.namespaces().count_write(path, length, self.written);
+        match change {
+            TreeChange::Created { has_ttl: true, .. } => self.metrics.count(Counter::ttl_node_created_count, 1),
+            TreeChange::Deleted { had_ttl: true, .. } => self.metrics.count(Counter::ttl_node_deleted_count, 1),
+            TreeChange::Created { .. } | TreeChange::Deleted { .. } | TreeChange::DataChanged { .. } => {}
+        }
+        if self.watchers.table.is_empty() {
+            return;
+        }
+        match change {
+            TreeChange::Created { path, acl, parent, parent_acl, .. } => {
+                self.fire(WatchKind::Data, EventType::Created, path, acl);
+                self.fire(WatchKind::Child, EventType::ChildrenChanged, parent, parent_acl);
+            }
+            TreeChange::Deleted { path, acl, parent, parent_acl, .. } => {
+                self.fire(WatchKind::Data, EventType::Deleted, path, acl);
+                // A connection that watches the znode in both tables gets one event (WA-05).
+                let data_watchers = self.triggered.len();
+                self.watchers.table.trigger(WatchKind::Child, path, &mut self.triggered);
+                if self.triggered.len() > data_watchers {
+                    let after = self.triggered.split_off(data_watchers);
+                    let before: HashSet<_> = self.triggered.iter().copied().collect();
+                    self.triggered.extend(after.into_iter().filter(|id| !before.contains(id)));
+                    self.send_event(data_watchers, EventType::Deleted, path, acl);
+                }
+                self.fire(WatchKind::Child, EventType::ChildrenChanged, parent, parent_acl);
+            }
+            TreeChange::DataChanged { path, acl, .. } => self.fire(WatchKind::Data, EventType::DataChanged, path, acl),
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Keeps watches, unread responses and the old versions of znodes within the memory that the tree leaves (docs/overload.md).
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
+
+use super::Database;
+use crate::config::{ElasticShare, LimitErrorCode};
+use crate::database::pipeline::{UnreadResponses, disconnect};
+use crate::database::watch::WatchTable;
+use crate::metrics::ClientLimit;
+
+/// The limits that concern reads and snapshots.
+#[derive(Clone, Copy, Debug)]
+pub struct DatabaseLimits {
+    /// The longest request that clients may send, bytes; 0 for any length.
+    pub request_bytes_max: usize,
+    /// The memory for the old versions of znodes that snapshots need.
+    pub old_versions: ElasticShare,
+    /// `unreadAnswersMaxBytes`.
+    pub unread: ElasticShare,
+    /// The memory for watches.
+    pub watches: ElasticShare,
+    /// `maxWatchesPerSession`.
+    pub session_watches_max: Option<usize>,
+    /// `limitErrorCode`.
+    pub error_code: LimitErrorCode,
+}
+
+impl DatabaseLimits {
+    /// No limits.
+    pub const NONE: Self = Self {
+        request_bytes_max: 0,
+        old_versions: ElasticShare::UNLIMITED,
+        unread: ElasticShare::UNLIMITED,
+        watches: ElasticShare::UNLIMITED,
+        session_watches_max: None,
+        error_code: LimitErrorCode::BadArguments,
+    };
+}
+
+impl Database {
+    /// Sets the limits.
+    pub const fn set_limits(&mut self, limits: DatabaseLimits) {
+        self.limits = limits;
+    }
+
+    /// The limits.
+    #[must_use]
+    pub const fn limits(&self) -> &DatabaseLimits {
+        &self.limits
+    }
+
+    /// The share of the memory for watches, bytes.
+    #[must_use]
+    pub fn watch_bytes_max(&self) -> u64 {
+        self.limits.watches.beside(self.tree.memory_bytes())
+    }
+
+    /// The share of the memory for unread responses and events, bytes.
+    #[must_use]
+    pub fn unread_bytes_max(&self) -> usize {
+        usize::try_from(self.limits.unread.beside(self.tree.memory_bytes())).unwrap_or(usize::MAX)
+    }
+
+    pub(super) fn old_version_bytes_max(&self) -> u64 {
+        self.limits.old_versions.beside(self.tree.memory_bytes())
+    }
+
+    /// Applies the shares that the tree leaves at its present size. The caller must not hold the lock of any connection.
+    pub fn fit_clients_beside_tree(&self, unread: &UnreadResponses, wake: &mut Vec<Waker>) {
+        unread.limit(self.unread_bytes_max());
+        self.note_excess_watches();
+        self.close_largest_watchers(wake);
+    }
+
+    /// The watches may have outgrown their share.
+    pub(in crate::database::pipeline) fn note_excess_watches(&self) {
+        self.has_excess_watches.store(true, Relaxed);
+    }
+
+    /// While the watches exceed their share by more than a quarter, closes the connection that holds the most. Unlike a refused
+    /// watch, that is noticed by every recipe. The caller must not hold the lock of any connection.
+    #[inline]
+    pub fn close_largest_watchers(&self, wake: &mut Vec<Waker>) {
+        if self.has_excess_watches.load(Relaxed) {
+            self.has_excess_watches.store(false, Relaxed);
+            while self.close_largest_watcher(wake).is_some() {}
+        }
+    }
+
+    #[cold]
+    fn close_largest_watcher(&self, wake: &mut Vec<Waker>) -> Option<()> {
+        let max = (self.watch_bytes_max() / 4).saturating_mul(5);
+        let (connection, paths, bytes) = {
+            let watchers = self.watchers.lock();
+            let bytes = watchers.table.memory_bytes();
+            let (id, _) = (bytes > max).then_some(&watchers.table).and_then(WatchTable::largest_holder)?;
+            (watchers.connections.get(id.0 as usize)?.clone()?, watchers.table.num_paths_of(id), bytes)
+        };
+        if self.overload().reach(ClientLimit::Watches) {
+            warn!(
+                client = %connection.address(), session = %connection.lock().session(), paths, bytes,
+                "closing a client's connection: its watches do not fit into the share of memoryMaxBytes for watches"
+            );
+        }
+        wake.extend(connection.lock().cut());
+        disconnect(self, &connection);
+        Some(())
+    }
+
+    /// If the old versions of znodes exceed their share, gives up the snapshot that needs the most. It is begun again later.
+    pub(super) fn limit_old_versions(&mut self) {
+        let bytes: u64 = self.tree.walks().map(|(_, bytes)| bytes).sum();
+        if bytes > self.old_version_bytes_max()
+            && let Some((number, _)) = self.tree.walks().max_by_key(|(_, bytes)| *bytes)
+        {
+            let is_file = self.file_walk.is_some_and(|(file, _)| file == number);
+            warn!(bytes, is_file, "giving up a snapshot: the znodes that have changed meanwhile take too much memory");
+            self.tree.end_walk(number);
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! The request pipeline: from a client's request to its response.
+//!
+//! A client first asks for a session ([`session_request`]). Each later request takes this path:
+//!
+//! 1. `net` reads a frame from the client's socket and calls [`receive`] with the client's [`ClientConnection`].
+//! 2. A read is answered at once from the [`Database`], on the same thread ([`read`]). If the client still waits for a write,
+//!    the read waits in the connection's queue until that write is answered.
+//! 3. A write becomes a [`WriteRequest`] for the event loop, the task that calls the peer. A learner forwards it to its leader.
+//!    The leader checks it against the tree and all proposed changes, and makes a txn ([`prepare`]).
+//! 4. The txn is logged and proposed. When a quorum has it, every server applies it, in order ([`commit`]).
+//! 5. Applying a txn sends the events of watches first, then the response to the client that requested it, then the responses to
+//!    that client's waiting reads.
+//!
+//! ```text
+//! socket ─► receive ─┬─ read ───────────────────────► Database ─► response
+//!                    └─ write ─► event loop ─► TxnPreparer ─► log, quorum ─► InFlight::apply ─► events, response, waiting reads
+//! ```
+//!
+//! The rules of semantics.md are in [`prepare`] for writes, and in [`read`] for all other requests.
+
+mod activity;
+mod answer;
+mod audit;
+mod client_connection;
+mod commit;
+mod database;
+mod database_builder;
+mod early_refusal;
+mod forwarded;
+mod outstanding_changes;
+mod pending_usage;
+mod prepare;
+mod read;
+mod read_tally;
+mod session_request;
+mod shared_output;
+mod statistics;
+mod trace;
+mod unread_answers;
+mod znode_loader;
+
+pub use activity::{Activity, BusyPaths, RequestStage, SlowRequest, path_of_request};
+pub(crate) use audit::login_failed;
+pub use audit::{audit_action, audit_server, logged_in};
+pub use client_connection::{
+    ClientConnection, ClientPortKind, ConnectionInfo, ConnectionPhase, ConnectionState, FrameArrival,
+    LargeRequestConfig, LongRead, ReceiveConfig, ReceiveTurn, Received, UnsentMemory, WritePermit, WriteRequest,
+    disconnect, keep_alive, receive, receive_too_long,
+};
+pub use commit::{Applied, InFlight, InFlightItem, Origin, SyncBarrier, SyncRequest};
+pub use database::{Database, DatabaseLimits, DigestLog, DigestSample, SharedDatabase};
+pub use database_builder::DatabaseBuilder;
+pub use early_refusal::EarlyRefusalConfig;
+pub use forwarded::{ForwardedRequests, SyncOutcome};
+pub use outstanding_changes::{ChangeCounts, OutstandingChanges};
+pub use prepare::{
+    PrepareConfig, Prepared, Requester, SEQUENCE_WARNING, TxnPreparer, makes_ephemeral, multi_result_ops,
+    refuse_unsafe_for_apache,
+};
+pub use read::unshared_response_bytes;
+pub use session_request::{SessionRequest, receive_connect_request};
+pub use statistics::{ConnectionStatistics, Latency, ServerStatistics};
+pub use trace::{RunningTrace, TraceEvent, TraceKind, TraceSink, TracedClient, Tracer};
+pub use unread_answers::{UNREAD_COUNTED_BYTES_MIN, UnreadResponses};
+pub use znode_loader::{NewZnodeLoader, SameThreadLoader, ZnodeLoader, parse_znodes};

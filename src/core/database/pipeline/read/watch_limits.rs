@@ -1,0 +1,83 @@
+//! Sets watches, as far as memory and `maxWatchesPerSession` allow (docs/overload.md).
+
+use super::ReadContext;
+use crate::database::pipeline::activity::cut;
+use crate::database::pipeline::client_connection::ConnectionState;
+use crate::database::watch::{WatchKind, WatchModes, WatchTable, WatcherId};
+use crate::metrics::ClientLimit;
+use crate::wire::proto::{ErrorCode, WatcherType};
+
+/// A connection whose watches take less does not leak them, even if no other has more, bytes.
+const LEAK_BYTES_MIN: usize = 64 << 10;
+
+impl ReadContext<'_> {
+    /// Sets a one-shot watch, if the request asks for one.
+    #[inline]
+    pub(super) fn try_watch(
+        &self,
+        state: &mut ConnectionState,
+        watch: bool,
+        kind: WatchKind,
+        path: &str,
+    ) -> Result<(), ErrorCode> {
+        if !(watch && self.sets_watches) {
+            return Ok(());
+        }
+        self.watch_within_limits(state, path, |watches, id| watches.add(kind, path, id, WatchModes::ONE_SHOT))
+    }
+
+    /// Calls `add` if the connection may watch `path`.
+    #[inline]
+    pub(super) fn watch_within_limits(
+        &self,
+        state: &mut ConnectionState,
+        path: &str,
+        add: impl FnOnce(&mut WatchTable, WatcherId),
+    ) -> Result<(), ErrorCode> {
+        let limits = self.database.limits();
+        let added = self.database.watch(self.connection, state, |watches, id| {
+            if limits.session_watches_max.is_some() || watches.memory_bytes() > limits.watches.least() {
+                self.check_limits(watches, id, path)?;
+            }
+            add(watches, id);
+            Ok(())
+        });
+        added.map_err(|reached| self.refuse_watch(state, path, reached))
+    }
+
+    #[cold]
+    fn refuse_watch(&self, state: &ConnectionState, path: &str, (paths, limit): (usize, &str)) -> ErrorCode {
+        if self.database.overload().reach(ClientLimit::Watches) {
+            let (client, session) = (self.connection.address(), state.session());
+            warn!(%client, %session, path = cut(path), paths, limit, "refusing a watch");
+        }
+        self.database.limits().error_code.into()
+    }
+
+    /// The error has the number of paths that the connection watches, and the limit that it has reached.
+    #[inline(never)]
+    fn check_limits(&self, watches: &WatchTable, id: WatcherId, path: &str) -> Result<(), (usize, &'static str)> {
+        let paths = watches.num_paths_of(id);
+        let limit = if self.database.limits().session_watches_max.is_some_and(|max| paths >= max) {
+            "maxWatchesPerSession"
+        } else if watches.memory_bytes() <= self.database.watch_bytes_max() {
+            return Ok(());
+        } else if self.is_leak(watches, id, path) {
+            "the share of memoryMaxBytes for watches"
+        } else {
+            self.database.note_excess_watches();
+            return Ok(());
+        };
+        if watches.contains(path, id, WatcherType::Any) { Ok(()) } else { Err((paths, limit)) }
+    }
+
+    /// Whether one of the largest holders wants more than it has ever had, for a znode that does not exist. No other watch may be
+    /// refused: caches do not retry, and they watch existing znodes, or set a watch again that has fired.
+    fn is_leak(&self, watches: &WatchTable, id: WatcherId, path: &str) -> bool {
+        watches.new_peak_with(id, path).is_some_and(|bytes| {
+            bytes >= LEAK_BYTES_MIN
+                && self.database.tree().find(path).is_none()
+                && watches.largest_holder().is_none_or(|(_, most)| bytes >= most / 2)
+        })
+    }
+}

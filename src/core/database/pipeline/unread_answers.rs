@@ -1,0 +1,257 @@
+//! Limits the total size of the responses and events that clients leave unread. One client may have a large backlog for a
+//! while, for example after many events or a long list. If all clients had one at once, the machine would run out of memory.
+//!
+//! While memory is short, equal responses and events are stored once, other large reads wait, and the clients that read nothing
+//! make room. Events cannot wait: if they still exceed the limit, the largest backlogs go.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::task::Waker;
+
+use parking_lot::Mutex;
+
+use super::client_connection::{ClientConnection, UnsentMemory};
+use super::shared_output::SharedOutput;
+use crate::wire::ids::ConnectionId;
+
+/// Connections with fewer unread bytes are not counted. There can be very many of them, and usually the next write to
+/// the socket sends everything.
+pub const UNREAD_COUNTED_BYTES_MIN: usize = 16 << 10;
+
+/// A client that has read nothing during this many calls of [`UnreadResponses::close_stalled`] is stalled.
+const STALLED_CHECKS: u32 = 3;
+
+/// Counts the unread bytes of the connections that have many of them.
+pub struct UnreadResponses {
+    /// `unreadAnswersMaxBytes`.
+    max: AtomicUsize,
+    /// The bytes that the counted connections have for themselves.
+    own: AtomicUsize,
+    pub(super) shared: SharedOutput,
+    /// Whether a read has waited for room since the last check.
+    is_wanted: AtomicBool,
+    holders: Mutex<HashMap<ConnectionId, Holder>>,
+}
+
+struct Holder {
+    connection: Arc<ClientConnection>,
+    memory: UnsentMemory,
+    /// The number of checks since the client has last read anything.
+    idle_checks: u32,
+}
+
+impl UnsentMemory {
+    /// Own and shared bytes together.
+    #[must_use]
+    pub const fn bytes(self) -> usize {
+        self.own + self.shared
+    }
+}
+
+/// Omits the connections, whose own `Debug` output contains this value.
+impl fmt::Debug for UnreadResponses {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("UnreadResponses").field("max", &self.max).field("total", &self.total()).finish_non_exhaustive()
+    }
+}
+
+impl Default for UnreadResponses {
+    fn default() -> Self {
+        Self {
+            max: AtomicUsize::new(usize::MAX),
+            own: AtomicUsize::new(0),
+            shared: SharedOutput::default(),
+            is_wanted: AtomicBool::new(false),
+            holders: Mutex::default(),
+        }
+    }
+}
+
+impl UnreadResponses {
+    /// Sets the limit.
+    pub fn limit(&self, bytes: usize) {
+        self.max.store(bytes, Relaxed);
+    }
+
+    /// The unread bytes of the counted connections.
+    #[must_use]
+    pub fn total(&self) -> usize {
+        self.own.load(Relaxed) + self.shared.total()
+    }
+
+    /// The size of the largest response for which there can be room, bytes. The rest is for events.
+    #[must_use]
+    pub fn response_bytes_max(&self) -> usize {
+        self.max.load(Relaxed) / 4 * 3
+    }
+
+    /// Whether a read may have to wait for room.
+    #[must_use]
+    pub fn is_tight(&self) -> bool {
+        self.total() > self.max.load(Relaxed) / 4
+    }
+
+    /// Whether there is room for a response of this size. If not, the caller asks again later. A read that is overdue gets half
+    /// of the room for events too, so that slow readers cannot keep it waiting.
+    pub fn find_room(&self, bytes: usize, is_overdue: bool) -> bool {
+        let total = self.total();
+        let max = self.response_bytes_max() + if is_overdue { self.max.load(Relaxed) / 8 } else { 0 };
+        let has_room = total == 0 || bytes < UNREAD_COUNTED_BYTES_MIN || total.saturating_add(bytes) <= max;
+        if !has_room {
+            self.is_wanted.store(true, Relaxed);
+        }
+        has_room
+    }
+
+    /// Closes the connections of clients that read nothing, if others wait for room. It is called once a second, without the lock
+    /// of any connection.
+    pub fn close_stalled(&self, wake: &mut Vec<Waker>) {
+        self.shared.forget_sent_records();
+        let is_wanted = self.is_wanted.swap(false, Relaxed);
+        let is_closed = |_: &ConnectionId, holder: &mut Holder| {
+            holder.idle_checks = holder.idle_checks.saturating_add(1);
+            is_wanted && holder.idle_checks > STALLED_CHECKS
+        };
+        let stalled: Vec<_> = self.holders.lock().extract_if(is_closed).map(|(_, holder)| holder).collect();
+        for Holder { connection, memory, .. } in &stalled {
+            self.own.fetch_sub(memory.own, Relaxed);
+            wake.extend(connection.lock().cut());
+        }
+        if let Some(Holder { connection, memory, .. }) = stalled.first() {
+            warn!(
+                connections = stalled.len(), client = %connection.address(), bytes = memory.bytes(), limit = self.max.load(Relaxed),
+                "closing the connections of clients that are not reading their responses: others wait for room below \
+                 unreadAnswersMaxBytes"
+            );
+        }
+    }
+
+    /// Sets the unread bytes of a connection. The caller must not hold the lock of any connection, because some may
+    /// have to be closed.
+    pub fn set(&self, connection: &Arc<ClientConnection>, memory: UnsentMemory, has_read: bool, wake: &mut Vec<Waker>) {
+        self.count(connection, has_read, |_| memory);
+        self.close_largest(wake);
+    }
+
+    /// Sets the unread bytes of a connection if they are more than the known ones. `memory` does not include what is
+    /// already being written to the socket.
+    #[inline]
+    pub(super) fn raise(&self, connection: &Arc<ClientConnection>, memory: UnsentMemory, wake: &mut Vec<Waker>) {
+        if memory.own >= UNREAD_COUNTED_BYTES_MIN {
+            self.count(connection, false, |known| UnsentMemory { own: known.own.max(memory.own), ..memory });
+            self.close_largest(wake);
+        }
+    }
+
+    /// Removes a connection from the count.
+    pub fn forget(&self, connection: ConnectionId) {
+        if let Some(holder) = self.holders.lock().remove(&connection) {
+            self.own.fetch_sub(holder.memory.own, Relaxed);
+        }
+    }
+
+    fn count(
+        &self,
+        connection: &Arc<ClientConnection>,
+        has_read: bool,
+        memory: impl FnOnce(UnsentMemory) -> UnsentMemory,
+    ) {
+        let mut holders = self.holders.lock();
+        let holder = holders.entry(connection.id).or_insert_with(|| Holder {
+            connection: Arc::clone(connection),
+            memory: UnsentMemory::default(),
+            idle_checks: 0,
+        });
+        let before = holder.memory;
+        holder.memory = memory(before);
+        if holder.memory.own < UNREAD_COUNTED_BYTES_MIN {
+            holder.memory.own = 0;
+        }
+        if has_read {
+            holder.idle_checks = 0;
+        }
+        // One step under the lock, so that no other thread sees the connection counted twice.
+        self.own.fetch_add(holder.memory.own.wrapping_sub(before.own), Relaxed);
+    }
+
+    /// If the limit is exceeded, closes connections until an eighth of it is free: first those of stalled clients, and then
+    /// those with the most unread bytes.
+    fn close_largest(&self, wake: &mut Vec<Waker>) {
+        let (max, total) = (self.max.load(Relaxed), self.total());
+        if total <= max {
+            return;
+        }
+        let rank = |holder: &Holder| (holder.idle_checks > STALLED_CHECKS, holder.memory.bytes(), holder.connection.id);
+        let mut ranked: Vec<_> =
+            self.holders.lock().values().map(|holder| (rank(holder), Arc::clone(&holder.connection))).collect();
+        ranked.sort_unstable_by_key(|(rank, _)| Reverse(*rank));
+        let mut connections = 0;
+        for ((_, bytes, id), connection) in ranked.iter().take_while(|_| self.total() > max - max / 8) {
+            debug!(client = %connection.address(), bytes, "closing a connection with many unread bytes");
+            wake.extend(connection.lock().cut());
+            self.forget(*id);
+            connections += 1;
+        }
+        if let Some((_, first)) = ranked[..connections].first() {
+            warn!(
+                limit = max,
+                connections,
+                bytes = total.saturating_sub(self.total()),
+                largest = %first.address(),
+                "unread responses exceed unreadAnswersMaxBytes: closing the connections with the largest backlog; find out \
+                 why these clients are not reading, or raise the limit if there is enough memory"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::pipeline::{ConnectionPhase, ServerStatistics};
+
+    fn own(own: usize) -> UnsentMemory {
+        UnsentMemory { own, shared: 0 }
+    }
+
+    fn connection(id: u64) -> Arc<ClientConnection> {
+        ClientConnection::new(ConnectionId(id), ([127, 0, 0, 1], 1).into(), 0, Arc::new(ServerStatistics::default()))
+    }
+
+    #[test]
+    fn a_client_that_reads_nothing_is_closed_only_when_another_waits() {
+        let (unread, [slow, stalled], mut wake) = (UnreadResponses::default(), [1, 2].map(connection), Vec::new());
+        unread.limit(400_000);
+        unread.set(&stalled, own(100_000), false, &mut wake);
+        let mut second = |left: usize| {
+            unread.set(&slow, own(left), true, &mut wake);
+            unread.close_stalled(&mut wake);
+            [&slow, &stalled].map(|connection| connection.lock().is_cut())
+        };
+        assert!((0..10).all(|read| second(199_990 + read) == [false, false]));
+        assert!(!unread.find_room(50_000, false));
+        assert_eq!(second(190_000), [false, true]);
+        assert!(unread.find_room(50_000, false));
+    }
+
+    #[test]
+    fn connections_with_the_most_unread_bytes_are_closed_above_the_limit() {
+        let (unread, connections, mut wake) = (UnreadResponses::default(), [1, 2, 3, 4].map(connection), Vec::new());
+        unread.limit(100 * UNREAD_COUNTED_BYTES_MIN);
+        let closed = || connections.each_ref().map(|connection| connection.lock().phase() == ConnectionPhase::Closing);
+        for (connection, share) in connections.iter().zip([20, 40, 30, 10]) {
+            unread.raise(connection, own(share * UNREAD_COUNTED_BYTES_MIN), &mut wake);
+        }
+        assert_eq!((unread.total(), closed()), (100 * UNREAD_COUNTED_BYTES_MIN, [false; 4]));
+        unread.raise(&connections[3], own(5 * UNREAD_COUNTED_BYTES_MIN), &mut wake);
+        assert_eq!(unread.total(), 100 * UNREAD_COUNTED_BYTES_MIN, "a smaller number changes nothing");
+        unread.set(&connections[3], own(11 * UNREAD_COUNTED_BYTES_MIN), false, &mut wake);
+        assert_eq!((unread.total(), closed()), (61 * UNREAD_COUNTED_BYTES_MIN, [false, true, false, false]));
+        unread.forget(connections[1].id);
+        unread.forget(connections[0].id);
+        assert_eq!(unread.total(), 41 * UNREAD_COUNTED_BYTES_MIN);
+    }
+}

@@ -1,0 +1,34 @@
+//! The formats of the database on disk, byte for byte those of Apache ZooKeeper: txn logs, snapshots and epoch files.
+//! Also the recovery of a server from them (storage.md).
+//!
+//! Nothing here opens a file. All access goes through [`Disk`], so that a simulated ensemble can crash between any two
+//! steps. `zkd::disk` has the real files, the log thread and the directory lock.
+
+pub mod compression;
+mod damage;
+pub mod disk;
+pub mod durable;
+pub mod epochs;
+pub mod last_backup;
+pub mod last_logged;
+pub mod log_files;
+pub mod log_range;
+pub mod memory_disk;
+pub mod misnamed_files;
+mod read_buffer;
+pub mod read_until;
+pub mod recovery;
+pub mod remains;
+pub mod repair;
+pub mod retention;
+pub mod scrub;
+pub mod snapshot;
+pub mod snapshot_body;
+pub mod snapshot_files;
+pub mod truncate;
+pub mod txn_log;
+pub mod txns_after;
+
+pub use disk::{Dir, Disk};
+pub use durable::Durable;
+pub use memory_disk::MemoryDisk;

@@ -1,0 +1,139 @@
+//! The connections of this server's clients, in whichever role it serves them.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
+
+use super::Core;
+use super::held::HeldClients;
+use crate::database::pipeline::{ClientConnection, ForwardedRequests, InFlightItem, Origin, WriteRequest};
+use crate::database::session::Heartbeat;
+use crate::replication::peer::leave::Outcome;
+use crate::replication::peer::role_status::Mode;
+use crate::wire::id_table::IdTable;
+use crate::wire::ids::{ConnectionId, Now, SessionId};
+use crate::wire::proto::ErrorCode;
+
+/// A confirmation is overdue after this many heartbeat intervals. Through an observer master it takes two.
+const OVERDUE_HEARTBEATS: u64 = 3;
+
+/// The clients that are connected to this server.
+#[derive(Debug)]
+pub(crate) struct ConnectedClients {
+    pub(crate) connections: IdTable<Arc<ClientConnection>>,
+    /// On a learner: the requests that wait for the leader.
+    pub(crate) forwarded: ForwardedRequests,
+    pub(crate) held: HeldClients,
+    next_session: SessionId,
+}
+
+impl ConnectedClients {
+    pub(super) fn new(first_session: SessionId) -> Self {
+        Self {
+            connections: IdTable::default(),
+            forwarded: ForwardedRequests::default(),
+            held: HeldClients::default(),
+            next_session: first_session,
+        }
+    }
+
+    /// Closes a client's connection after everything that was sent on it.
+    pub(crate) fn close_connection(&mut self, connection: Option<ConnectionId>, wake: &mut Vec<Waker>) {
+        if let Some(connection) = connection.and_then(|connection| self.connections.remove(connection)) {
+            wake.extend(connection.lock().close());
+        }
+    }
+
+    /// Closes a client's connection at once.
+    pub(crate) fn cut_connection(&mut self, connection: Option<ConnectionId>, wake: &mut Vec<Waker>) {
+        if let Some(connection) = connection.and_then(|connection| self.connections.remove(connection)) {
+            wake.extend(connection.lock().cut());
+        }
+    }
+
+    /// Warns if a client at another address takes over a session, whose old connection is closed then.
+    pub(crate) fn warn_of_takeover(&self, session: SessionId, old: Option<ConnectionId>, client: &ClientConnection) {
+        let old = old.and_then(|old| self.connections.get(old)).map(|connection| connection.address());
+        if let Some(old) = old.filter(|old| old.ip() != client.address().ip()) {
+            warn!(%session, %old, new = %client.address(), "a client has resumed this session from another address; closing its old connection");
+        }
+    }
+}
+
+impl Core {
+    /// The next id for a session of a client of this server.
+    pub(crate) fn new_session(&mut self, is_taken: impl Fn(SessionId) -> bool) -> SessionId {
+        let database = Arc::clone(&self.database);
+        let database = database.read();
+        while is_taken(self.clients.next_session) || database.sessions().contains_key(&self.clients.next_session) {
+            self.clients.next_session = self.clients.next_session.next();
+        }
+        let session = self.clients.next_session;
+        self.clients.next_session = session.next();
+        session
+    }
+
+    /// Begins the lease of a global session, whose timeout starts at `from_ms` or later.
+    pub(crate) fn grant_lease(&self, (session, timeout_ms): (SessionId, i32), heartbeat: &Heartbeat, from_ms: u64) {
+        heartbeat.grant_lease(from_ms, self.database.read().sessions().get(&session).copied().unwrap_or(timeout_ms));
+    }
+
+    /// While confirmations are overdue, closes the connections whose leases end before the next heartbeat. Their clients would
+    /// otherwise find out only with their next request.
+    pub(crate) fn cut_unleased(&mut self, now: Now, wake: &mut Vec<Waker>) {
+        let (confirmed_ms, heartbeat_ms) = (self.database.read().confirmed_ms(), self.heartbeat_ms());
+        if now.steady_ms.saturating_sub(confirmed_ms) <= OVERDUE_HEARTBEATS * heartbeat_ms {
+            return;
+        }
+        let is_ending = |connection: &&Arc<ClientConnection>| {
+            let state = connection.lock();
+            !state.is_held() && state.lease_end_ms(confirmed_ms) <= now.steady_ms + heartbeat_ms
+        };
+        let ending: Vec<_> = self.clients.connections.iter().filter(is_ending).map(|one| one.id).collect();
+        if !ending.is_empty() {
+            info!(connections = ending.len(), "closing client connections: no leader confirms their sessions");
+        }
+        ending.into_iter().for_each(|connection| self.clients.cut_connection(Some(connection), wake));
+    }
+
+    /// Opens a connection for an existing session. Its reads come after the writes that the session has in flight: a client
+    /// that has lost its connection comes back to see whether its writes have succeeded.
+    pub(crate) fn open_connection(
+        &mut self,
+        connection: &Arc<ClientConnection>,
+        (session, timeout_ms): (SessionId, i32),
+        heartbeat: Arc<Heartbeat>,
+        read_only: Option<bool>,
+        wake: &mut Vec<Waker>,
+    ) {
+        // On a learner, the writes of its clients are in `forwarded` until they come back from the leader.
+        let learns = matches!(self.role_status.mode, Mode::Follower | Mode::Observer);
+        // On a full disk, writes may stay in flight for long, and no client has received a response to them. So reads do not wait
+        // for them.
+        let behind = if learns {
+            self.clients.forwarded.has_request_of(session)
+        } else {
+            !self.disk_full && self.log.in_flight.has_request_of(session)
+        };
+        heartbeat.account_for(self.last_zxid());
+        wake.extend(connection.open(session, timeout_ms, heartbeat, read_only, behind));
+        let origin = Origin::Reconnected(Arc::clone(connection));
+        match (behind, learns) {
+            (false, _) => {}
+            (true, true) => self.clients.forwarded.push_answer(ErrorCode::OK, origin),
+            (true, false) => self.log.in_flight.push(InFlightItem::Answer { error: ErrorCode::OK, origin }),
+        }
+    }
+}
+
+/// Closes a connection without responding to its pending requests.
+pub(crate) fn drop_request(connection: &ClientConnection, wake: &mut Vec<Waker>) {
+    connection.statistics().outstanding.fetch_sub(1, Relaxed);
+    wake.extend(connection.lock().cut());
+}
+
+/// Closes the connections of these requests, because this server cannot order writes.
+pub(crate) fn refuse_all(requests: &[WriteRequest], wake: &mut Vec<Waker>) -> Outcome {
+    requests.iter().for_each(|request| drop_request(&request.connection, wake));
+    Ok(())
+}

@@ -1,0 +1,301 @@
+//! Detects diverged histories (split brain), by the rules D1 to D4 of docs/replication.md.
+//!
+//! A leader can lack committed txns only if servers have lost txns that they had acknowledged: after a change of disks, with a
+//! wrong directory, or after a restored backup. The leader's quorum cannot know that, but a member that still has the data can.
+//! Everything that would remove or continue a learner's txns asks here first.
+
+use std::hash::BuildHasher;
+
+use bytes::Bytes;
+use foldhash::quality::FixedState;
+
+use super::Core;
+use crate::database::pipeline::DatabaseBuilder;
+use crate::database::tree::{Tree, ZnodeRef};
+use crate::replication::peer::Output;
+use crate::replication::peer::leave::Leave;
+use crate::replication::zab::{EnsembleRecord, EpochHistory, HistoryState, OwnHistory, StateSummary};
+use crate::wire::ids::{Sid, Zxid};
+use crate::wire::txn::{LogEntry, Txn};
+
+/// How many of the newest txns are looked for in a snapshot that is to replace this server's database.
+const CHANGES_COMPARED: usize = 20;
+
+/// A server that refuses a leader passes it over in elections. With each further refusal this time doubles, at most this many
+/// times.
+const AVOID_DOUBLINGS_MAX: u32 = 4;
+
+/// The children of the root that clients have created, as sorted hashes of their path and of the zxid and time of their creation.
+#[derive(Debug)]
+pub(super) struct TopZnodes(Vec<u64>);
+
+impl TopZnodes {
+    pub(super) fn of(tree: &Tree) -> Self {
+        let names = tree.find("/").into_iter().flat_map(ZnodeRef::children).filter(|name| *name != "zookeeper");
+        let hash = |name| {
+            let stat = tree.find(&format!("/{name}"))?.stored_stat();
+            Some(FixedState::default().hash_one((name, stat.czxid, stat.ctime)))
+        };
+        let mut hashes: Vec<_> = names.filter_map(hash).collect();
+        hashes.sort_unstable();
+        Self(hashes)
+    }
+
+    /// Whether their tree has znodes of clients, and `other` has none of them. No znode outlives its parent, so these tell.
+    fn is_unrelated_to(&self, other: &Tree) -> bool {
+        !self.0.is_empty() && Self::of(other).0.iter().all(|hash| self.0.binary_search(hash).is_err())
+    }
+}
+
+/// Whether a tree can include this txn. Each create, change or delete leaves its zxid in the tree, and a later txn leaves a
+/// greater one.
+fn shows(tree: &Tree, zxid: Zxid, txn: &Txn<'_>) -> bool {
+    match txn {
+        Txn::Create(create) => shows_below(tree, zxid, &create.path),
+        Txn::Delete(path) => shows_below(tree, zxid, path),
+        Txn::SetData(set) => match tree.find(&set.path) {
+            Some(znode) => set.path.starts_with("/zookeeper") || znode.stored_stat().mzxid >= zxid.0,
+            None => shows_below(tree, zxid, &set.path),
+        },
+        // A multi that failed changed nothing, though its log record has the parts before the error.
+        Txn::Multi(txns) if txns.iter().any(|(_, txn)| matches!(txn, Txn::Error(_))) => true,
+        Txn::Multi(txns) => txns.iter().all(|(_, txn)| shows(tree, zxid, txn)),
+        Txn::SetAcl(_) | Txn::Check(..) | Txn::CreateSession(_) | Txn::CloseSession(_) | Txn::Error(_) => true,
+    }
+}
+
+/// The nearest ancestor that still exists has the zxid of the last change of its children.
+fn shows_below(tree: &Tree, zxid: Zxid, path: &str) -> bool {
+    let ancestors = path.match_indices('/').rev().map(|(at, _)| if at == 0 { "/" } else { &path[..at] });
+    let nearest = ancestors.filter_map(|path| tree.find(path)).next();
+    nearest.is_none_or(|znode| znode.stored_stat().pzxid >= zxid.0)
+}
+
+/// Where this server's history comes from, and how far it can be trusted.
+#[derive(Debug)]
+pub(crate) struct Provenance {
+    /// How far this server can vouch for its history.
+    pub(crate) state: HistoryState,
+    /// The last txn in the log that is known to be committed. Unlike `LogTail::committed`, this is kept over a restart.
+    pub(crate) known_committed: Zxid,
+    /// The content of the file `ensembleRecord`.
+    pub(crate) record: EnsembleRecord,
+    /// On a standalone server with a member's data: their last txn, until this server has logged one of its own.
+    pub(crate) forks_after: Option<Zxid>,
+    /// How many leaders this server has refused since it served last.
+    pub(crate) refusals: u32,
+}
+
+impl Provenance {
+    /// `last` is the last txn on disk; `record` is `None` if its file is damaged.
+    pub(super) fn new(last: Zxid, record: Option<EnsembleRecord>) -> Self {
+        let state = if last == Zxid(-1) || record.is_none() { HistoryState::Lost } else { HistoryState::Known };
+        Self { state, known_committed: Zxid::ZERO, record: record.unwrap_or_default(), forks_after: None, refusals: 0 }
+    }
+}
+
+impl Core {
+    /// Everything up to `upto` is committed. Only txns in the log are considered: the beginning of an epoch is not a txn.
+    pub(crate) fn note_committed(&mut self, upto: Zxid) {
+        let known = upto.min(self.log.last);
+        if known.counter() != 0 {
+            self.provenance.known_committed = self.provenance.known_committed.max(known);
+        }
+    }
+
+    /// D1: at the start, what the data show to be committed, also without the file `committedZxid`. A standalone server commits
+    /// all that it logs, and an epoch has txns only after everything before it was committed.
+    pub(crate) fn infer_committed(&mut self) {
+        let last = self.log.last;
+        let before_epoch = self.log.history.back_from(Zxid::new(last.epoch(), 0)).next();
+        let committed = before_epoch.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+        self.note_committed(if self.provenance.record.epochs.is_standalone(last.epoch()) { last } else { committed });
+    }
+
+    /// Before the first txn of a standalone server goes into a member's log, records that this history is no longer the
+    /// ensemble's (rule D2 of docs/replication.md).
+    pub(crate) fn fork_if_written(&mut self) {
+        let Some(after) = self.provenance.forks_after.take_if(|after| self.log.last > *after) else { return };
+        self.provenance.record.epochs.fork(after.epoch(), &mut self.random);
+        self.provenance.record.configurations.clear();
+        // This overtakes the txns, which are still in the outbox.
+        self.outbox.push(Output::WriteEnsembleRecord(Box::new(self.provenance.record.clone())));
+    }
+
+    /// This server's history, for elections and discovery.
+    pub(crate) fn own_history(&self) -> OwnHistory {
+        OwnHistory::new(self.provenance.state, StateSummary::new(self.epochs.current, self.last_zxid()))
+    }
+
+    /// D2: whether the epochs of a leader show that it lacks a committed txn of this server, or has other txns under its zxids.
+    /// Apache servers and the first release of zkd tell no epochs.
+    pub(crate) fn has_diverged_from(&self, epochs: Option<&EpochHistory>) -> bool {
+        let (own, none) = (&self.provenance.record.epochs, EpochHistory::default());
+        let leader = epochs.unwrap_or(&none);
+        let last = self.last_in_files();
+        self.has_history()
+            && (self.provenance.known_committed > Zxid::ZERO && leader.lacks(self.provenance.known_committed, own)
+                || last.counter() != 0 && leader.differs_in(last.epoch(), own))
+    }
+
+    /// The last txn in the log, also if that is damaged and not loaded.
+    pub(crate) fn last_in_files(&self) -> Zxid {
+        self.repairs.remains.as_ref().map_or(self.log.last, |remains| remains.last)
+    }
+
+    /// Whether a committed txn comes after `upto`.
+    pub(crate) fn has_committed_after(&self, upto: Zxid) -> bool {
+        self.has_history() && upto < self.provenance.known_committed
+    }
+
+    /// D3: whether nothing proves that this server's history and the leader's have one origin, so that only their trees can tell.
+    /// An Apache leader has no such proof to offer, so a server that has followed a leader with its data before trusts it.
+    pub(crate) fn doubts_origin(&self, epochs: Option<&EpochHistory>) -> bool {
+        let own = &self.provenance.record.epochs;
+        self.has_history()
+            && match epochs {
+                Some(leader) => !leader.has_common_epoch(own),
+                None => own.starts().is_empty() || self.is_untouched(),
+            }
+    }
+
+    /// D3: whether a DIFF could continue this server's log with the txns of another history, because the epoch of its last txn may
+    /// have had two writers. Every standalone server writes in epoch 0, and a database to which no client has written drops its
+    /// marks when it yields to another history. Any other epoch is in doubt if only one of the two servers has a mark for it.
+    /// Members that are restored to different points in time get the same zxid.
+    pub(crate) fn doubts_last_txn(&self, epochs: Option<&EpochHistory>) -> bool {
+        let (last, own) = (self.last_zxid(), &self.provenance.record.epochs);
+        let is_marked = epochs.is_some_and(|leader| leader.is_marked(last.epoch()));
+        let has_no_single_writer = || epochs.is_some() && (last.epoch() == 0 || self.is_untouched());
+        self.doubts_origin(epochs) && (is_marked != own.is_marked(last.epoch()) || has_no_single_writer())
+            || last.counter() == 0 && epochs.is_some_and(|leader| leader.begins_elsewhere(last.epoch(), own))
+    }
+
+    /// D2 and D3: whether a leader's snapshot is of another history than this server's database.
+    pub(crate) fn has_diverged_from_snapshot(&self, load: &DatabaseBuilder, epochs: Option<&EpochHistory>) -> bool {
+        let Some(tree) = load.tree().filter(|_| self.has_history()) else { return false };
+        let newest = self.log.history.back_from(self.provenance.known_committed).take(CHANGES_COMPARED);
+        let mut committed = newest.filter_map(|(_, txn)| LogEntry::decode(txn).ok());
+        self.has_committed_after(load.last_zxid())
+            || !committed.all(|entry| shows(tree, entry.header.zxid, &entry.txn))
+            || self.doubts_origin(epochs)
+                && match (&self.repairs.remains, &self.snapshots.unloaded) {
+                    (Some(remains), _) => remains.is_unrelated_to(tree),
+                    (None, Some(top)) => top.is_unrelated_to(tree),
+                    (None, None) => TopZnodes::of(self.database.read().tree()).is_unrelated_to(tree),
+                }
+    }
+
+    /// Whether this server has a history that a leader has to continue. The beginning of an epoch stands for all txns before it.
+    fn has_history(&self) -> bool {
+        self.last_zxid() > Zxid::ZERO && self.provenance.state != HistoryState::Replaceable
+            || self.repairs.remains.is_some()
+    }
+
+    /// Whether no client has ever written to this server's database.
+    pub(crate) fn is_untouched(&self) -> bool {
+        let changes_no_znode = |(_, txn): (Zxid, &Bytes)| {
+            LogEntry::decode(txn)
+                .is_ok_and(|entry| matches!(entry.txn, Txn::CreateSession(_) | Txn::CloseSession(_) | Txn::Error(_)))
+        };
+        self.has_tree() && self.database.read().tree().is_untouched() && self.log.in_flight.txns().all(changes_no_znode)
+    }
+
+    /// D4: of two diverged histories, one to which no client has written is given up. Returns whether this server's is.
+    pub(crate) fn give_up_untouched_history(&mut self) -> bool {
+        if self.provenance.state == HistoryState::Known && self.is_untouched() {
+            self.provenance.state = HistoryState::Replaceable;
+        }
+        self.provenance.state == HistoryState::Replaceable
+    }
+
+    /// D4: refuses a leader, and tells the operator, who has to decide which data to keep.
+    pub(crate) fn refuse_leader(&mut self, leader: Sid) -> Leave {
+        let avoid_ms = self.avoid_ms() << self.provenance.refusals.min(AVOID_DOUBLINGS_MAX);
+        self.provenance.refusals += 1;
+        error!(
+            leader = leader.0,
+            committed = %self.provenance.known_committed,
+            last = %self.last_in_files(),
+            "server {} was elected, and its database lacks committed transactions that this server has. The histories \
+             have diverged (split brain). This server keeps its files and does not follow. To keep this server's data, stop \
+             the other servers, move their version-2 directories away, and start them again; they will copy this server's \
+             data. To keep their data, do the same on this server instead",
+            leader.0
+        );
+        Leave::avoiding(
+            leader,
+            avoid_ms,
+            "the leader lacks committed transactions that this server has (diverged histories); this server's log says what to do",
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::tree::TreeOptions;
+    use crate::wire::ids::SessionId;
+    use crate::wire::proto::{ErrorCode, OPEN_ACL, OpCode};
+    use crate::wire::txn::{CreateKind, CreateTxn, SetDataTxn, TxnHeader};
+
+    fn load(changes: &[(i64, Txn<'_>)]) -> DatabaseBuilder {
+        let mut load = DatabaseBuilder::new(TreeOptions::default());
+        for (zxid, txn) in changes {
+            let header =
+                TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(*zxid), time_ms: 0, op: OpCode::CREATE };
+            load.apply(&LogEntry { header, txn: txn.clone(), digest: None });
+        }
+        load
+    }
+
+    fn create(path: &str) -> Txn<'_> {
+        Txn::Create(CreateTxn {
+            path: path.into(),
+            data: None,
+            acl: OPEN_ACL,
+            kind: CreateKind::Persistent,
+            parent_cversion: -1,
+        })
+    }
+
+    fn set(path: &str) -> Txn<'_> {
+        Txn::SetData(SetDataTxn { path: path.into(), data: None, version: 1 })
+    }
+
+    #[test]
+    fn trees_are_related_if_they_have_one_znode_in_common() {
+        let unrelated = |own: &[(i64, Txn<'_>)], other: &[(i64, Txn<'_>)]| {
+            TopZnodes::of(load(own).tree().expect("a tree")).is_unrelated_to(load(other).tree().expect("a tree"))
+        };
+        let (own, session) = ([(1, create("/a")), (2, create("/b"))], [(1, Txn::CreateSession(1000))]);
+        assert!(!unrelated(&own, &[(2, create("/b")), (3, create("/c"))]));
+        assert!(unrelated(&own, &[(1, create("/b")), (2, create("/a"))]), "the same paths, created by other txns");
+        assert!(unrelated(&own, &session));
+        assert!(!unrelated(&session, &own), "there is nothing to lose");
+    }
+
+    #[test]
+    fn no_tree_has_to_show_the_parts_of_a_failed_multi() {
+        let parts = |last| Txn::Multi(vec![(OpCode::CREATE, create("/b")), last]);
+        let tree = load(&[(1, create("/a"))]);
+        let shows = |multi| shows(tree.tree().expect("a tree"), Zxid(2), &multi);
+        assert!(shows(parts((OpCode::ERROR, Txn::Error(ErrorCode::BAD_VERSION)))));
+        assert!(!shows(parts((OpCode::CREATE, create("/c")))));
+    }
+
+    #[test]
+    fn a_txn_shows_in_every_later_tree_and_in_no_earlier_one() {
+        let changes = [(1, create("/a")), (2, create("/a/b")), (3, set("/a/b")), (4, Txn::Delete("/a/b".into()))];
+        let later = [(5, Txn::Delete("/a".into())), (6, create("/a"))];
+        for upto in 1..=changes.len() {
+            let tree = load(&changes[..upto]);
+            let after = load(&[&changes[..], &later[..]].concat());
+            for (zxid, txn) in &changes {
+                let is_in = *zxid <= upto as i64;
+                assert_eq!(shows(tree.tree().expect("a tree"), Zxid(*zxid), txn), is_in, "{zxid} after {upto}");
+                assert!(shows(after.tree().expect("a tree"), Zxid(*zxid), txn), "{zxid} after all");
+            }
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! The members of the ensemble, and their changes (zab.md 11). The log is authoritative, and the configuration files follow it:
+//! members are proposed when their txn is about to be logged, and active once it is known to be committed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Core, OracleAnswer};
+use crate::config::{ServerAddress, ServerSpec};
+use crate::replication::peer::Output;
+use crate::replication::peer::leave::Leave;
+use crate::replication::peer::role_status::Mode;
+use crate::replication::zab::{Ensemble, EnsembleRecord, EpochHistory, Membership, Quorums, reconfiguration};
+use crate::wire::ids::{Now, Sid, Zxid};
+use crate::wire::path::CONFIG;
+
+/// Who belongs to the ensemble, and whose votes are needed.
+#[derive(Debug)]
+pub(crate) struct Members {
+    /// `None` on a standalone server.
+    pub(crate) membership: Option<Membership>,
+    /// The oracle's last answer; `None` without an oracle.
+    pub(crate) oracle_answer: Option<OracleAnswer>,
+    /// For each other server, the voters of the static configuration in its last notification.
+    voters_of: BTreeMap<Sid, BTreeSet<Sid>>,
+    /// For each other server, the size of the tree that it can hold, bytes.
+    pub(super) data_limits: BTreeMap<Sid, u64>,
+    /// The largest tree with which this server has begun to serve, bytes.
+    pub(super) given_tree_bytes: u64,
+}
+
+impl Members {
+    pub(super) const fn new(membership: Option<Membership>) -> Self {
+        Self {
+            membership,
+            oracle_answer: None,
+            voters_of: BTreeMap::new(),
+            data_limits: BTreeMap::new(),
+            given_tree_bytes: 0,
+        }
+    }
+
+    /// Whether `candidate` is not a voter in the static configuration of `server`, as far as this server has heard.
+    pub(crate) fn is_removed_at(&self, server: Sid, candidate: Sid) -> bool {
+        self.voters_of.get(&server).is_some_and(|voters| !voters.contains(&candidate))
+    }
+
+    /// Whether the static configuration of `server` has other voters than `members`, as far as this server has heard.
+    pub(crate) fn has_other_voters(&self, server: Sid, members: &Ensemble) -> bool {
+        self.voters_of.get(&server).is_some_and(|voters| *voters != members.voters().collect())
+    }
+}
+
+impl Core {
+    /// The members of the ensemble. Must not be called on a standalone server.
+    pub(crate) fn membership(&self) -> &Membership {
+        match &self.members.membership {
+            Some(membership) => membership,
+            None => unreachable!("a standalone server has no ensemble"),
+        }
+    }
+
+    /// The active members.
+    pub(crate) fn members(&self) -> &Ensemble {
+        self.membership().committed()
+    }
+
+    /// The quorums for everything but txns.
+    pub(crate) fn quorums(&self) -> Quorums<'_> {
+        self.membership().quorums(self.oracle())
+    }
+
+    /// Whether this server is an observer.
+    pub(crate) fn observes(&self) -> bool {
+        self.members.membership.as_ref().is_some_and(|membership| membership.committed().is_observer(self.me()))
+    }
+
+    /// `reconfigEnabled`: whether members may change.
+    pub(crate) fn reconfigures(&self) -> bool {
+        self.config.prepare.reconfig_enabled && self.members.membership.is_some()
+    }
+
+    /// The members in the tree: those of the last reconfiguration in the log, committed or not.
+    fn members_in_tree(&self) -> Option<Ensemble> {
+        let database = self.database.read();
+        let znode = database.tree().find(CONFIG)?;
+        let text = std::str::from_utf8(znode.data()?).ok()?;
+        // A client may be allowed to write any text there. Only a reconfiguration writes one with its own zxid as the version.
+        Ensemble::parse(text).ok().filter(|members| members.version() == znode.stored_stat().mzxid)
+    }
+
+    /// Finds out the members at the start of the server.
+    pub(crate) fn recover_members(&mut self, now: Now) {
+        let (last, history) = (self.log.last, self.members_in_tree());
+        if !self.reconfigures() {
+            self.require_recorded_quorums();
+        } else if self.members.membership.as_mut().is_some_and(|membership| membership.recover(last, history)) {
+            self.members_changed();
+        }
+        self.publish_members(now);
+    }
+
+    /// Another database has replaced this server's, or its log was truncated.
+    pub(crate) fn reload_members(&mut self, now: Now) {
+        let unapplied =
+            self.log.in_flight.txns().filter_map(|(_, txn)| reconfiguration(txn).ok().flatten()).next_back();
+        self.rewrite_members(unapplied.or_else(|| self.members_in_tree()));
+        self.publish_members(now);
+    }
+
+    /// This server has taken over another history, whose last members are these. What it knew of others is void.
+    pub(crate) fn rewrite_members(&mut self, history: Option<Ensemble>) {
+        if self.reconfigures() && self.members.membership.as_mut().is_some_and(|membership| membership.rewrite(history))
+        {
+            self.members_changed();
+        }
+    }
+
+    /// A txn is about to be logged. If it proposes members, their quorum is required from this txn on.
+    pub(crate) fn note_members(&mut self, txn: &[u8]) {
+        if self.reconfigures()
+            && let Ok(Some(members)) = reconfiguration(txn)
+        {
+            self.propose_members(members);
+        }
+    }
+
+    /// Members are proposed. If they are known already, or older, nothing changes.
+    pub(crate) fn propose_members(&mut self, members: Ensemble) {
+        if self.reconfigures() && self.members.membership.as_mut().is_some_and(|membership| membership.propose(members))
+        {
+            self.members_changed();
+        }
+    }
+
+    /// Everything up to `upto` is committed. Members that were proposed by then are active.
+    pub(crate) fn commit_members(&mut self, upto: Zxid) {
+        let kept_log = self.keeps_log();
+        if self.members.membership.as_mut().is_some_and(|membership| membership.commit(upto)) {
+            self.members_in_force(kept_log);
+        }
+    }
+
+    /// Other servers say that these members are active. Returns true if this server did not know (election.md 6).
+    pub(crate) fn adopt_members(&mut self, now: Now, members: Ensemble) -> bool {
+        let kept_log = self.keeps_log();
+        let is_news =
+            self.reconfigures() && self.members.membership.as_mut().is_some_and(|membership| membership.adopt(members));
+        if is_news {
+            self.members_in_force(kept_log);
+            self.publish_members(now);
+        }
+        is_news
+    }
+
+    /// Notes the static configuration of another server, for the choice of a successor.
+    pub(crate) fn note_static_config(&mut self, from: Sid, members: &Ensemble) {
+        if !self.reconfigures() {
+            self.members.voters_of.insert(from, members.voters().collect());
+        }
+    }
+
+    /// Notes the possible leaders in the configurations of a notification, if it is from a server that this one knows. With
+    /// `reconfigEnabled` only a newer configuration tells something.
+    pub(crate) fn learn_candidates(&mut self, from: Sid, members: &Ensemble) {
+        let is_outdated = self.reconfigures() && members.version() <= self.members().version();
+        let Some(membership) = &mut self.members.membership else { return };
+        if !is_outdated && (membership.is_voter(from) || membership.is_electable(from)) && membership.learn(members) {
+            info!(
+                from = from.0,
+                members = one_line(members),
+                "another server's configuration lists voters that are not in this server's configuration"
+            );
+            self.members_changed();
+        }
+    }
+
+    /// This server serves, so it no longer needs the configurations of others.
+    pub(crate) fn forget_reported(&mut self) {
+        if self.members.membership.as_mut().is_some_and(Membership::forget_reported) {
+            self.members_changed();
+        }
+    }
+
+    fn members_in_force(&mut self, kept_log: bool) {
+        self.snapshots.has_unlogged |= !kept_log && self.wants_log();
+        info!(version = %self.members().zxid(), "active ensemble configuration: {}", one_line(self.members()));
+        self.members_changed();
+    }
+
+    fn members_changed(&mut self) {
+        if let Some(membership) = self.members.membership.clone() {
+            self.outbox.after_log(Output::MembershipChanged(Box::new(membership)));
+            if self.role_status.mode != Mode::Looking && self.role_status.membership.is_some() {
+                self.report_status(self.role_status.clone());
+            }
+        }
+    }
+
+    /// Puts the active members into `/zookeeper/config`, where clients find them. A reconfiguration in the log does that
+    /// itself. But the first configuration of an ensemble, and members that other servers have told, are in no log.
+    pub(crate) fn publish_members(&mut self, now: Now) {
+        let Some(membership) = &self.members.membership else { return };
+        let (text, version) = (membership.committed().text(), membership.committed().version());
+        let mut database = self.database.write();
+        let known = database.tree().find(CONFIG).map_or(0, |znode| znode.stored_stat().mzxid);
+        if !self.config.prepare.reconfig_enabled || version == 0 || known < version {
+            database.publish_config(&text, version, now.wall_ms);
+        }
+    }
+
+    /// Whether `leader` may lead on when the members `next` are active: it has to be a voter, and to keep its addresses
+    /// (zab.md 11).
+    pub(crate) fn stays_leader(&self, leader: Sid, next: &Ensemble) -> bool {
+        let place = |server: &ServerSpec| {
+            let at = |address: &ServerAddress| (address.host.clone(), address.quorum_port);
+            server.addresses.iter().map(at).collect::<Vec<_>>()
+        };
+        let was = self.members().server(leader).map(place);
+        next.is_voter(leader) && was.is_none_or(|was| next.server(leader).map(place) == Some(was))
+    }
+
+    /// Writes what this server has to know after a restart: the epochs of its history, and without `reconfigEnabled` the
+    /// configurations of which the leader of that history requires a quorum.
+    pub(crate) fn write_record(&mut self, epochs: EpochHistory, mut configurations: Vec<Ensemble>) {
+        if self.reconfigures() {
+            configurations.clear();
+        }
+        let record = EnsembleRecord { epochs, configurations };
+        if record != self.provenance.record {
+            self.provenance.record = record;
+            self.outbox.after_log(Output::WriteEnsembleRecord(Box::new(self.provenance.record.clone())));
+            self.require_recorded_quorums();
+        }
+    }
+
+    /// If the static configuration differs from the last leader's, also requires a quorum of that one.
+    fn require_recorded_quorums(&mut self) {
+        let (reconfigures, recorded) = (self.reconfigures(), &self.provenance.record.configurations);
+        let Some(membership) = self.members.membership.as_mut().filter(|_| !reconfigures) else { return };
+        if !membership.require(recorded) {
+            return;
+        }
+        for members in membership.previous() {
+            warn!(
+                counted_last = one_line(members),
+                configured = one_line(membership.committed()),
+                "the configured voters differ from the last leader's; a majority of both is required until a leader is \
+                 established. If that needs removed servers that will never return, stop all members and delete the file {} \
+                 from the version-2 directory of each dataDir",
+                EnsembleRecord::FILE
+            );
+        }
+        self.members_changed();
+    }
+
+    /// Ends the server: the other servers use different quorums from this one, and only the operator can correct that.
+    pub(crate) fn refuse_members(&mut self) -> Leave {
+        let reason = "the ensemble's members differ from those in this server's configuration; correct the server.N entries, \
+                      or set reconfigEnabled=true as on the other servers";
+        self.outbox.push(Output::Fail(reason.to_owned()));
+        Leave::because(reason)
+    }
+}
+
+fn one_line(members: &Ensemble) -> String {
+    members.servers().map(|(sid, server)| format!("{}={server}", sid.0)).collect::<Vec<_>>().join(" ")
+}

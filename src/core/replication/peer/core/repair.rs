@@ -1,0 +1,156 @@
+//! A member with damaged files or a wrong tree replaces its database by a leader's (rules R1 to R6 of docs/replication.md).
+//!
+//! It takes part in the protocol as a server that has lost its history. What this adds is the order of the changes to its files,
+//! and the knowledge with which it refuses a leader that lacks committed txns.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::Core;
+use crate::database::storage::epochs::EpochFile;
+use crate::database::storage::remains::Remains;
+use crate::database::storage::repair::{Damage, RepairCause, RepairHistory, RepairStep};
+use crate::replication::peer::Output;
+use crate::replication::peer::leave::{Leave, Outcome};
+use crate::replication::zab::HistoryState;
+use crate::wire::ids::{Now, Zxid};
+
+/// How long `zkd status` mentions a repair after its end, ms.
+const REPORTED_MS: u64 = 600_000;
+
+/// What a member knows about repairs when it starts.
+#[derive(Debug, Default)]
+pub struct RepairState {
+    /// `selfRepair`.
+    pub is_enabled: bool,
+    /// Its recent repairs.
+    pub history: RepairHistory,
+    /// The damage, if it has started without its database.
+    pub damage: Option<Damage>,
+    /// As [`RecoveredState::committed`](crate::replication::peer::RecoveredState::committed).
+    pub committed: Zxid,
+}
+
+/// How far a repair has come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum RepairStage {
+    /// No file has changed. The cause is `None` if the history has this repair already.
+    AwaitingLeader(Option<RepairCause>),
+    /// The marker is on disk.
+    AwaitingDatabase,
+    /// The old files are set aside.
+    Installing,
+}
+
+/// The repairs of a server.
+#[derive(Debug, Default)]
+pub(crate) struct Repairs {
+    is_enabled: bool,
+    history: RepairHistory,
+    stage: Option<RepairStage>,
+    /// What the damaged files show, until a leader's database has replaced them.
+    pub(super) remains: Option<Remains>,
+    /// Until when the last repair is reported, ms.
+    reported_until_ms: u64,
+}
+
+impl Core {
+    pub(crate) fn set_repair_state(&mut self, now: Now, state: RepairState) {
+        let RepairState { is_enabled, history, damage, committed } = state;
+        self.repairs = Repairs { is_enabled, history, ..Repairs::default() };
+        if let Some(Damage { reason, is_resumed, remains, .. }) = damage {
+            // D1, for a log that is not loaded.
+            let is_standalone = self.provenance.record.epochs.is_standalone(remains.last.epoch());
+            let shown = if is_standalone { remains.last } else { remains.before_last_epoch };
+            let txns = [committed, shown].into_iter().filter(|zxid| zxid.counter() != 0);
+            self.provenance.known_committed = txns.fold(Zxid::ZERO, Zxid::max);
+            self.repairs.remains = Some(remains);
+            self.await_repair((!is_resumed).then_some(RepairCause::Files), &reason);
+        }
+        self.report_repairs(now);
+    }
+
+    fn await_repair(&mut self, cause: Option<RepairCause>, reason: &str) {
+        error!(
+            reason,
+            "the database of this server is damaged. It does not vote until a leader has sent it the database, and keeps its \
+             files until then"
+        );
+        self.provenance.state = HistoryState::Lost;
+        self.repairs.stage = Some(RepairStage::AwaitingLeader(cause));
+        self.config.metrics.repair.began(reason);
+    }
+
+    /// Whether this server waits for a leader's database in place of a damaged one.
+    pub(crate) const fn is_repairing(&self) -> bool {
+        self.repairs.stage.is_some()
+    }
+
+    /// R5: a quorum of other voters agrees on a tree that is not this server's. Ends the role if this server may repair itself.
+    pub(crate) fn tree_is_outvoted(&mut self, now: Now, zxid: Zxid) -> Outcome {
+        let was_known = self.config.metrics.repair.is_outvoted.swap(true, Relaxed);
+        if self.repairs.is_enabled && self.repairs.history.allows(RepairCause::Digest, now.wall_ms) {
+            let reason = format!("the digest of its tree at {zxid} differs from that of a quorum");
+            self.await_repair(Some(RepairCause::Digest), &reason);
+            return Err(Leave::because(reason));
+        }
+        if !was_known {
+            error!(
+                %zxid,
+                "the digest of this server's tree differs from that of a quorum, and the server does not repair itself: \
+                 selfRepair is false, or it has done so too often. Check its memory and disk; then stop it, move its version-2 \
+                 directories away, and start it once with db.autocreate=false"
+            );
+        }
+        Ok(())
+    }
+
+    /// R4: a leader with a quorum is found, and this server is about to change its files.
+    pub(crate) fn begin_repair(&mut self, now: Now) {
+        let Some(RepairStage::AwaitingLeader(cause)) = self.repairs.stage else { return };
+        cause.into_iter().for_each(|cause| self.repairs.history.note(cause, now.wall_ms));
+        self.repairs.stage = Some(RepairStage::AwaitingDatabase);
+        self.outbox.after_log(Output::Repair(RepairStep::Begin(self.repairs.history.clone(), self.epochs.accepted)));
+    }
+
+    /// R4: the leader's database has arrived, and has everything that this server knows to be committed.
+    pub(crate) fn set_damaged_files_aside(&mut self) {
+        if self.repairs.stage == Some(RepairStage::AwaitingDatabase) {
+            (self.repairs.stage, self.repairs.remains) = (Some(RepairStage::Installing), None);
+            self.outbox.after_log(Output::Repair(RepairStep::SetAside));
+        }
+    }
+
+    /// R4: the leader's history and epoch are on disk.
+    pub(crate) fn finish_repair(&mut self, now: Now) {
+        let Some(stage) = self.repairs.stage.take() else { return };
+        assert!(stage == RepairStage::Installing, "a repair ends without a leader's database: {stage:?}");
+        self.outbox.after_log(Output::Repair(RepairStep::Finish));
+        warn!("this server has repaired itself with the leader's database; check its disk and memory");
+        self.repairs.reported_until_ms = now.steady_ms + REPORTED_MS;
+        self.config.metrics.repair.finished();
+        self.report_repairs(now);
+    }
+
+    /// Updates what reports show of earlier repairs.
+    pub(crate) fn report_repairs(&self, now: Now) {
+        let metrics = &self.config.metrics.repair;
+        metrics.repairs_in_last_day.store(self.repairs.history.in_last_day(now.wall_ms) as u64, Relaxed);
+        metrics.is_just_repaired.store(now.steady_ms < self.repairs.reported_until_ms, Relaxed);
+    }
+
+    /// Writes the epoch files and `ensembleRecord` again, if this server serves in an epoch.
+    pub(crate) fn rewrite_epoch_files(&mut self) {
+        if self.role_status.epoch > 0 && self.epochs.current == self.epochs.accepted {
+            self.outbox.after_log(Output::WriteEnsembleRecord(Box::new(self.provenance.record.clone())));
+            self.disk_work(Output::WriteEpoch(EpochFile::Accepted, self.epochs.accepted));
+            self.disk_work(Output::WriteEpoch(EpochFile::Current, self.epochs.current));
+        }
+    }
+
+    /// The digest of the tree, if it has applied exactly the txns that are committed, and if digests are enabled.
+    pub(crate) fn committed_digest(&self) -> Option<u64> {
+        let database = self.database.read();
+        let applied = database.last_zxid().max(Zxid::new(self.role_status.epoch, 0));
+        (applied == self.log.committed && database.tree().options().digest).then(|| database.tree().digest())
+    }
+}

@@ -1,0 +1,230 @@
+//! Loads the database from disk, and checks its digests.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::ReloadedDatabase;
+use crate::database::auth::AuthConfig;
+use crate::database::pipeline::{Database, DatabaseBuilder, NewZnodeLoader};
+use crate::database::storage::Durable;
+use crate::database::storage::recovery::RecoveryTarget;
+use crate::database::storage::snapshot::Trailer;
+use crate::database::storage::snapshot_body::{SnapshotBodyFault, SnapshotSink};
+use crate::database::tree::{StoredStat, TreeOptions};
+use crate::replication::zab::{History, LoggedTxn};
+use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::proto::AclBytes;
+use crate::wire::txn::{LogEntry, TxnDigest};
+
+/// The database while recovery loads it from a snapshot and the log.
+#[derive(Debug)]
+pub struct DatabaseLoader {
+    database: DatabaseBuilder,
+    /// The digest that the tree must have at this zxid, according to the snapshot. It is compared once replay reaches that zxid.
+    expected: Option<(Zxid, u64)>,
+    /// Whether the digests in txns can be compared. They cannot while replay is still inside the range of a fuzzy snapshot. If
+    /// the snapshot does not tell where its range ends, the first digest that is equal to the tree's shows it.
+    is_exact: bool,
+    /// Whether the snapshot's own digest differs from the tree's. An Apache server may have written it in the middle of a txn.
+    /// Then the next txn corrects the tree.
+    snapshot_differs: bool,
+    compared: u64,
+    mismatches: u64,
+    /// The last txns, for learners.
+    history: History,
+    history_txns: usize,
+}
+
+impl DatabaseLoader {
+    /// An empty database. Of the txns that are replayed, the last `history_txns` are kept for learners.
+    #[must_use]
+    pub fn new(options: TreeOptions, history_txns: usize) -> Self {
+        Self {
+            database: DatabaseBuilder::new(options),
+            expected: None,
+            is_exact: true,
+            snapshot_differs: false,
+            compared: 0,
+            mismatches: 0,
+            history: History::new(history_txns),
+            history_txns,
+        }
+    }
+
+    /// Limits the size of the txns that are kept for learners.
+    #[must_use]
+    pub fn keep_at_most(self, bytes: usize) -> Self {
+        Self { history: self.history.keep_at_most(bytes), ..self }
+    }
+
+    /// Selects how the znodes of a snapshot are loaded. It must be called before anything is loaded.
+    pub fn load_with(&mut self, new_loader: NewZnodeLoader) {
+        self.database.reset_with(new_loader);
+    }
+
+    /// Returns the database for a server that starts, and the last txns.
+    #[must_use]
+    pub fn finish(mut self, auth: Arc<AuthConfig>) -> (Database, Vec<LoggedTxn>) {
+        self.conclude();
+        (self.database.finish(auth), self.history.into_txns())
+    }
+
+    /// How many digests on disk were compared with the tree's, and how many of them differ.
+    #[must_use]
+    pub fn digests(&self) -> (u64, u64) {
+        (self.compared, self.mismatches + u64::from(self.snapshot_differs))
+    }
+
+    /// Returns the database that replaces a server's, after its log was truncated.
+    #[must_use]
+    pub fn into_reloaded(mut self, durable: Durable) -> ReloadedDatabase {
+        self.conclude();
+        ReloadedDatabase { load: self.database, history: self.history.into_txns(), durable }
+    }
+
+    fn conclude(&mut self) {
+        self.database.is_fuzzy = !self.is_exact;
+        if self.mismatches > 0 || self.snapshot_differs {
+            error!(
+                txns = self.mismatches,
+                snapshot = self.snapshot_differs,
+                "the loaded database does not match the digests in the snapshot or the log"
+            );
+        }
+    }
+
+    /// Compares the digest of a snapshot.
+    fn compare_snapshot(&mut self, zxid: Zxid, said: u64) {
+        self.compared += u64::from(self.database.digest().is_some());
+        self.snapshot_differs = self.database.digest().is_some_and(|found| found != said);
+        if self.snapshot_differs {
+            debug!(%zxid, said, found = self.database.digest(), "the snapshot's digest differs; checking again at the next txn");
+        }
+    }
+
+    /// Compares the digest of a txn.
+    fn compare(&mut self, zxid: Zxid, said: u64) {
+        self.snapshot_differs = false;
+        self.compared += u64::from(self.database.digest().is_some());
+        if self.database.digest().is_some_and(|found| found != said) {
+            self.mismatches += 1;
+            if self.mismatches == 1 {
+                error!(%zxid, said, found = self.database.digest(), "digest differs");
+            }
+        }
+    }
+}
+
+impl SnapshotSink for DatabaseLoader {
+    fn expect_bytes(&mut self, bytes: u64) {
+        self.database.expect_bytes(bytes);
+    }
+
+    fn session(&mut self, id: SessionId, timeout_ms: i32) {
+        self.database.session(id, timeout_ms);
+    }
+
+    fn acl(&mut self, key: i64, acl: AclBytes<'_>) {
+        self.database.acl(key, acl);
+    }
+
+    fn znode(&mut self, path: &str, data: Option<&[u8]>, acl_key: i64, stat: &StoredStat) -> Result<(), String> {
+        self.database.znode(path, data, acl_key, stat)
+    }
+
+    fn znodes(&mut self, records: &[u8]) -> Result<(), (usize, SnapshotBodyFault)> {
+        self.database.znodes(records)
+    }
+
+    fn end(&mut self) -> Result<(), String> {
+        self.database.end()
+    }
+}
+
+impl RecoveryTarget for DatabaseLoader {
+    fn reset(&mut self) {
+        self.database.reset();
+        (self.expected, self.is_exact, self.snapshot_differs) = (None, true, false);
+        (self.compared, self.mismatches) = (0, 0);
+        self.history.clear();
+    }
+
+    fn snapshot_loaded(&mut self, zxid: Zxid, trailer: &Trailer) {
+        self.database.snapshot_loaded(zxid);
+        let digest = trailer.digest.filter(|digest| digest.version == TxnDigest::VERSION);
+        match digest.map(|digest| (digest.zxid, digest.tree)) {
+            // An Apache server writes its first snapshot before the tree is complete, so that digest means nothing. Later
+            // snapshots without a digest hold a tree that a leader has sent, which may be fuzzy.
+            Some((Zxid::ZERO, _)) => self.is_exact = zxid == Zxid::ZERO,
+            Some((at, tree)) if at == zxid => self.compare_snapshot(zxid, tree),
+            // The snapshot is fuzzy: its tree has this digest once the txns up to `at` are replayed.
+            Some((at, tree)) if at > zxid => (self.expected, self.is_exact) = (Some((at, tree)), false),
+            Some(_) | None => self.is_exact = digest.is_some(),
+        }
+    }
+
+    fn apply(&mut self, entry: &LogEntry<'_>, body: &[u8]) -> Result<(), String> {
+        self.database.apply(entry);
+        let zxid = entry.header.zxid;
+        if self.history_txns > 0 {
+            self.history.push(zxid, Bytes::copy_from_slice(body));
+        }
+        if let Some((at, tree)) = self.expected
+            && zxid >= at
+        {
+            self.expected = None;
+            self.is_exact = true;
+            if zxid == at {
+                self.compare_snapshot(zxid, tree);
+                return Ok(());
+            }
+        }
+        if let Some(said) = entry.digest.filter(|said| said.version == TxnDigest::VERSION) {
+            if self.is_exact {
+                self.compare(zxid, said.tree);
+            } else if self.expected.is_none() {
+                self.is_exact = self.database.digest() == Some(said.tree);
+                self.compared += u64::from(self.is_exact);
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::storage::snapshot::SnapshotDigest;
+    use crate::wire::ids::SessionId;
+    use crate::wire::proto::OpCode;
+    use crate::wire::txn::{Txn, TxnHeader};
+
+    fn entry(zxid: i64, digest: u64) -> LogEntry<'static> {
+        let header =
+            TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(zxid), time_ms: 0, op: OpCode::CREATE_SESSION };
+        LogEntry { header, txn: Txn::CreateSession(1000), digest: Some(TxnDigest::new(digest)) }
+    }
+
+    #[test]
+    fn a_fuzzy_tree_is_compared_from_its_first_equal_digest_on() {
+        for (name, digest, exact) in [
+            (Zxid::ZERO, Some(SnapshotDigest::UNKNOWN), true),
+            (Zxid(5), Some(SnapshotDigest::UNKNOWN), false),
+            (Zxid(5), None, false),
+        ] {
+            let mut loading = DatabaseLoader::new(TreeOptions::default(), 0);
+            loading.snapshot_loaded(name, &Trailer { digest, last_zxid: Some(name) });
+            let own = loading.database.digest().expect("digests are on");
+            loading.apply(&entry(6, own + 1), &[]).expect("a txn");
+            assert_eq!(loading.digests(), if exact { (1, 1) } else { (0, 0) }, "{name:?} {digest:?}");
+            loading.conclude();
+            assert_eq!(loading.database.is_fuzzy, !exact);
+            loading.apply(&entry(7, own), &[]).expect("a txn");
+            loading.apply(&entry(8, own + 1), &[]).expect("a txn");
+            assert_eq!(loading.digests(), if exact { (3, 2) } else { (2, 1) }, "{name:?} {digest:?}");
+            loading.conclude();
+            assert!(!loading.database.is_fuzzy);
+        }
+    }
+}

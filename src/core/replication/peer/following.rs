@@ -1,0 +1,553 @@
+//! The follower and observer roles: replicating from a leader (zab.md 3, 5, 7, 8, 13).
+//!
+//! ```text
+//! connecting ─► handshake ─► synchronisation ─► serving
+//!                   │               │              └── logs proposals, applies commits, serves clients
+//!                   │               └── gets the leader's history, until UPTODATE
+//!                   └── accepts the leader's epoch
+//! ```
+
+mod dialling;
+mod digest_doubt;
+mod observers;
+mod resumption;
+mod serving;
+mod synchronisation;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::task::Waker;
+
+use self::dialling::Dialling;
+use self::observers::Observers;
+use self::serving::{ReceivedPackets, Serving};
+use self::synchronisation::Synchronisation;
+use super::Output;
+use super::clients::Clients;
+use super::core::{Core, drop_request};
+use super::leave::{Leave, Outcome};
+use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
+use crate::database::storage::epochs::EpochFile;
+use crate::metrics::BasicSummary;
+use crate::replication::zab::{
+    Election, Ensemble, EpochHistory, HistoryState, LeaderMessage, LearnerInfo, LoggedTxn, Packet, StateSummary,
+};
+use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
+
+/// How long a server takes no part in elections if another one has its `myid`, ms: both would vote, and there could be two
+/// leaders.
+const DUPLICATE_MYID_PAUSE_MS: u64 = 30_000;
+
+/// The reason that is logged when only a snapshot can show that this server's history and the leader's have a common origin.
+const UNKNOWN_ORIGIN: &str =
+    "the leader's history is not known to match this server's, so the databases must be compared";
+
+/// The role of a server that follows a leader, with a vote or without.
+#[derive(Debug)]
+pub(super) struct Learner {
+    phase: LearnerPhase,
+    /// The server that was elected.
+    leader: Sid,
+    is_observer: bool,
+    /// Finds the server to learn from: the leader, or an observer master in its place. Below, "the leader" means either.
+    dialling: Dialling,
+    link: LinkId,
+    /// When the last packet of the leader came.
+    heard_ms: u64,
+    /// What the leader has sent, and this server cannot handle yet.
+    inbox: VecDeque<LeaderMessage>,
+    /// Whether this server has connected again to ask for a snapshot, because what the leader sent does not fit its log.
+    has_asked_for_snapshot: bool,
+}
+
+/// The phases of a learner. Each owns what exists only in it.
+#[derive(Debug)]
+enum LearnerPhase {
+    /// Until the leader is reached.
+    Connecting,
+    /// FOLLOWERINFO or OBSERVERINFO was sent. Until LEADERINFO tells the epoch.
+    AwaitingEpoch,
+    /// This server has refused the leader. Until the leader closes the connection.
+    Refused,
+    /// Until the epoch is on disk as accepted.
+    AcceptingEpoch(LeaderEpoch),
+    /// ACKEPOCH was sent. Until DIFF, TRUNC or SNAP.
+    AwaitingSync(LeaderEpoch),
+    /// TRUNC has come. Until the log is truncated.
+    Truncating(Synchronisation),
+    /// Until UPTODATE.
+    Synchronising(Synchronisation),
+    /// UPTODATE has come.
+    Serving(Box<Serving>),
+}
+
+/// The epoch of the leader that this server follows.
+#[derive(Debug, Default)]
+struct LeaderEpoch {
+    number: Epoch,
+    /// The epochs of the leader's history. Only zkd leaders send them.
+    history: Option<EpochHistory>,
+    /// The configurations of which the leader requires a quorum. Only zkd leaders send them; NEWLEADER has one of them.
+    configurations: Vec<Ensemble>,
+    /// Whether the leader answers heartbeats.
+    has_heartbeats: bool,
+}
+
+impl LeaderEpoch {
+    /// The epoch's zxid before its first txn.
+    const fn zxid(&self) -> Zxid {
+        Zxid::new(self.number, 0)
+    }
+}
+
+impl LearnerPhase {
+    /// What this server waits for, for messages.
+    const fn awaited(&self) -> &'static str {
+        match self {
+            Self::Connecting => "a connection",
+            Self::AwaitingEpoch => "LEADERINFO",
+            Self::Refused => "the end of the connection",
+            Self::AcceptingEpoch(_) => "acceptedEpoch to be written to disk",
+            Self::AwaitingSync(_) => "DIFF, TRUNC or SNAP",
+            Self::Truncating(_) => "its own log to be truncated",
+            Self::Synchronising(synchronisation) => synchronisation.awaited(),
+            Self::Serving(_) => "proposals",
+        }
+    }
+}
+
+impl Learner {
+    /// Begins to follow the server that was elected.
+    pub(super) fn begin(core: &mut Core, now: Now, leader: Sid) -> Self {
+        let mut dialling = Dialling::begin(core, now, leader);
+        Self {
+            phase: LearnerPhase::Connecting,
+            leader,
+            is_observer: core.observes(),
+            link: dialling.dial(core, now),
+            dialling,
+            heard_ms: now.steady_ms,
+            inbox: VecDeque::new(),
+            has_asked_for_snapshot: false,
+        }
+    }
+
+    /// The epoch that this server serves in.
+    pub(super) fn epoch(&self) -> Option<Epoch> {
+        self.serving().map(Serving::epoch)
+    }
+
+    /// The server that was elected.
+    pub(super) const fn leader(&self) -> Sid {
+        self.leader
+    }
+
+    /// Whether this server serves, and its leader understands the packets that this release of zkd has added.
+    pub(super) fn has_current_leader(&self) -> bool {
+        self.serving().is_some_and(|serving| serving.has_heartbeats)
+    }
+
+    /// What this server waits for, once the leader has begun to send its history.
+    pub(super) const fn awaited_history(&self) -> Option<&'static str> {
+        match self.phase {
+            LearnerPhase::Truncating(_) | LearnerPhase::Synchronising(_) => Some(self.phase.awaited()),
+            _ => None,
+        }
+    }
+
+    /// This server's clients, while it serves.
+    pub(super) fn clients(&self) -> Option<&Clients> {
+        self.serving().map(|serving| &serving.clients)
+    }
+
+    pub(super) fn clients_mut(&mut self) -> Option<&mut Clients> {
+        self.serving_mut().map(|serving| &mut serving.clients)
+    }
+
+    fn serving(&self) -> Option<&Serving> {
+        if let LearnerPhase::Serving(serving) = &self.phase { Some(serving) } else { None }
+    }
+
+    fn serving_mut(&mut self) -> Option<&mut Serving> {
+        if let LearnerPhase::Serving(serving) = &mut self.phase { Some(serving) } else { None }
+    }
+
+    /// The observers that learn from this server, while it is an observer master.
+    fn observers_mut(&mut self) -> Option<&mut Observers> {
+        self.serving_mut()?.observers.as_mut()
+    }
+
+    /// Ends the role.
+    pub(super) fn leave(&self, core: &mut Core) {
+        core.outbox.close_leader();
+        if self.serving().is_some_and(|serving| serving.observers.is_some()) {
+            Observers::leave(core);
+        }
+    }
+
+    /// The leader was reached.
+    pub(super) fn leader_connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
+        if link == self.link && matches!(self.phase, LearnerPhase::Connecting) {
+            self.heard_ms = now.steady_ms;
+            self.phase = LearnerPhase::AwaitingEpoch;
+            let version = core.members().version();
+            let info = LearnerInfo::of_zkd(core.me(), self.is_observer, core.epochs.accepted, version);
+            core.outbox.send_to_leader(&Packet::LearnerInfo(info));
+        }
+    }
+
+    /// The leader was not reached, or its connection is gone.
+    pub(super) fn leader_gone(&mut self, core: &mut Core, now: Now, link: LinkId) -> Outcome {
+        if link != self.link {
+            return Ok(());
+        }
+        match self.phase {
+            LearnerPhase::Connecting => {}
+            // A proxy accepts every connection, and closes it if nothing listens behind it yet.
+            LearnerPhase::AwaitingEpoch if self.dialling.is_recent(now) => self.phase = LearnerPhase::Connecting,
+            LearnerPhase::Refused => return Err(core.refuse_leader(self.leader)),
+            _ => return Err(Leave::because("the connection to the leader was lost")),
+        }
+        if let Some(link) = self.dialling.failed(core, now)? {
+            self.link = link;
+        }
+        Ok(())
+    }
+
+    /// Ends the role if the leader has not admitted this server yet, and no longer means to lead (rule E7 of
+    /// docs/replication.md).
+    pub(super) fn check_support(&self, election: &Election) -> Outcome {
+        let is_waiting = matches!(self.phase, LearnerPhase::Connecting | LearnerPhase::AwaitingEpoch);
+        if is_waiting && !election.is_supporter(self.leader) {
+            return Err(Leave::because(format!("server {} was elected but is not leading", self.leader.0)));
+        }
+        Ok(())
+    }
+
+    /// The leader's history has diverged from this server's (rule D4 of docs/replication.md).
+    fn diverged(&mut self, core: &mut Core, is_zkd: bool) -> Outcome {
+        if core.give_up_untouched_history() {
+            return Err(Leave::because(
+                "the leader has a different history; this server's has no client writes and will be replaced",
+            ));
+        }
+        if !is_zkd {
+            return Err(core.refuse_leader(self.leader));
+        }
+        core.outbox.send_to_leader(&Packet::Refuse(core.last_in_files()));
+        self.phase = LearnerPhase::Refused;
+        Ok(())
+    }
+
+    /// Connects to this leader again, and asks for a snapshot.
+    fn ask_for_snapshot(&mut self, core: &mut Core, now: Now, reason: &str) -> Outcome {
+        if self.has_asked_for_snapshot {
+            let reason = format!("synchronisation failed even after asking for a snapshot: {reason}");
+            return Err(Leave::avoiding(self.leader, core.avoid_ms(), &reason));
+        }
+        warn!(leader = self.leader.0, reason, "asking the leader for a snapshot");
+        core.outbox.close_leader();
+        self.has_asked_for_snapshot = true;
+        self.inbox.clear();
+        self.phase = LearnerPhase::Connecting;
+        self.link = self.dialling.again(core, now);
+        Ok(())
+    }
+
+    /// The leader has sent something.
+    pub(super) fn leader_messages(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        link: LinkId,
+        messages: Vec<LeaderMessage>,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        if link != self.link {
+            return Ok(());
+        }
+        self.heard_ms = now.steady_ms;
+        self.inbox.extend(messages);
+        self.handle_inbox(core, now, wake)
+    }
+
+    /// Handles what the leader has sent, as far as that is possible now. It has to wait while the log is being truncated, or
+    /// while a snapshot file is written and the next message changes files as well.
+    fn handle_inbox(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        let metrics = Arc::clone(&core.config.metrics);
+        let mut received = ReceivedPackets::new(&metrics);
+        while !matches!(self.phase, LearnerPhase::Truncating(_))
+            && let Some(message) = self.inbox.pop_front()
+        {
+            if core.snapshots.is_writing_file() && changes_files(&message) {
+                self.inbox.push_front(message);
+                return Ok(());
+            }
+            match message {
+                _ if matches!(self.phase, LearnerPhase::Refused) => {}
+                LeaderMessage::Packet(Packet::Refuse(last)) => {
+                    core.give_up_untouched_history();
+                    return Err(Leave::because(format!(
+                        "the leader is stepping down for a member that has data up to {last}"
+                    )));
+                }
+                LeaderMessage::Database(load) => self.take_database(core, now, *load, wake)?,
+                LeaderMessage::Packet(packet) => match &mut self.phase {
+                    LearnerPhase::Serving(_) => self.serve_packet(core, now, packet, &mut received, wake)?,
+                    LearnerPhase::Synchronising(_) => self.synchronise(core, now, packet, wake)?,
+                    _ => self.handshake(core, now, packet, wake)?,
+                },
+            }
+        }
+        Ok(())
+    }
+
+    fn handshake(&mut self, core: &mut Core, now: Now, packet: Packet, wake: &mut Vec<Waker>) -> Outcome {
+        match (&mut self.phase, packet) {
+            (
+                LearnerPhase::AwaitingEpoch,
+                Packet::LeaderInfo { zxid, epochs, knows_clickhouse, configurations, answers_heartbeats, .. },
+            ) => {
+                if core.has_diverged_from(epochs.as_ref()) {
+                    return self.diverged(core, epochs.is_some());
+                }
+                core.begin_repair(now);
+                core.database.write().follow(knows_clickhouse);
+                self.accept_epoch(
+                    core,
+                    LeaderEpoch {
+                        number: zxid.epoch(),
+                        history: epochs,
+                        configurations,
+                        has_heartbeats: answers_heartbeats,
+                    },
+                )
+            }
+            (LearnerPhase::AwaitingEpoch, Packet::DuplicateMyid) => Err(Leave::for_a_while(
+                "another server with the same myid follows the leader, so this one stays out of the ensemble for 30 s; \
+                 give one of them a different myid and its own server.N entry",
+                DUPLICATE_MYID_PAUSE_MS,
+            )),
+            (LearnerPhase::AwaitingSync(_), Packet::Diff(_) | Packet::Trunc(_))
+                if self.has_asked_for_snapshot
+                    || core.is_repairing()
+                    || core.provenance.state != HistoryState::Known && core.last_zxid() > Zxid::ZERO =>
+            {
+                Err(Leave::avoiding(
+                    self.leader,
+                    core.avoid_ms(),
+                    "the leader did not send the snapshot that this server needs",
+                ))
+            }
+            (LearnerPhase::AwaitingSync(epoch), Packet::Diff(_)) => {
+                if core.doubts_last_txn(epoch.history.as_ref()) {
+                    return self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN);
+                }
+                let synchronisation = Synchronisation::begin(std::mem::take(epoch), core.last_zxid().max(Zxid::ZERO));
+                synchronisation.record_leader(core);
+                self.phase = LearnerPhase::Synchronising(synchronisation);
+                Ok(())
+            }
+            (LearnerPhase::AwaitingSync(epoch), Packet::Snap(zxid)) => {
+                core.unload_large_tree(wake);
+                self.phase = LearnerPhase::Synchronising(Synchronisation::begin(std::mem::take(epoch), zxid));
+                Ok(())
+            }
+            (LearnerPhase::AwaitingSync(_), Packet::Trunc(zxid)) => self.truncate(core, now, zxid, wake),
+            (phase, packet) => Err(Leave::because(format!(
+                "the leader sent {packet:?} while this server was waiting for {}",
+                phase.awaited()
+            ))),
+        }
+    }
+
+    /// LEADERINFO: this server promises to follow no older epoch.
+    fn accept_epoch(&mut self, core: &mut Core, epoch: LeaderEpoch) -> Outcome {
+        let (number, accepted) = (epoch.number, core.epochs.accepted);
+        if number < accepted {
+            let reason = format!("the leader's epoch {number} is older than the accepted epoch {accepted}");
+            return Err(Leave::avoiding(self.leader, core.avoid_ms(), &reason));
+        }
+        if number == accepted {
+            self.acknowledge_epoch(core, epoch, false);
+        } else {
+            self.phase = LearnerPhase::AcceptingEpoch(epoch);
+            core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
+        }
+        Ok(())
+    }
+
+    /// Sends ACKEPOCH. This server can be part of the leader's quorum only with a new promise: if it had accepted the epoch
+    /// before, that may have been for another server.
+    fn acknowledge_epoch(&mut self, core: &mut Core, epoch: LeaderEpoch, is_new_promise: bool) {
+        assert!(core.epochs.accepted == epoch.number, "epoch {} is acknowledged before it is on disk", epoch.number);
+        let history =
+            if self.has_asked_for_snapshot { StateSummary::SNAPSHOT_REQUEST } else { core.own_history().reported() };
+        let joined = Epoch::try_from(history.epoch).ok().filter(|_| is_new_promise).unwrap_or(-1);
+        core.outbox.send_to_leader(&Packet::AckEpoch { zxid: history.zxid, epoch: joined });
+        self.phase = LearnerPhase::AwaitingSync(epoch);
+    }
+
+    /// An epoch file of this server is written.
+    pub(super) fn epoch_written(&mut self, core: &mut Core, now: Now, file: EpochFile, epoch: Epoch) {
+        match (&mut self.phase, file) {
+            (LearnerPhase::AcceptingEpoch(accepted), EpochFile::Accepted) if accepted.number == epoch => {
+                let accepted = std::mem::take(accepted);
+                self.acknowledge_epoch(core, accepted, true);
+            }
+            (LearnerPhase::Synchronising(synchronisation), EpochFile::Current) => {
+                if synchronisation.epoch_joined(core, epoch) {
+                    self.heard_ms = now.steady_ms;
+                    core.finish_repair(now);
+                }
+            }
+            (_, _) => {}
+        }
+    }
+
+    /// This server's log is synced up to `core.log.durable`.
+    pub(super) fn log_synced(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+        core.outbox.log_synced(core.log.durable);
+        if let LearnerPhase::Synchronising(synchronisation) = &mut self.phase {
+            synchronisation.log_history(core, now, wake);
+        }
+    }
+
+    /// A snapshot file is written, or could not be written.
+    pub(super) fn snapshot_written(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        if let LearnerPhase::Synchronising(synchronisation) = &mut self.phase {
+            synchronisation.log_history(core, now, wake);
+        }
+        self.handle_inbox(core, now, wake)
+    }
+
+    /// The transfer of a snapshot to an observer has ended.
+    pub(super) fn snapshot_sent(&mut self, core: &mut Core, link: LinkId, whole: bool) {
+        if let Some(observers) = self.observers_mut() {
+            observers.snapshot_sent(core, link, whole);
+        }
+    }
+
+    /// The log on disk was read for an observer that learns from this server.
+    pub(super) fn log_read(&mut self, core: &mut Core, link: LinkId, txns: Option<Vec<LoggedTxn>>) {
+        if let Some(observers) = self.observers_mut() {
+            observers.log_read(core, link, txns);
+        }
+    }
+
+    /// An observer has connected to learn from this server.
+    pub(super) fn observer_connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
+        match self.observers_mut() {
+            Some(observers) => observers.connected(core, now, link),
+            None => core.outbox.close_learner(link),
+        }
+    }
+
+    /// Packets from an observer that learns from this server.
+    pub(super) fn observer_packets(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        link: LinkId,
+        packets: Vec<Packet>,
+        wake: &mut Vec<Waker>,
+    ) {
+        let Some(Serving { observers: Some(observers), clients, .. }) = self.serving_mut() else { return };
+        for (session, timeout_ms) in observers.packets(core, now, link, packets) {
+            clients.observer_asks(core, now, link, (session, timeout_ms), wake);
+        }
+    }
+
+    /// An observer has received more of its snapshot.
+    pub(super) fn snapshot_progress(&mut self, now: Now, link: LinkId) {
+        if let Some(observers) = self.observers_mut() {
+            observers.snapshot_progress(now, link);
+        }
+    }
+
+    /// The connection of an observer that learns from this server is gone.
+    pub(super) fn observer_gone(&mut self, core: &mut Core, link: LinkId) {
+        if let Some(observers) = self.observers_mut() {
+            observers.gone(core, link);
+        }
+    }
+
+    /// A client asks for a session.
+    pub(super) fn connect(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) {
+        match self.serving_mut().filter(|_| !core.stopping) {
+            Some(serving) => serving.connect(core, now, connection, request, wake),
+            None => wake.extend(connection.lock().cut()),
+        }
+    }
+
+    /// Writes of this server's clients.
+    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>, wake: &mut Vec<Waker>) {
+        core.config.metrics.sample(BasicSummary::learner_request_processor_queue_size, requests.len() as u64);
+        match self.serving_mut() {
+            Some(serving) => serving.writes(core, now, requests, wake),
+            None => requests.iter().for_each(|request| drop_request(&request.connection, wake)),
+        }
+    }
+
+    /// Applies what is committed, and sends the responses to clients.
+    pub(super) fn apply(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+        if let Some(serving) = self.serving_mut() {
+            serving.apply(core, now, wake);
+        }
+    }
+
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        match &mut self.phase {
+            LearnerPhase::Connecting => {
+                if let Some(link) = self.dialling.tick(core, now)? {
+                    self.link = link;
+                }
+            }
+            LearnerPhase::Serving(serving) => serving.tick(core, now, wake),
+            _ => {}
+        }
+        if now.steady_ms >= self.silence_until_ms(core) {
+            let reason = format!("the leader has sent nothing for {} ms", now.steady_ms - self.heard_ms);
+            return Err(Leave::without(self.dialling.target(), reason));
+        }
+        Ok(())
+    }
+
+    /// How long the leader may be silent. While this server connects, [`Dialling`] has a limit of its own.
+    fn silence_until_ms(&self, core: &Core) -> u64 {
+        let config = core.ensemble();
+        let ticks = match &self.phase {
+            LearnerPhase::Connecting => return u64::MAX,
+            LearnerPhase::Synchronising(synchronisation) if synchronisation.has_joined() => config.sync_limit,
+            LearnerPhase::Serving(_) => config.sync_limit,
+            _ => config.init_limit,
+        };
+        let until_ms = self.heard_ms + core.ticks_ms(ticks);
+        if self.serving().is_some_and(|serving| serving.has_heartbeats) {
+            return until_ms.min(self.heard_ms.max(core.pauses.listening_since_ms()) + core.peer_timeout_ms());
+        }
+        until_ms
+    }
+
+    /// When [`Learner::tick`] is due.
+    pub(super) fn next_deadline(&self, core: &Core) -> u64 {
+        let phase_ms = match &self.phase {
+            LearnerPhase::Connecting => Some(self.dialling.next_deadline()),
+            LearnerPhase::Serving(serving) => serving.next_deadline(core),
+            _ => None,
+        };
+        self.silence_until_ms(core).min(phase_ms.unwrap_or(u64::MAX))
+    }
+}
+
+/// Whether handling this message truncates or replaces what is on disk.
+const fn changes_files(message: &LeaderMessage) -> bool {
+    matches!(message, LeaderMessage::Database(_) | LeaderMessage::Packet(Packet::Trunc(_)))
+}

@@ -1,0 +1,362 @@
+//! An observer master: a follower from which observers learn in place of the leader (zab.md 13).
+//!
+//! It passes on what the leader has committed, and decides nothing. Requests of the observers' clients go to the leader, and
+//! the responses come back in order with the commits.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::super::core::Core;
+use super::super::learner_handler::{
+    LearnerHandler, LearnerHandlers, LearnerStage, earlier_connection, last_writes, learner_statuses, send_cards,
+    sid_of, too_new,
+};
+use super::super::learner_sync::{LearnersEpoch, Rejected, log_read, sample_syncs, synchronise_waiting};
+use super::super::role_status::RoleStatus;
+use super::super::{LearnerPort, Output};
+use crate::metrics::Counter;
+use crate::replication::zab::{LearnerInfo, LearnerRequest, LoggedTxn, MoveMessage, PROTOCOL_VERSION, Packet};
+use crate::wire::ids::{LinkId, Now, SessionId, Sid, Zxid};
+use crate::wire::jute::JuteWrite;
+use crate::wire::proto::OpCode;
+
+/// The observers that learn from this server.
+#[derive(Debug)]
+pub(super) struct Observers {
+    epoch: LearnersEpoch,
+    learners: LearnerHandlers,
+    /// The last txn that was sent to the observers.
+    passed_on: Zxid,
+    ping_at_ms: u64,
+    /// Whether the leader answers this server's heartbeats.
+    has_heartbeats: bool,
+    /// Heartbeats of observers, each with the time of its arrival, ms. They are answered when a later one of this server is.
+    heartbeats: VecDeque<(u64, LinkId, Packet)>,
+    /// The sessions of which observers have heard since the last PING to the leader, with their timeouts, ms.
+    heard: BTreeMap<SessionId, i32>,
+    /// The observer to which each session's client last connected; `None` means this server.
+    ///
+    /// The leader attributes all these sessions to this server. So only this server can notice that a session has moved from
+    /// one observer to another (CL-58).
+    locations: BTreeMap<SessionId, Option<LinkId>>,
+}
+
+impl Observers {
+    /// Begins to accept observers.
+    pub(super) fn begin(core: &mut Core, now: Now, epoch: Zxid, has_heartbeats: bool) -> Self {
+        core.outbox.after_log(Output::Listen(Some(LearnerPort::ObserverMaster)));
+        Self {
+            epoch: LearnersEpoch { zxid: epoch, has_begun: true },
+            learners: LearnerHandlers::new(),
+            passed_on: Zxid::ZERO,
+            ping_at_ms: now.steady_ms,
+            has_heartbeats,
+            heartbeats: VecDeque::new(),
+            heard: BTreeMap::new(),
+            locations: BTreeMap::new(),
+        }
+    }
+
+    /// Disconnects all observers.
+    pub(super) fn leave(core: &mut Core) {
+        core.outbox.after_log(Output::Listen(None));
+    }
+
+    pub(super) fn connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
+        core.outbox.learner_connected(link);
+        self.learners.insert(link, LearnerHandler::new(link, now.steady_ms));
+    }
+
+    /// An observer has received more of its snapshot.
+    pub(super) fn snapshot_progress(&mut self, now: Now, link: LinkId) {
+        if let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage < LearnerStage::Synced) {
+            learner.heard_ms = now.steady_ms;
+        }
+    }
+
+    /// An observer's connection is gone.
+    pub(super) fn gone(&mut self, core: &mut Core, link: LinkId) {
+        let Some(learner) = self.learners.remove(&link) else { return };
+        core.outbox.learner_gone(link);
+        if let LearnerStage::ReadingLog { .. } = learner.stage {
+            core.log.history.release();
+        }
+        self.report_status(core);
+    }
+
+    fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
+        if let Some(learner) = self.learners.get(&link) {
+            warn!(observer = learner.sid.map(|sid| sid.0), reason, "closing an observer's connection");
+            core.outbox.close_learner(link);
+            self.gone(core, link);
+        }
+    }
+
+    fn reject(&mut self, core: &mut Core, rejected: impl IntoIterator<Item = Rejected>) {
+        for (link, reason) in rejected {
+            self.close(core, link, reason);
+        }
+    }
+
+    fn report_status(&self, core: &mut Core) {
+        let learners = learner_statuses(&self.learners, core.membership());
+        core.report_status(RoleStatus { learners, ..core.role_status.clone() });
+    }
+
+    /// Packets from an observer. Returns the sessions, with their timeouts in ms, with which clients have moved to the
+    /// observer: the leader has to say whether they are valid.
+    pub(super) fn packets(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        link: LinkId,
+        packets: Vec<Packet>,
+    ) -> Vec<(SessionId, i32)> {
+        let mut wanted = Vec::new();
+        if let Some(learner) = self.learners.get_mut(&link) {
+            learner.heard_ms = now.steady_ms;
+        }
+        for packet in packets {
+            let Some(learner) = self.learners.get_mut(&link) else { break };
+            match (learner.stage, packet) {
+                (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(core, link, info),
+                (LearnerStage::EpochSent, Packet::AckEpoch { zxid, .. }) => {
+                    learner.stage = if zxid.epoch() == self.epoch.zxid.epoch() {
+                        LearnerStage::Ahead(zxid)
+                    } else {
+                        LearnerStage::Unsynced(zxid)
+                    };
+                    self.synchronise(core);
+                }
+                (LearnerStage::NewLeaderSent, Packet::Ack(zxid)) if zxid == self.epoch.zxid => {
+                    core.outbox.send_to_learner(link, &Packet::UpToDate);
+                    learner.stage = LearnerStage::Serving;
+                    let method = learner.synced_by;
+                    info!(observer = learner.sid.map(|sid| sid.0), "an observer is synchronised");
+                    sample_syncs(&self.learners, core, method);
+                    self.report_status(core);
+                }
+                (LearnerStage::Serving, Packet::Revalidate { session, timeout_ms }) => {
+                    core.config.metrics.count(Counter::revalidate_count, 1);
+                    // The client is there now. Requests that it has sent elsewhere come too late.
+                    self.locations.insert(session, Some(link));
+                    wanted.push((session, timeout_ms));
+                }
+                (LearnerStage::Serving, packet) => self.request(core, now, link, packet),
+                (_, packet) => {
+                    let reason = format!("it sent an unexpected packet: {packet:?}");
+                    self.close(core, link, &reason);
+                }
+            }
+        }
+        wanted
+    }
+
+    /// OBSERVERINFO: an observer has said who it is. The epoch is the leader's, and has begun.
+    fn greet(&mut self, core: &mut Core, link: LinkId, info: LearnerInfo) {
+        if !info.observer {
+            self.close(core, link, "it is not an observer, and followers must connect to the leader");
+            return;
+        }
+        if let Some(reason) = too_new(info, core) {
+            self.close(core, link, &reason);
+            return;
+        }
+        let sid = sid_of(info);
+        if let Some(earlier) = earlier_connection(&self.learners, link, sid) {
+            self.close(core, earlier, "the same server has connected again");
+        }
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        info!(observer = sid.map(|sid| sid.0), "an observer has connected");
+        (learner.info, learner.sid, learner.stage) = (Some(info), sid, LearnerStage::EpochSent);
+        let epochs = info.is_zkd.then(|| core.provenance.record.epochs.clone());
+        // The observer's writes go to the leader.
+        let knows_clickhouse = core.database.read().leader_knows_clickhouse();
+        let (zxid, protocol) = (self.epoch.zxid, PROTOCOL_VERSION);
+        let configurations = vec![core.membership().of_leader().clone()];
+        let leader_info = Packet::LeaderInfo {
+            zxid,
+            protocol,
+            epochs,
+            knows_clickhouse,
+            configurations,
+            answers_heartbeats: self.has_heartbeats,
+        };
+        core.outbox.send_to_learner(link, &leader_info);
+    }
+
+    /// Synchronises the observers that wait for it, as far as that is possible now.
+    fn synchronise(&mut self, core: &mut Core) {
+        // An observer may come from another server, and have txns whose COMMIT has not reached this one yet.
+        let last = core.database.read().last_zxid().max(self.epoch.zxid);
+        for learner in self.learners.values_mut() {
+            if let LearnerStage::Ahead(zxid) = learner.stage
+                && zxid <= last
+            {
+                learner.stage = LearnerStage::Unsynced(zxid);
+            }
+        }
+        self.pass_on(core, None);
+        let rejected = synchronise_waiting(&mut self.learners, core, self.epoch);
+        self.reject(core, rejected);
+    }
+
+    /// Txns were applied, and these sessions have ended.
+    pub(super) fn applied(&mut self, core: &mut Core, ended: &[SessionId]) {
+        ended.iter().for_each(|session| self.session_is_gone(*session));
+        if self.learners.values().any(|learner| matches!(learner.stage, LearnerStage::Ahead(_))) {
+            self.synchronise(core);
+        }
+    }
+
+    /// The log on disk was read for an observer.
+    pub(super) fn log_read(&mut self, core: &mut Core, link: LinkId, txns: Option<Vec<LoggedTxn>>) {
+        self.pass_on(core, None);
+        let rejected = log_read(&mut self.learners, core, link, txns, self.epoch);
+        self.reject(core, rejected);
+    }
+
+    /// The transfer of a snapshot has ended.
+    pub(super) fn snapshot_sent(&mut self, core: &mut Core, link: LinkId, whole: bool) {
+        if !whole {
+            self.close(core, link, "the snapshot could not be sent");
+        }
+    }
+
+    /// The leader has answered the heartbeat that this server sent at `sent_ms`.
+    pub(super) fn answer_heartbeats(&mut self, core: &mut Core, sent_ms: u64) {
+        while let Some((_, link, heartbeat)) = self.heartbeats.pop_front_if(|(arrived_ms, ..)| *arrived_ms < sent_ms) {
+            core.outbox.send_to_learner(link, &heartbeat);
+        }
+    }
+
+    /// Passes on the leader's CARDS.
+    pub(super) fn send_cards(&self, core: &mut Core, cards: &Packet) {
+        send_cards(&self.learners, &mut core.outbox, cards);
+    }
+
+    /// Passes on the leader's response to an observer.
+    pub(super) fn send_to(&self, core: &mut Core, sid: Sid, packet: &Packet) {
+        if let Some(learner) = self.learners.values().find(|learner| learner.sid == Some(sid) && learner.is_serving()) {
+            core.outbox.send_to_learner(learner.link, packet);
+        }
+    }
+
+    /// Requests that an observer sends on behalf of its clients.
+    fn request(&mut self, core: &mut Core, now: Now, link: LinkId, packet: Packet) {
+        match packet {
+            Packet::Request(_) if core.stopping => {}
+            Packet::Request(request) => self.forward(core, link, request),
+            Packet::Heartbeat(_) if self.has_heartbeats => self.heartbeats.push_back((now.steady_ms, link, packet)),
+            Packet::LastWrites(asked) => core.outbox.send_to_learner(link, &last_writes(core, &asked)),
+            Packet::Cards(_) if self.has_heartbeats => {
+                self.learners.entry(link).and_modify(|learner| learner.has_cards = true);
+                core.outbox.send_to_leader(&packet);
+            }
+            Packet::Move(MoveMessage::Request(_)) if self.has_heartbeats => core.outbox.send_to_leader(&packet),
+            Packet::Pong { sessions, .. } => {
+                let database = core.database.read();
+                let known = |(session, _): &(SessionId, i32)| database.sessions().contains_key(session);
+                self.heard.extend(sessions.into_iter().filter(known));
+            }
+            other => debug!(?link, ?other, "ignored"),
+        }
+    }
+
+    /// Forwards a request of an observer's client to the leader.
+    fn forward(&mut self, core: &mut Core, link: LinkId, request: LearnerRequest) {
+        let request = match request.op {
+            OpCode::SYNC => {
+                // An observer that resumes its clients relies on the leader knowing of them when the sync is answered.
+                if !self.heard.is_empty() {
+                    core.outbox.report_sessions(core.log.last, self.heard().into_iter().collect());
+                }
+                core.clients.forwarded.push_relayed(link);
+                request
+            }
+            // A client may end its session at any server where it was.
+            op if op != OpCode::CLOSE_SESSION && self.has_moved(core, request.session, Some(link)) => failing(request),
+            _ => request,
+        };
+        core.outbox.send_to_leader(&Packet::Request(request));
+    }
+
+    /// Whether a session's client is at another server now. If its place is unknown, it is where its first write comes from.
+    /// `from` is the observer that has sent a write, or `None` for this server's own client.
+    pub(super) fn has_moved(&mut self, core: &Core, session: SessionId, from: Option<LinkId>) -> bool {
+        let is_known = core.database.read().sessions().contains_key(&session);
+        is_known && *self.locations.entry(session).or_insert(from) != from
+    }
+
+    /// A session's client has connected to this server.
+    pub(super) fn session_is_here(&mut self, session: SessionId) {
+        self.locations.insert(session, None);
+    }
+
+    /// A session has ended.
+    pub(super) fn session_is_gone(&mut self, session: SessionId) {
+        self.locations.remove(&session);
+    }
+
+    /// The leader says whether a session may go on at an observer.
+    pub(super) fn revalidated(&mut self, core: &mut Core, link: LinkId, session: SessionId, valid: bool) {
+        if !valid {
+            self.session_is_gone(session);
+        }
+        core.outbox.send_to_learner(link, &Packet::Revalidated { session, valid });
+    }
+
+    /// Takes the sessions of which observers have heard since the last call.
+    pub(super) fn heard(&mut self) -> BTreeMap<SessionId, i32> {
+        std::mem::take(&mut self.heard)
+    }
+
+    /// Sends observers the newly committed txns, before they are applied. `activates` is a reconfiguration among them, and the
+    /// server that leads from then on.
+    pub(super) fn pass_on(&mut self, core: &mut Core, activates: Option<(Zxid, i64)>) {
+        let (passed_on, committed) = (self.passed_on, core.log.committed);
+        if self.learners.is_empty() || committed <= passed_on {
+            return;
+        }
+        let txns = core.log.in_flight.txns().skip_while(|(zxid, _)| *zxid <= passed_on);
+        for (zxid, txn) in txns.take_while(|(zxid, _)| *zxid <= committed) {
+            let txn = txn.clone();
+            let packet = match activates {
+                Some((reconfig, designated)) if reconfig == zxid => Packet::InformAndActivate { zxid, designated, txn },
+                Some(_) | None => Packet::Inform { zxid, txn },
+            };
+            let told = self.learners.values().filter(|learner| learner.is_forwarded_to());
+            told.for_each(|learner| core.outbox.send_to_learner(learner.link, &packet));
+            self.passed_on = zxid;
+        }
+    }
+
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now) {
+        if now.steady_ms < self.ping_at_ms {
+            return;
+        }
+        self.ping_at_ms = now.steady_ms + core.heartbeat_ms();
+        let (first_ms, timeout_ms) = core.timeout_ms();
+        let mut late = Vec::new();
+        for (link, learner) in &mut self.learners {
+            late.extend(learner.late(now.steady_ms, timeout_ms, first_ms).map(|reason| (*link, reason)));
+            if learner.is_forwarded_to() {
+                core.outbox.send_to_learner(*link, &Packet::Ping(self.passed_on));
+            }
+        }
+        self.reject(core, late);
+    }
+
+    /// When [`Observers::tick`] is due.
+    pub(super) fn next_deadline(&self) -> Option<u64> {
+        (!self.learners.is_empty()).then_some(self.ping_at_ms)
+    }
+}
+
+/// Replaces a request by one that always fails: to delete the root. The client has moved to another server, so its request must
+/// not be carried out. But the observer waits for a txn that answers it, and only the leader can make one.
+fn failing(request: LearnerRequest) -> LearnerRequest {
+    let mut body = Vec::new();
+    body.ustring("/");
+    body.int(-1);
+    LearnerRequest { op: OpCode::DELETE, body: body.into(), ..request }
+}

@@ -1,0 +1,350 @@
+//! Broadcast on a learner (zab.md 7, 8): it logs and acknowledges proposals, applies committed txns, and passes them on to
+//! observers.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::task::Waker;
+
+use bytes::Bytes;
+
+use super::digest_doubt::{DigestDoubt, digest_message};
+use super::observers::Observers;
+use super::resumption::Resumption;
+use super::synchronisation::check_txn;
+use super::{Learner, LearnerPhase};
+use crate::database::pipeline::{ClientConnection, Origin, SessionRequest, SyncOutcome, WriteRequest};
+use crate::database::session::NO_LEASES;
+use crate::database::storage::log_files::follows;
+use crate::metrics::{AdvancedSummary, Counter, Metrics, SampleBatch};
+use crate::replication::peer::clients::Clients;
+use crate::replication::peer::core::{Core, age_ms, drop_request};
+use crate::replication::peer::leave::{Leave, Outcome};
+use crate::replication::zab::{MoveMessage, Packet};
+use crate::wire::ids::{Epoch, Now, SessionId, Zxid};
+
+/// A learner that serves clients.
+#[derive(Debug)]
+pub(super) struct Serving {
+    epoch: Epoch,
+    /// Whether this server acknowledges proposals. Observers do not.
+    acknowledges: bool,
+    /// Proposals that are logged and not committed yet.
+    pending: VecDeque<Zxid>,
+    pub(super) clients: Clients,
+    /// The observers that learn from this server, if it is an observer master.
+    pub(super) observers: Option<Observers>,
+    /// Whether the leader answers heartbeats. Such a leader also sends something several times in `peerTimeoutMs`.
+    pub(super) has_heartbeats: bool,
+    /// Until the held clients are served again.
+    pub(super) resumption: Option<Resumption>,
+    pub(super) digest_doubt: DigestDoubt,
+    /// When this server tells the leader next that it is there, even while its disk is behind and it reads no pings.
+    speak_at_ms: u64,
+}
+
+impl Serving {
+    pub(super) fn begin(core: &mut Core, now: Now, epoch: Epoch, acknowledges: bool, has_heartbeats: bool) -> Self {
+        core.database.read().confirm(if has_heartbeats { 0 } else { NO_LEASES });
+        core.fit_data_limit_to_tree();
+        if let Some(limits) = core.data_limits().filter(|_| has_heartbeats) {
+            core.outbox.send_to_leader(&limits);
+        }
+        if let Some(cards) = core.known_cards().filter(|_| has_heartbeats) {
+            core.outbox.send_to_leader(&cards);
+        }
+        Self {
+            epoch,
+            acknowledges,
+            pending: VecDeque::new(),
+            clients: Clients::new(core),
+            observers: None,
+            has_heartbeats,
+            resumption: None,
+            digest_doubt: DigestDoubt::new(core, has_heartbeats),
+            speak_at_ms: now.steady_ms + core.heartbeat_ms(),
+        }
+    }
+
+    pub(super) const fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    /// Logs a proposal.
+    pub(super) fn log(&mut self, core: &mut Core, zxid: Zxid, txn: Bytes) {
+        core.append(zxid, txn, Origin::NoClientRecorded);
+        self.pending.push_back(zxid);
+        if self.acknowledges {
+            core.outbox.ack_when_synced(zxid);
+        }
+    }
+
+    /// No COMMIT will come for what is committed already.
+    pub(super) fn forget_committed(&mut self, core: &Core) {
+        self.pending.retain(|zxid| *zxid > core.log.committed);
+    }
+
+    fn commit(&mut self, core: &mut Core, zxid: Zxid) -> Outcome {
+        match self.pending.front() {
+            Some(first) if *first == zxid => {
+                self.pending.pop_front();
+                core.commit(zxid);
+            }
+            Some(first) => {
+                return Err(Leave::because(format!("the leader committed {zxid}, but the next proposal is {first}")));
+            }
+            None => warn!(%zxid, "the leader committed a transaction that it has not proposed"),
+        }
+        Ok(())
+    }
+
+    /// INFORM: an observer gets a txn together with its commit.
+    fn inform(&mut self, core: &mut Core, zxid: Zxid, txn: Bytes) -> Outcome {
+        self.check_order(core, zxid)?;
+        check_txn(core, &txn, zxid)?;
+        core.append(zxid, txn, Origin::NoClientRecorded);
+        core.commit(zxid);
+        Ok(())
+    }
+
+    /// Proposals have to come in the order of their zxids, and without gaps.
+    fn check_order(&self, core: &Core, zxid: Zxid) -> Outcome {
+        if zxid <= core.log.last {
+            return Err(Leave::because(format!("the leader proposed {zxid} after {}", core.log.last)));
+        }
+        if !follows(core.log.last.max(Zxid::new(self.epoch, 0)), zxid) {
+            return Err(Leave::because(format!(
+                "the leader proposed {zxid} after {}: transactions between them are missing",
+                core.log.last
+            )));
+        }
+        Ok(())
+    }
+
+    /// Applies what is committed, and sends the responses to clients.
+    pub(super) fn apply(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+        self.pass_on(core, None);
+        let latencies = [AdvancedSummary::propagation_latency, AdvancedSummary::commit_propagation_latency];
+        let applied = core.apply(now, core.log.committed, &latencies, wake);
+        self.clients.ended(core, &applied.ended, wake);
+        if let Some(observers) = &mut self.observers {
+            observers.applied(core, &applied.ended);
+        }
+    }
+
+    /// Tells the observers that learn from this server what is committed, before it is applied.
+    fn pass_on(&mut self, core: &mut Core, activates: Option<(Zxid, i64)>) {
+        if let Some(observers) = &mut self.observers {
+            observers.pass_on(core, activates);
+        }
+    }
+
+    /// Tells the leader that this server is there, and which sessions it has heard of.
+    fn send_pong(&mut self, core: &mut Core, now: Now, zxid: Zxid, wake: &mut Vec<Waker>) {
+        self.speak_at_ms = now.steady_ms + core.heartbeat_ms();
+        self.digest_doubt.tick(core, now);
+        let mut sessions = self.clients.heard(core, now, wake);
+        sessions.extend(self.observers.iter_mut().flat_map(Observers::heard));
+        core.outbox.report_sessions(zxid, sessions);
+        if self.has_heartbeats {
+            core.outbox.send_to_leader(&Packet::Heartbeat(now.steady_ms));
+            core.cut_unleased(now, wake);
+        }
+    }
+
+    /// The leader has answered the heartbeat of `sent_ms`, so it knows of all activity before that.
+    fn heartbeat_answered(&mut self, core: &mut Core, now: Now, sent_ms: u64, wake: &mut Vec<Waker>) {
+        // Sessions that the leader had expired by then must not get a new lease.
+        self.apply(core, now, wake);
+        let sent_ms = sent_ms.min(now.steady_ms);
+        core.database.read().confirm(sent_ms);
+        if let Some(observers) = &mut self.observers {
+            observers.answer_heartbeats(core, sent_ms);
+        }
+    }
+
+    /// Forwards writes of this server's clients.
+    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>, wake: &mut Vec<Waker>) {
+        core.outbox.expect_requests(&requests);
+        for request in requests {
+            if core.stopping || self.observers.as_mut().is_some_and(|all| all.has_moved(core, request.session, None)) {
+                drop_request(&request.connection, wake);
+            } else {
+                self.clients.write(core, now, request, wake);
+            }
+        }
+    }
+
+    /// The leader has responded to the oldest SYNC.
+    fn synced(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        if let Some(resumption) = self.resumption.take() {
+            self.resume(core, now, resumption, wake);
+            return Ok(());
+        }
+        let synced = core.clients.forwarded.synced(&core.database.read(), now, wake);
+        match synced {
+            SyncOutcome::Answered => {}
+            SyncOutcome::Relayed(link) => core.outbox.send_to_learner(link, &Packet::Sync),
+            SyncOutcome::OutOfTurn => {
+                let oldest = core.clients.forwarded.oldest();
+                return Err(Leave::because(format!("the leader responded to a sync out of order: {oldest} is older")));
+            }
+        }
+        Ok(())
+    }
+
+    /// The leader says whether a session may go on here, or at an observer that learns from this server.
+    fn revalidated(&mut self, core: &mut Core, now: Now, session: SessionId, valid: bool, wake: &mut Vec<Waker>) {
+        let observer = self.clients.revalidated(core, now, session, valid, wake);
+        match (&mut self.observers, observer) {
+            (Some(observers), Some(link)) => observers.revalidated(core, link, session, valid),
+            (Some(observers), None) if !valid => observers.session_is_gone(session),
+            (Some(_) | None, _) => {}
+        }
+    }
+
+    /// A client asks for a session.
+    pub(super) fn connect(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) {
+        let asks_leader = self.clients.connect(core, now, connection, request, wake);
+        if let (true, Some(observers)) = (asks_leader, &mut self.observers) {
+            observers.session_is_here(request.session);
+        }
+    }
+
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+        self.clients.tick(core, now, wake);
+        if let Some(observers) = &mut self.observers {
+            observers.tick(core, now);
+        }
+        if self.speaks() && now.steady_ms >= self.speak_at_ms {
+            self.send_pong(core, now, core.log.last, wake);
+        }
+    }
+
+    /// Whether this server sends packets without being pinged.
+    const fn speaks(&self) -> bool {
+        self.acknowledges || self.has_heartbeats
+    }
+
+    /// When [`Serving::tick`] is due.
+    pub(super) fn next_deadline(&self, core: &Core) -> Option<u64> {
+        let observers = self.observers.as_ref().and_then(Observers::next_deadline);
+        let speaks = self.speaks().then_some(self.speak_at_ms);
+        [observers, self.clients.next_deadline(core), speaks].into_iter().flatten().min()
+    }
+}
+
+/// Counts the packets of one input. The metrics get the sums when this is dropped.
+pub(super) struct ReceivedPackets<'a> {
+    metrics: &'a Metrics,
+    proposals: u64,
+    commits: u64,
+    ages: SampleBatch<'a>,
+}
+
+impl<'a> ReceivedPackets<'a> {
+    pub(super) const fn new(metrics: &'a Metrics) -> Self {
+        Self {
+            metrics,
+            proposals: 0,
+            commits: 0,
+            ages: SampleBatch::new(metrics, &[AdvancedSummary::proposal_latency]),
+        }
+    }
+}
+
+impl Drop for ReceivedPackets<'_> {
+    fn drop(&mut self) {
+        self.metrics.count(Counter::learner_proposal_received_count, self.proposals);
+        self.metrics.count(Counter::learner_commit_received_count, self.commits);
+    }
+}
+
+impl Learner {
+    /// Handles a packet after UPTODATE.
+    pub(super) fn serve_packet(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        packet: Packet,
+        received: &mut ReceivedPackets<'_>,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        let LearnerPhase::Serving(serving) = &mut self.phase else { return Ok(()) };
+        match packet {
+            Packet::Proposal { zxid, txn } => {
+                received.proposals += 1;
+                received.ages.extend(age_ms(now, &txn));
+                serving.check_order(core, zxid)?;
+                check_txn(core, &txn, zxid)?;
+                serving.log(core, zxid, txn);
+            }
+            Packet::DataLimits(limits) => core.learn_data_limits(&limits, |_| true),
+            Packet::Commit(zxid) => {
+                received.commits += 1;
+                serving.commit(core, zxid)?;
+            }
+            Packet::CommitAndActivate { zxid, designated } => {
+                serving.commit(core, zxid)?;
+                serving.pass_on(core, Some((zxid, designated)));
+                serving.apply(core, now, wake);
+                self.stay(core, designated)?;
+            }
+            Packet::Inform { zxid, txn } => {
+                received.commits += 1;
+                serving.inform(core, zxid, txn)?;
+            }
+            Packet::InformAndActivate { zxid, designated, txn } => {
+                serving.inform(core, zxid, txn)?;
+                serving.apply(core, now, wake);
+                self.stay(core, designated)?;
+            }
+            // Finding the active sessions takes time, and every batch of syncs may cause a PING.
+            Packet::Ping(zxid) if serving.has_heartbeats => core.outbox.report_sessions(zxid, Vec::new()),
+            Packet::Ping(zxid) => serving.send_pong(core, now, zxid, wake),
+            Packet::Heartbeat(sent_ms) => serving.heartbeat_answered(core, now, sent_ms, wake),
+            Packet::LastWrites(sessions) => {
+                if let Some(snapshot) = serving.resumption.and_then(|resumption| resumption.snapshot) {
+                    let mut database = core.database.write();
+                    sessions
+                        .into_iter()
+                        .for_each(|(session, zxid)| database.last_writes_mut().refine(snapshot, session, zxid));
+                }
+            }
+            Packet::Sync => {
+                // The client that asked has to see everything that was committed before.
+                serving.apply(core, now, wake);
+                serving.synced(core, now, wake)?;
+            }
+            Packet::Digest(message) => {
+                serving.apply(core, now, wake);
+                digest_message(core, now, message)?;
+            }
+            Packet::Revalidated { session, valid } => serving.revalidated(core, now, session, valid, wake),
+            Packet::HandOver { successor, stays: true } => {
+                return Err(Leave::to(successor, None, "the leader hands over to"));
+            }
+            Packet::HandOver { successor, stays: false } => {
+                return Err(Leave::to(successor, Some(self.leader), "the leader is shutting down and hands over to"));
+            }
+            Packet::Cards(ref cards) => {
+                core.learn_cards(cards, cards.len());
+                serving.observers.iter().for_each(|observers| observers.send_cards(core, &packet));
+            }
+            Packet::Move(MoveMessage::Verdict(request, successor)) if request.asker == core.me() => {
+                core.report_verdict(request, successor);
+            }
+            Packet::Move(MoveMessage::Verdict(request, _)) => {
+                serving.observers.iter().for_each(|observers| observers.send_to(core, request.asker, &packet));
+            }
+            other => debug!(?other, "ignored"),
+        }
+        Ok(())
+    }
+}

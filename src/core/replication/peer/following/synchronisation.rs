@@ -1,0 +1,412 @@
+//! How a learner gets its leader's history (zab.md 4, 5): from DIFF, TRUNC or SNAP to UPTODATE.
+//!
+//! NEWLEADER ends the history with which the epoch begins. From there, this order preserves committed txns across any crash
+//! (ZOOKEEPER-4643, -4646, -3911): first that history is on this server's disk, then the epoch, and only then is NEWLEADER
+//! acknowledged.
+
+use std::collections::VecDeque;
+use std::task::Waker;
+
+use bytes::Bytes;
+
+use super::observers::Observers;
+use super::resumption::Upstream;
+use super::serving::Serving;
+use super::{LeaderEpoch, Learner, LearnerPhase, UNKNOWN_ORIGIN};
+use crate::database::pipeline::{DatabaseBuilder, Origin};
+use crate::database::storage::epochs::EpochFile;
+use crate::database::storage::log_files::follows;
+use crate::replication::peer::Output;
+use crate::replication::peer::core::Core;
+use crate::replication::peer::leave::{Leave, Outcome};
+use crate::replication::peer::role_status::{Mode, RoleStatus};
+use crate::replication::zab::{Ensemble, EpochHistory, EpochStart, HistoryState, LoggedTxn, Packet, reconfiguration};
+use crate::wire::ids::{Epoch, Now, Sid, Zxid};
+
+/// What the leader has sent before UPTODATE.
+#[derive(Debug, Default)]
+pub(super) struct Synchronisation {
+    epoch: LeaderEpoch,
+    step: SyncStep,
+    /// Txns that are not logged yet.
+    received: VecDeque<LoggedTxn>,
+    /// The last txn that was received, or that this server had before.
+    last: Zxid,
+    /// The last committed txn.
+    committed: Zxid,
+    /// The last txn that was committed when NEWLEADER came. Only txns up to this one have to be on disk before the ACK.
+    committed_at_new_leader: Zxid,
+    /// The last txn in the leader's snapshot, if it has sent one.
+    snapshot: Option<Zxid>,
+    /// The leader from the last reconfiguration on that was committed meanwhile.
+    designated: Option<i64>,
+    /// Without `reconfigEnabled`: the leader's static configuration.
+    leader_members: Option<Ensemble>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+enum SyncStep {
+    /// Until NEWLEADER.
+    #[default]
+    Receiving,
+    /// Until the history is on disk.
+    Logging,
+    /// Until the epoch is on disk as current.
+    Joining,
+    /// NEWLEADER was acknowledged. Until UPTODATE.
+    Joined,
+}
+
+impl Synchronisation {
+    /// Begins after the txn `last`, which this server has or gets with a snapshot.
+    pub(super) fn begin(epoch: LeaderEpoch, last: Zxid) -> Self {
+        Self { epoch, last, ..Self::default() }
+    }
+
+    /// Before anything of the leader's history reaches this server's disk, records the quorums that go with that history: after
+    /// a crash this server could be elected with it.
+    pub(super) fn record_leader(&self, core: &mut Core) {
+        let mut epochs = core.provenance.record.epochs.clone();
+        match &self.epoch.history {
+            // After a crash the disk has either history, so the marks of neither may vouch for it.
+            _ if core.provenance.state == HistoryState::Replaceable => epochs = EpochHistory::default(),
+            Some(of_leader) if core.last_zxid() <= Zxid::ZERO => epochs.clone_from(of_leader),
+            Some(_) => {}
+            // An epoch without txns may never have been established, and then is not in this leader's history.
+            None => epochs.truncate(core.log.last.epoch()),
+        }
+        core.write_record(epochs, self.configurations(core));
+    }
+
+    /// The configurations of which the leader requires a quorum. If it does not tell them all, the earlier ones are kept.
+    fn configurations(&self, core: &Core) -> Vec<Ensemble> {
+        if !self.epoch.configurations.is_empty() {
+            return self.epoch.configurations.clone();
+        }
+        let earlier = &core.provenance.record.configurations;
+        let is_new = |members: &&Ensemble| !earlier.iter().any(|known| known.same_quorums(members));
+        earlier.iter().chain(self.leader_members.as_ref().filter(is_new)).cloned().collect()
+    }
+
+    /// Whether this server has acknowledged NEWLEADER.
+    pub(super) fn has_joined(&self) -> bool {
+        self.step == SyncStep::Joined
+    }
+
+    /// What this server waits for, for messages.
+    pub(super) const fn awaited(&self) -> &'static str {
+        match self.step {
+            SyncStep::Receiving => "NEWLEADER",
+            SyncStep::Logging => "its own log to be flushed",
+            SyncStep::Joining => "currentEpoch to be written to disk",
+            SyncStep::Joined => "UPTODATE",
+        }
+    }
+
+    /// Logs the history that the epoch begins with. Once it is synced, the epoch is written to disk.
+    pub(super) fn log_history(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+        if self.step != SyncStep::Logging || core.snapshots.is_installing() {
+            return;
+        }
+        let committed = self.committed_at_new_leader;
+        while let Some((zxid, txn)) = self.received.pop_front_if(|(zxid, _)| *zxid <= committed) {
+            core.append(zxid, txn, Origin::NoClientRecorded);
+        }
+        let _no_role_has_sessions = core.apply(now, committed, &[], wake);
+        if !core.is_log_synced() {
+            return;
+        }
+        self.step = SyncStep::Joining;
+        core.write_record(self.epochs(core), self.configurations(core));
+        core.disk_work(Output::WriteEpoch(EpochFile::Current, self.epoch.number));
+    }
+
+    /// The epochs of the history that this server has now. An Apache leader tells none, so only its own epoch can be added.
+    fn epochs(&self, core: &Core) -> EpochHistory {
+        self.epoch.history.clone().unwrap_or_else(|| {
+            let mut epochs = core.provenance.record.epochs.clone();
+            let before = Zxid(self.epoch.zxid().0 - 1);
+            epochs.begin(EpochStart { epoch: self.epoch.number, after: core.log.last.min(before), mark: 0 });
+            epochs
+        })
+    }
+
+    /// An epoch is on disk as current. If this server was waiting for that, it acknowledges NEWLEADER and returns true. The ACK
+    /// is a promise that a crash must not break.
+    pub(super) fn epoch_joined(&mut self, core: &mut Core, epoch: Epoch) -> bool {
+        if self.step != SyncStep::Joining || epoch != self.epoch.number {
+            return false;
+        }
+        assert!(
+            core.is_log_synced(),
+            "acking an epoch over an unsynced log: {:?}, {}",
+            core.log.durable,
+            core.log.last
+        );
+        self.step = SyncStep::Joined;
+        core.provenance.state = HistoryState::Known;
+        core.outbox.send_to_leader(&Packet::Ack(self.epoch.zxid()));
+        true
+    }
+
+    /// NEWLEADER brings the leader's newest configuration, with which this epoch begins. What this server knew of other members
+    /// is void, like every part of its history that the leader does not have. A configuration that comes as a txn later is
+    /// taken over then. Without `reconfigEnabled` this server only has to remember which configuration the leader uses.
+    fn take_members(&mut self, core: &mut Core, config: Option<&[u8]>) -> Outcome {
+        let Some(config) = config.filter(|config| !config.is_empty()) else { return Ok(()) };
+        match Ensemble::parse(&String::from_utf8_lossy(config)) {
+            Ok(members) if core.reconfigures() => {
+                let begins_with = self.last.max(self.epoch.zxid());
+                core.rewrite_members(Some(members).filter(|members| members.zxid() <= begins_with));
+                Ok(())
+            }
+            Ok(members) => {
+                self.leader_members = Some(members);
+                self.record_leader(core);
+                Ok(())
+            }
+            Err(error) => Err(Leave::because(format!("the leader has sent an invalid configuration: {error}"))),
+        }
+    }
+}
+
+impl Learner {
+    /// TRUNC: the leader has fewer txns than this server. A txn that is known to be committed is never removed (zab.md 12.2).
+    pub(super) fn truncate(&mut self, core: &mut Core, now: Now, zxid: Zxid, wake: &mut Vec<Waker>) -> Outcome {
+        let LearnerPhase::AwaitingSync(epoch) = &mut self.phase else { return Ok(()) };
+        if core.has_committed_after(zxid) {
+            if epoch.history.is_some() {
+                return self.diverged(core, true);
+            }
+            // An Apache leader may only have a gap in the part of its log that it looks at (ZOOKEEPER-4925).
+            let reason = format!(
+                "the leader asked to truncate the log to {zxid}, but {} is committed",
+                core.provenance.known_committed
+            );
+            return self.ask_for_snapshot(core, now, &reason);
+        }
+        if core.doubts_origin(epoch.history.as_ref()) {
+            return self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN);
+        }
+        let synchronisation = Synchronisation::begin(std::mem::take(epoch), zxid);
+        synchronisation.record_leader(core);
+        self.phase = LearnerPhase::Truncating(synchronisation);
+        if core.is_unapplied_after(zxid) {
+            core.disk_work(Output::TruncateLog(zxid));
+        } else {
+            core.unload_large_tree(wake);
+            core.disk_work(Output::Truncate(zxid));
+        }
+        Ok(())
+    }
+
+    /// The log was truncated, or that was not possible.
+    pub(in crate::replication::peer) fn truncated(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        is_truncated: bool,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        let LearnerPhase::Truncating(synchronisation) = &mut self.phase else { return Ok(()) };
+        if !is_truncated {
+            return self.ask_for_snapshot(
+                core,
+                now,
+                "this server's log cannot be truncated to the zxid that the leader requested",
+            );
+        }
+        self.phase = LearnerPhase::Synchronising(std::mem::take(synchronisation));
+        self.handle_inbox(core, now, wake)
+    }
+
+    /// The leader's snapshot has arrived. It replaces this server's database, and is written to disk before anything is logged
+    /// after it.
+    pub(super) fn take_database(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        load: DatabaseBuilder,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        let LearnerPhase::Synchronising(synchronisation) = &mut self.phase else {
+            return Err(Leave::because("the leader sent an unexpected snapshot"));
+        };
+        if self.dialling.target() != self.leader && core.has_committed_after(load.last_zxid()) {
+            return Err(Leave::because("the observer master is behind this server"));
+        }
+        let epochs = synchronisation.epoch.history.as_ref();
+        if core.has_diverged_from_snapshot(&load, epochs) {
+            let is_zkd = epochs.is_some();
+            return self.diverged(core, is_zkd);
+        }
+        core.set_damaged_files_aside();
+        synchronisation.record_leader(core);
+        synchronisation.snapshot = Some(load.last_zxid());
+        core.take_over(now, load, wake);
+        info!(zxid = %core.log.last, "the leader's snapshot has arrived");
+        Ok(())
+    }
+
+    /// Handles a packet between DIFF, TRUNC or SNAP and UPTODATE.
+    pub(super) fn synchronise(&mut self, core: &mut Core, now: Now, packet: Packet, wake: &mut Vec<Waker>) -> Outcome {
+        let LearnerPhase::Synchronising(synchronisation) = &mut self.phase else { return Ok(()) };
+        match packet {
+            Packet::Proposal { zxid, txn } => self.receive_txn(core, now, zxid, txn),
+            Packet::Inform { zxid, txn } => {
+                synchronisation.committed = synchronisation.committed.max(zxid);
+                self.receive_txn(core, now, zxid, txn)
+            }
+            Packet::InformAndActivate { zxid, designated, txn } => {
+                synchronisation.committed = synchronisation.committed.max(zxid);
+                synchronisation.designated = Some(designated);
+                self.receive_txn(core, now, zxid, txn)
+            }
+            Packet::Commit(zxid) | Packet::CommitAndActivate { zxid, .. } => {
+                if zxid > synchronisation.last {
+                    return Err(Leave::because(format!("the leader committed {zxid}, which it has not proposed")));
+                }
+                if let Packet::CommitAndActivate { designated, .. } = packet {
+                    synchronisation.designated = Some(designated);
+                }
+                synchronisation.committed = synchronisation.committed.max(zxid);
+                Ok(())
+            }
+            Packet::NewLeader { zxid, config } if synchronisation.step == SyncStep::Receiving => {
+                if zxid != synchronisation.epoch.zxid() {
+                    let epoch = synchronisation.epoch.number;
+                    return Err(Leave::because(format!("NEWLEADER has zxid {zxid}, but the epoch is {epoch}")));
+                }
+                synchronisation.take_members(core, config.as_deref())?;
+                synchronisation.committed_at_new_leader = synchronisation.committed;
+                synchronisation.step = SyncStep::Logging;
+                synchronisation.log_history(core, now, wake);
+                Ok(())
+            }
+            Packet::UpToDate if synchronisation.has_joined() => {
+                let synchronisation = std::mem::take(synchronisation);
+                self.serve(core, now, synchronisation, wake)
+            }
+            // It is answered from UPTODATE on (zab.md 4.1).
+            Packet::Ping(_) => Ok(()),
+            packet => {
+                let awaited = synchronisation.awaited();
+                Err(Leave::because(format!("the leader sent {packet:?} while this server was waiting for {awaited}")))
+            }
+        }
+    }
+
+    fn receive_txn(&mut self, core: &mut Core, now: Now, zxid: Zxid, txn: Bytes) -> Outcome {
+        let LearnerPhase::Synchronising(synchronisation) = &mut self.phase else { return Ok(()) };
+        if synchronisation.snapshot.is_some_and(|last| zxid <= last) {
+            return Ok(());
+        }
+        if !follows(synchronisation.last, zxid) {
+            let last = synchronisation.last;
+            let reason = format!("txn {zxid} came after {last}: transactions between them are missing");
+            return self.ask_for_snapshot(core, now, &reason);
+        }
+        if synchronisation.epoch.history.is_none()
+            && synchronisation.snapshot.is_none()
+            && zxid.epoch() < core.epochs.current
+        {
+            // An Apache server keeps txns that were never committed in its log, below the snapshot that has replaced them.
+            let reason =
+                format!("the leader sent {zxid}, which was not in the history of epoch {}", core.epochs.current);
+            return self.ask_for_snapshot(core, now, &reason);
+        }
+        check_txn(core, &txn, zxid)?;
+        synchronisation.last = zxid;
+        synchronisation.received.push_back((zxid, txn));
+        Ok(())
+    }
+
+    /// UPTODATE: the history that the epoch began with is committed, and its members with it.
+    fn serve(&mut self, core: &mut Core, now: Now, synchronisation: Synchronisation, wake: &mut Vec<Waker>) -> Outcome {
+        let epochs = synchronisation.epochs(core);
+        let Synchronisation { epoch, received, committed, designated, leader_members, snapshot, .. } = synchronisation;
+        core.outbox.send_to_leader(&Packet::Ack(epoch.zxid()));
+        info!(
+            leader = self.leader.0,
+            epoch = epoch.number,
+            observer = self.is_observer,
+            "this server follows the leader"
+        );
+        let began_with = core.log.last.max(epoch.zxid());
+        let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(self.leader, next));
+        core.commit(began_with);
+        core.provenance.refusals = 0;
+        // The epoch is established, so its leader's configuration alone is enough from now on.
+        core.write_record(
+            epochs,
+            leader_members.map_or_else(|| core.provenance.record.configurations.clone(), |members| vec![members]),
+        );
+        core.publish_members(now);
+        let mut serving = Serving::begin(core, now, epoch.number, !self.is_observer, epoch.has_heartbeats);
+        serving.digest_doubt.can_ask &= self.dialling.target() == self.leader;
+        for (zxid, txn) in received {
+            serving.log(core, zxid, txn);
+            // Members are active before the next ones are proposed.
+            core.commit(zxid.min(committed));
+        }
+        core.commit(committed);
+        serving.forget_committed(core);
+        core.report_status(RoleStatus {
+            mode: if self.is_observer { Mode::Observer } else { Mode::Follower },
+            serves: true,
+            epoch: epoch.number,
+            leader: Some(self.dialling.target()),
+            elected: Some(self.leader),
+            since: core.log.last,
+            since_ms: now.steady_ms,
+            ..RoleStatus::default()
+        });
+        if core.ensemble().observer_masters && !self.is_observer {
+            serving.observers = Some(Observers::begin(core, now, epoch.zxid(), epoch.has_heartbeats));
+        }
+        if !core.clients.held.is_empty() {
+            let upstream =
+                Upstream { is_leader: self.dialling.target() == self.leader, is_zkd: epoch.history.is_some() };
+            serving.begin_resumption(core, now, upstream, snapshot, wake);
+        }
+        self.phase = LearnerPhase::Serving(Box::new(serving));
+        match designated {
+            Some(designated) => self.stay(core, designated),
+            None if leads_on && self.is_observer == core.observes() => Ok(()),
+            None => Err(Leave::because("the leader's configuration changes the role of the leader or of this server")),
+        }
+    }
+
+    /// Members have changed, and `designated` leads from now on. If that is another server, or this server has another role
+    /// now, it leaves the leader, and goes to the new one without an election (election.md 10).
+    pub(super) fn stay(&self, core: &Core, designated: i64) -> Outcome {
+        if designated == i64::from(self.leader.0) && self.is_observer == core.observes() || !core.reconfigures() {
+            return Ok(());
+        }
+        match u8::try_from(designated) {
+            Ok(next) => Err(Leave::to(Sid(next), None, "a reconfiguration has changed roles; the leader is")),
+            Err(_) => Err(Leave::because(format!("a reconfiguration names {designated} as the leader"))),
+        }
+    }
+}
+
+/// A txn that does not decode must not get into the log (zab.md 12.2). Nor must a reconfiguration whose quorums this server
+/// could not evaluate.
+pub(super) fn check_txn(core: &mut Core, txn: &[u8], zxid: Zxid) -> Outcome {
+    match crate::wire::txn::LogEntry::decode(txn) {
+        Ok(entry) if entry.header.zxid == zxid => {}
+        Ok(entry) => {
+            return Err(Leave::because(format!("txn {zxid} has the zxid {} in its record", entry.header.zxid)));
+        }
+        Err(error) => return Err(Leave::because(format!("txn {zxid} does not decode: {error}"))),
+    }
+    match reconfiguration(txn) {
+        Ok(Some(members)) if !core.reconfigures() && !members.same_quorums(core.members()) => {
+            Err(core.refuse_members())
+        }
+        Ok(_) => Ok(()),
+        Err(error) => {
+            Err(Leave::because(format!("txn {zxid} is a reconfiguration with an invalid configuration: {error}")))
+        }
+    }
+}

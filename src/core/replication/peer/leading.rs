@@ -1,0 +1,542 @@
+//! Leading an ensemble (zab.md 3, 4, 6, 7).
+//!
+//! ```text
+//! discovery      a quorum tells which epochs it has accepted; the new epoch is above all of them
+//!     ▼
+//! establishment  a quorum accepts the new epoch, and gets this leader's history
+//!     ▼
+//! broadcast      this leader orders writes, and commits what a quorum has logged
+//! ```
+
+mod alone;
+mod broadcast;
+mod confirmation;
+mod digest_poll;
+mod duplicate_myid;
+mod establishment;
+mod hand_over;
+mod health;
+mod support;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::task::Waker;
+
+use self::broadcast::Broadcast;
+use self::confirmation::Confirmation;
+use self::digest_poll::DigestPolls;
+use self::duplicate_myid::Duplicates;
+use self::establishment::{Discovery, Establishment, NewEpoch};
+use self::health::DiskStall;
+use self::support::GivingWay;
+use super::core::{Core, Fenced, refuse_all};
+use super::learner_handler::{
+    LearnerHandler, LearnerHandlers, LearnerStage, last_writes, learner_statuses, send_cards,
+};
+use super::learner_sync::{LearnersEpoch, Rejected, log_read, synchronise_waiting};
+use super::leave::{Leave, Outcome};
+use super::role_status::{Mode, RoleStatus};
+use super::write_coordinator::WriteCoordinator;
+use super::{LearnerPort, Output};
+use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
+use crate::metrics::{BasicSummary, Counter};
+use crate::replication::zab::{Acks, HistoryState, LoggedTxn, MemberCard, MoveMessage, Packet};
+use crate::wire::ids::{Epoch, LinkId, Now, SessionId, Sid, Zxid};
+use crate::wire::proto::OpCode;
+
+/// The role of a server that an ensemble has elected.
+#[derive(Debug)]
+pub(super) struct Leader {
+    phase: LeaderPhase,
+    learners: LearnerHandlers,
+    /// Learners whose `myid` is that of a server that is connected already.
+    duplicates: Duplicates,
+    /// Up to which txn each voter has synced its log.
+    acks: Acks,
+    confirmation: Confirmation,
+    /// When learners are pinged next.
+    ping_at_ms: u64,
+    disk_stall: DiskStall,
+    digests: DigestPolls,
+    /// Until when supporters that have not connected are expected.
+    expects_until_ms: u64,
+    /// Set once this leader begins to step down for a member that has data. From then on it commits nothing.
+    giving_way: Option<GivingWay>,
+}
+
+/// The phases of a leader. Each owns what exists only in it.
+#[derive(Debug)]
+enum LeaderPhase {
+    Discovery(Discovery),
+    Establishment(Establishment),
+    Broadcast(Box<Broadcast>),
+}
+
+impl LeaderPhase {
+    /// The epoch of this leader, once a quorum has agreed on it.
+    fn epoch(&self) -> Option<&NewEpoch> {
+        match self {
+            Self::Discovery(_) => None,
+            Self::Establishment(establishment) => Some(&establishment.epoch),
+            Self::Broadcast(broadcast) => Some(&broadcast.epoch),
+        }
+    }
+
+    /// The epoch into which learners are synchronised, as soon as this server itself has joined it.
+    fn learners_epoch(&self) -> Option<LearnersEpoch> {
+        match self {
+            Self::Discovery(_) => None,
+            Self::Establishment(establishment) => {
+                let zxid = establishment.epoch.zxid();
+                establishment.synchronises().then_some(LearnersEpoch { zxid, has_begun: false })
+            }
+            Self::Broadcast(broadcast) => Some(LearnersEpoch { zxid: broadcast.epoch.zxid(), has_begun: true }),
+        }
+    }
+}
+
+impl Leader {
+    /// Begins to lead: after an election, or because the last leader has named this server its successor. A quorum has to
+    /// connect within `timeout_ms`.
+    pub(super) fn begin(core: &mut Core, now: Now, timeout_ms: u64) -> Self {
+        assert!(
+            core.provenance.state == HistoryState::Known,
+            "a server leads with a {:?} history",
+            core.provenance.state
+        );
+        assert!(core.is_settled(), "a server leads before its history is on disk");
+        core.outbox.after_log(Output::Listen(Some(LearnerPort::Quorum)));
+        let mut leader = Self {
+            phase: LeaderPhase::Discovery(Discovery::begin(core, now, timeout_ms)),
+            learners: LearnerHandlers::new(),
+            duplicates: Duplicates::new(),
+            acks: Acks::default(),
+            confirmation: Confirmation::default(),
+            ping_at_ms: now.steady_ms + core.heartbeat_ms(),
+            disk_stall: None,
+            digests: DigestPolls::new(core),
+            expects_until_ms: now.steady_ms + timeout_ms,
+            giving_way: None,
+        };
+        // This server may be a quorum by itself.
+        leader.try_agree(core);
+        leader
+    }
+
+    /// The epoch that this leader serves in.
+    pub(super) fn epoch(&self) -> Option<Epoch> {
+        match &self.phase {
+            LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) => None,
+            LeaderPhase::Broadcast(broadcast) => Some(broadcast.epoch.number),
+        }
+    }
+
+    /// What orders writes, once the epoch has begun.
+    pub(super) fn coordinator(&self) -> Option<&WriteCoordinator> {
+        match &self.phase {
+            LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) => None,
+            LeaderPhase::Broadcast(broadcast) => Some(&broadcast.coordinator),
+        }
+    }
+
+    pub(super) fn coordinator_mut(&mut self) -> Option<&mut WriteCoordinator> {
+        match &mut self.phase {
+            LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) => None,
+            LeaderPhase::Broadcast(broadcast) => Some(&mut broadcast.coordinator),
+        }
+    }
+
+    /// The voters that are connected and have said who they are.
+    pub(super) fn connected_voters(&self) -> BTreeSet<Sid> {
+        self.learners.values().filter_map(LearnerHandler::follower).collect()
+    }
+
+    /// Whether what is prepared now can still be committed.
+    fn takes_writes(&self) -> bool {
+        matches!(&self.phase, LeaderPhase::Broadcast(broadcast) if !broadcast.is_replaced())
+            && self.giving_way.is_none()
+    }
+
+    /// Whether clients may connect.
+    fn takes_clients(&self, core: &Core) -> bool {
+        self.takes_writes() && core.ensemble().leader_serves
+    }
+
+    /// A client asks for a session.
+    pub(super) fn connect(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        let takes_clients = self.takes_clients(core) && !self.is_handing_over();
+        match self.coordinator_mut().filter(|_| takes_clients) {
+            Some(coordinator) => coordinator.connect(core, now, connection, request, wake),
+            None => {
+                wake.extend(connection.lock().cut());
+                Ok(())
+            }
+        }
+    }
+
+    /// Writes of this server's clients.
+    pub(super) fn writes(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        requests: Vec<WriteRequest>,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        if matches!(self.phase, LeaderPhase::Broadcast(_)) && (!self.takes_writes() || self.is_handing_over()) {
+            core.clients.held.unsent.extend(requests);
+            return Ok(());
+        }
+        let syncs = requests.iter().any(|request| request.op == OpCode::SYNC);
+        let round = if syncs { self.confirmation.request() } else { 0 };
+        let reconfigures = requests.iter().any(|request| request.op == OpCode::RECONFIG);
+        let followers = if reconfigures { self.followers(core, now) } else { BTreeSet::new() };
+        match self.coordinator_mut() {
+            Some(coordinator) => coordinator.writes(core, now, requests, (&followers, round), wake),
+            None => refuse_all(&requests, wake),
+        }
+    }
+
+    /// An operator closes a session.
+    pub(super) fn close_session(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        session: SessionId,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        let makes_txns = self.takes_writes() && !self.is_handing_over();
+        match self.coordinator_mut().filter(|_| makes_txns) {
+            Some(coordinator) => coordinator.close_session(core, now, session, wake),
+            None => Ok(()),
+        }
+    }
+
+    /// Serves the held clients again, once the epoch has begun. Its history has all their writes that will ever take effect.
+    pub(super) fn resume_clients(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        let takes_writes = self.takes_writes();
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return Ok(()) };
+        if !takes_writes {
+            return Ok(());
+        }
+        if !core.ensemble().leader_serves {
+            core.cut_held_if(|_| true, wake);
+            return Ok(());
+        }
+        let (sessions, writes) = core.resume_clients(now, (Fenced::All, broadcast.epoch.joined_ms), wake);
+        broadcast.coordinator.resume(now, sessions);
+        self.writes(core, now, writes, wake)
+    }
+
+    /// How many SYNC requests of learners wait.
+    pub(super) fn pending_syncs(&self) -> usize {
+        self.confirmation.pending_syncs()
+    }
+
+    /// The followers that have this leader's history. A server that has become an observer, and has not heard of it yet, does
+    /// not count: it will connect again as an observer.
+    fn followers(&self, core: &Core, now: Now) -> BTreeSet<Sid> {
+        let timeout_ms = core.ticks_ms(core.ensemble().sync_limit);
+        let is_alive = |learner: &&LearnerHandler| {
+            learner.stage >= LearnerStage::Synced && now.steady_ms.saturating_sub(learner.heard_ms) <= timeout_ms
+        };
+        let followers = self.learners.values().filter(is_alive).filter_map(LearnerHandler::follower);
+        followers.filter(|sid| !core.members().is_observer(*sid)).collect()
+    }
+
+    /// A learner has connected.
+    pub(super) fn learner_connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
+        core.outbox.learner_connected(link);
+        self.learners.insert(link, LearnerHandler::new(link, now.steady_ms));
+    }
+
+    /// A learner's connection is gone.
+    pub(super) fn learner_gone(&mut self, core: &mut Core, link: LinkId) {
+        let Some(learner) = self.learners.remove(&link) else { return };
+        core.outbox.learner_gone(link);
+        self.duplicates.remove(&link);
+        if let LearnerStage::ReadingLog { .. } = learner.stage {
+            core.log.history.release();
+        }
+        if let Some(sid) = learner.sid
+            && !self.learners.values().any(|other| other.sid == Some(sid) && other.stage >= LearnerStage::Synced)
+        {
+            self.acks.forget(sid);
+        }
+        if let LeaderPhase::Broadcast(broadcast) = &mut self.phase {
+            // The quorum may have needed it; or it was the last one that had to hear of the next leader.
+            broadcast.check_quorum_soon();
+        }
+        self.report_status(core);
+        // Without it, the quorum may need a learner that could wait before.
+        self.synchronise_waiting(core);
+    }
+
+    fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
+        if let Some(learner) = self.learners.get(&link) {
+            warn!(learner = learner.sid.map(|sid| sid.0), reason, "closing a learner's connection");
+            core.outbox.close_learner(link);
+            self.learner_gone(core, link);
+        }
+    }
+
+    fn reject(&mut self, core: &mut Core, rejected: impl IntoIterator<Item = Rejected>) {
+        for (link, reason) in rejected {
+            self.close(core, link, reason);
+        }
+    }
+
+    /// Packets from a learner.
+    pub(super) fn learner_packets(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        link: LinkId,
+        packets: Vec<Packet>,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        let requests = packets.iter().filter(|packet| matches!(packet, Packet::Request(_))).count();
+        if requests > 0 {
+            core.config.metrics.sample(BasicSummary::prep_processor_queue_size, requests as u64);
+        }
+        let has_acks = packets.iter().any(|packet| matches!(packet, Packet::Ack(_)));
+        if let Some(learner) = self.learners.get_mut(&link) {
+            learner.heard_ms = now.steady_ms;
+        }
+        for packet in packets {
+            let Some(learner) = self.learners.get(&link) else { break };
+            match (learner.stage, packet) {
+                (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(core, now, link, info)?,
+                (LearnerStage::EpochSent, Packet::AckEpoch { zxid, epoch }) => {
+                    self.epoch_accepted(core, link, zxid, epoch)
+                }
+                (stage, Packet::Refuse(last)) if stage >= LearnerStage::EpochSent => {
+                    self.refused(core, now, link, last)
+                }
+                (stage, Packet::Ack(zxid)) if stage >= LearnerStage::NewLeaderSent => {
+                    self.ack(core, now, link, zxid)?
+                }
+                (stage, packet) if stage >= LearnerStage::Synced => self.request(core, now, link, packet, wake)?,
+                (_, packet) => {
+                    let reason = format!("it sent an unexpected packet: {packet:?}");
+                    self.close(core, link, &reason);
+                }
+            }
+        }
+        // Once for all ACKs, because each commit evaluates quorums and iterates over the txns in flight.
+        if has_acks {
+            self.commit(core, now);
+        }
+        Ok(())
+    }
+
+    /// Requests that a learner sends on behalf of its clients.
+    fn request(&mut self, core: &mut Core, now: Now, link: LinkId, packet: Packet, wake: &mut Vec<Waker>) -> Outcome {
+        if matches!(packet, Packet::Request(_) | Packet::Revalidate { .. })
+            && let Some(pause) = self.pause_mut()
+        {
+            pause.deferred.push((link, packet));
+            return Ok(());
+        }
+        let takes_writes = self.takes_writes();
+        match packet {
+            Packet::Request(_) if core.stopping || !takes_writes => {}
+            Packet::Request(request) if request.op == OpCode::SYNC => self.sync(core, link),
+            Packet::Request(request) => {
+                let reconfigures = request.op == OpCode::RECONFIG;
+                let followers = if reconfigures { self.followers(core, now) } else { BTreeSet::new() };
+                if let Some(coordinator) = self.coordinator_mut() {
+                    coordinator.learner_request(core, now, link, &request, &followers)?;
+                }
+            }
+            Packet::Heartbeat(_) => self.send_confirmed(core, link, packet),
+            Packet::LastWrites(asked) => core.outbox.send_to_learner(link, &last_writes(core, &asked)),
+            Packet::DataLimits(limits) => self.share_data_limits(core, link, &limits),
+            Packet::Cards(cards) => self.share_cards(core, link, &cards),
+            Packet::Move(MoveMessage::Request(request)) => self.move_asked(core, now, request, Some(link))?,
+            Packet::Digest(message) => self.digest_message(core, now, link, message)?,
+            Packet::Pong { zxid, sessions } => {
+                self.ping_answered(link, zxid);
+                if let Some(coordinator) = self.coordinator_mut() {
+                    coordinator.touch(now, &sessions);
+                }
+            }
+            // The session may have been created by a request that was deferred, and that this leader has dropped.
+            Packet::Revalidate { .. } if self.is_handing_over() => {}
+            Packet::Revalidate { session, timeout_ms } => {
+                let Some(coordinator) = self.coordinator_mut() else { return Ok(()) };
+                core.config.metrics.count(Counter::revalidate_count, 1);
+                let valid = coordinator.revalidate(core, now, link, (session, timeout_ms), wake);
+                self.send_confirmed(core, link, Packet::Revalidated { session, valid });
+            }
+            // Unknown kinds are ignored once the handshake is over (zab.md 1).
+            other => debug!(?link, ?other, "ignored"),
+        }
+        Ok(())
+    }
+
+    /// A learner has told the limits on the tree's size that it knows. It is the authority only for its own.
+    fn share_data_limits(&mut self, core: &mut Core, link: LinkId, limits: &[(Sid, u64)]) {
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        learner.has_data_limits = true;
+        core.learn_data_limits(limits, |sid| learner.sid == Some(sid));
+        self.send_data_limits(core);
+    }
+
+    /// Tells the learners all limits on the tree's size.
+    pub(super) fn send_data_limits(&self, core: &mut Core) {
+        let Some(all) = core.data_limits() else { return };
+        for learner in self.learners.values().filter(|learner| learner.has_data_limits) {
+            core.outbox.send_to_learner(learner.link, &all);
+        }
+    }
+
+    /// A learner has told the cards that it knows. It is the authority only for the first: its own, or that of an observer
+    /// that learns from it.
+    fn share_cards(&mut self, core: &mut Core, link: LinkId, cards: &[(Sid, MemberCard)]) {
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        learner.has_cards = true;
+        if core.learn_cards(cards, 1) {
+            self.send_cards(core);
+        } else if let Some(all) = core.known_cards() {
+            core.outbox.send_to_learner(link, &all);
+        }
+    }
+
+    /// Tells the learners all cards.
+    pub(super) fn send_cards(&self, core: &mut Core) {
+        if let Some(all) = core.known_cards() {
+            send_cards(&self.learners, &mut core.outbox, &all);
+        }
+    }
+
+    /// A learner has received more of its snapshot. If a quorum needs that learner, the quorum gets more time.
+    pub(super) fn snapshot_progress(&mut self, core: &Core, now: Now, link: LinkId) {
+        let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage < LearnerStage::Synced) else {
+            return;
+        };
+        learner.heard_ms = now.steady_ms;
+        if let LeaderPhase::Establishment(establishment) = &mut self.phase
+            && learner.follower().is_some_and(|sid| core.membership().is_voter(sid))
+        {
+            establishment.extend(core, now);
+        }
+    }
+
+    /// Synchronises the learners that wait for it, as far as that is possible now.
+    fn synchronise_waiting(&mut self, core: &mut Core) {
+        // NEWLEADER is followed by everything in flight: that must not be proposed to the same learner again.
+        self.send_proposals(core);
+        if let Some(epoch) = self.phase.learners_epoch() {
+            let rejected = synchronise_waiting(&mut self.learners, core, epoch);
+            self.reject(core, rejected);
+        }
+    }
+
+    /// The log on disk was read for a learner.
+    pub(super) fn log_read(&mut self, core: &mut Core, link: LinkId, txns: Option<Vec<LoggedTxn>>) {
+        self.send_proposals(core);
+        if let Some(epoch) = self.phase.learners_epoch() {
+            let rejected = log_read(&mut self.learners, core, link, txns, epoch);
+            self.reject(core, rejected);
+        }
+    }
+
+    /// The transfer of a snapshot has ended.
+    pub(super) fn snapshot_sent(&mut self, core: &mut Core, link: LinkId, whole: bool) {
+        if !whole {
+            self.close(core, link, "the snapshot could not be sent");
+        }
+    }
+
+    /// Reports this leader and its learners, once it serves.
+    fn report_status(&self, core: &mut Core) {
+        let LeaderPhase::Broadcast(broadcast) = &self.phase else { return };
+        core.report_status(RoleStatus {
+            mode: Mode::Leader,
+            serves: self.takes_clients(core),
+            epoch: broadcast.epoch.number,
+            leader: Some(core.me()),
+            elected: Some(core.me()),
+            learners: learner_statuses(&self.learners, core.membership()),
+            since: broadcast.epoch.zxid(),
+            since_ms: broadcast.since_ms,
+            ..RoleStatus::default()
+        });
+    }
+
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        self.end_overdue_pause(core, now, wake)?;
+        if !self.is_handing_over()
+            && let Some(coordinator) = self.coordinator_mut()
+        {
+            coordinator.tick(core, now, wake)?;
+        }
+        self.admit_duplicates(core, now)?;
+        if let Some((until_ms, awaited)) = self.timeout()
+            && now.steady_ms >= until_ms
+        {
+            return Err(Leave::because(format!("this leader timed out waiting for {awaited}")));
+        }
+        if now.steady_ms >= self.ping_at_ms {
+            self.ping_at_ms = now.steady_ms + core.heartbeat_ms();
+            self.check_disk(core, now)?;
+            self.ping(core, now);
+            self.digests.check_own(core);
+            self.check_silence(core, now)?;
+            core.cut_unleased(now, wake);
+            self.consider_moving(core, now)?;
+        }
+        self.commit_alone(core, now);
+        self.check_quorum(core, now)
+    }
+
+    /// Until the epoch has begun: when this leader times out, and what it waits for.
+    const fn timeout(&self) -> Option<(u64, &'static str)> {
+        match &self.phase {
+            LeaderPhase::Discovery(discovery) => Some((discovery.until_ms, "a quorum to connect")),
+            LeaderPhase::Establishment(establishment) => Some((establishment.until_ms, establishment.awaited())),
+            LeaderPhase::Broadcast(_) => None,
+        }
+    }
+
+    /// Pings learners, and disconnects those that are silent or do not acknowledge.
+    fn ping(&mut self, core: &mut Core, now: Now) {
+        let (first_ms, timeout_ms) = core.timeout_ms();
+        let begins_with = self.phase.epoch().map_or(Zxid::ZERO, NewEpoch::zxid);
+        let last = core.log.last.max(begins_with);
+        let last_proposal = Some(last).filter(|last| *last > begins_with);
+        let mut late = Vec::new();
+        for (link, learner) in &mut self.learners {
+            if let Some(reason) = learner.late(now.steady_ms, timeout_ms, first_ms) {
+                late.push((*link, reason));
+            }
+            learner.note_missing_ack(now.steady_ms, last_proposal);
+            if learner.is_forwarded_to() && learner.is_observer() {
+                core.outbox.send_to_learner(*link, &Packet::Ping(last));
+            }
+        }
+        // Followers are pinged by the round.
+        self.confirmation.request();
+        self.reject(core, late);
+    }
+
+    /// When [`Leader::tick`] is due.
+    pub(super) fn next_deadline(&self, core: &Core) -> u64 {
+        if self.can_admit_duplicate() {
+            return 0;
+        }
+        let phase_ms = match &self.phase {
+            LeaderPhase::Discovery(discovery) => discovery.until_ms,
+            LeaderPhase::Establishment(establishment) => establishment.until_ms,
+            LeaderPhase::Broadcast(broadcast) => broadcast.next_deadline(core),
+        };
+        phase_ms.min(self.ping_at_ms).min(self.giving_way.map_or(u64::MAX, |giving_way| giving_way.until_ms))
+    }
+}

@@ -1,0 +1,289 @@
+//! Broadcast (zab.md 7): proposals go to all followers, and what a quorum has synced is committed.
+
+use std::task::Waker;
+
+use bytes::Bytes;
+
+use super::establishment::NewEpoch;
+use super::hand_over::Transfer;
+use super::{Leader, LeaderPhase};
+use crate::metrics::{AdvancedSummary, Counter};
+use crate::replication::peer::core::Core;
+use crate::replication::peer::learner_handler::LearnerStage;
+use crate::replication::peer::learner_sync::{LearnersEpoch, sample_syncs, waits_for};
+use crate::replication::peer::leave::{Leave, Outcome};
+use crate::replication::peer::succession::designated_leader;
+use crate::replication::peer::write_coordinator::WriteCoordinator;
+use crate::replication::zab::Packet;
+use crate::wire::ids::{LinkId, Now, Sid, Zxid};
+
+/// A txn is applied as soon as it is committed, so both metrics get its age at that moment.
+const LATENCIES: &[AdvancedSummary] = &[AdvancedSummary::propagation_latency, AdvancedSummary::quorum_ack_latency];
+
+/// The epoch has begun: this leader takes writes.
+#[derive(Debug)]
+pub(super) struct Broadcast {
+    pub(super) epoch: NewEpoch,
+    pub(super) coordinator: WriteCoordinator,
+    /// When it began.
+    pub(super) since_ms: u64,
+    /// Proposals up to here have been sent to the followers.
+    proposed: Zxid,
+    /// When this leader checks next whether a quorum follows it.
+    check_at_ms: u64,
+    pub(super) transfer: Transfer,
+    /// Set once the learners are told of another leader, unless this server stops. From then on this leader commits nothing.
+    replaced: Option<Replaced>,
+}
+
+/// A reconfiguration or a hand-over transfers leadership to another server.
+#[derive(Clone, Copy, Debug)]
+struct Replaced {
+    /// The next leader, if this one could choose it.
+    successor: Option<Sid>,
+    /// How long this leader waits for its followers to leave.
+    until_ms: u64,
+}
+
+impl Broadcast {
+    /// Begins the epoch. Everything in this leader's history is committed.
+    pub(super) fn begin(core: &mut Core, now: Now, epoch: NewEpoch) -> Result<Self, Leave> {
+        assert!(core.epochs.current == epoch.number, "epoch {} begins unjoined: {:?}", epoch.number, core.epochs);
+        // A quorum of the previous configurations has joined this epoch, so they can elect nobody with an older history.
+        core.write_record(epoch.history.clone(), vec![core.members().clone()]);
+        core.provenance.refusals = 0;
+        let zxid = epoch.zxid();
+        core.database.write().begin_epoch(zxid);
+        core.database.read().confirm(epoch.joined_ms);
+        core.log.in_flight.confirm(0);
+        info!(epoch = epoch.number, "this server leads the ensemble");
+        // This may complete a reconfiguration of the last leader, and the new members may not include this server as a voter.
+        // The others see that at UPTODATE, and hold an election.
+        let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(core.me(), next));
+        let until_ms = now.steady_ms + core.leave_timeout_ms();
+        let replaced = (!leads_on).then_some(Replaced { successor: None, until_ms });
+        core.commit(zxid);
+        core.publish_members(now);
+        Ok(Self {
+            coordinator: WriteCoordinator::begin(core, now, zxid)?,
+            epoch,
+            since_ms: now.steady_ms,
+            proposed: zxid,
+            check_at_ms: now.steady_ms + core.config.tick_ms,
+            transfer: Transfer::NotBegun,
+            replaced,
+        })
+    }
+
+    /// Whether the learners were told of another leader.
+    pub(super) const fn is_replaced(&self) -> bool {
+        self.replaced.is_some()
+    }
+
+    /// This leader follows `successor` as soon as its quorum has left, and at `until_ms` at the latest.
+    pub(super) const fn replace_by(&mut self, successor: Sid, until_ms: u64) {
+        self.replaced = Some(Replaced { successor: Some(successor), until_ms });
+    }
+
+    /// Checks at the next tick whether a quorum follows.
+    pub(super) const fn check_quorum_soon(&mut self) {
+        self.check_at_ms = 0;
+    }
+
+    /// Gives a learner that was just admitted a tick to synchronise, before the quorum is checked.
+    pub(super) fn check_quorum_later(&mut self, core: &Core, now: Now) {
+        self.check_at_ms = now.steady_ms + core.config.tick_ms;
+    }
+
+    pub(super) fn next_deadline(&self, core: &Core) -> u64 {
+        let replaced_ms = self.replaced.map_or(u64::MAX, |replaced| replaced.until_ms);
+        let own_ms = self.check_at_ms.min(replaced_ms);
+        let other_ms = match &self.transfer {
+            Transfer::NotBegun => self.coordinator.next_deadline(core),
+            Transfer::Paused(pause) => Some(pause.until_ms),
+            Transfer::Ended => None,
+        };
+        other_ms.map_or(own_ms, |at| at.min(own_ms))
+    }
+}
+
+impl Leader {
+    /// This server's own log is synced up to `core.log.durable`.
+    pub(in crate::replication::peer) fn log_synced(&mut self, core: &mut Core, now: Now) {
+        self.acks.note(core.me(), core.log.durable.zxid());
+        self.commit(core, now);
+    }
+
+    /// ACK: a learner has synced its log up to `zxid`. With the epoch's own zxid it acknowledges NEWLEADER, and then UPTODATE.
+    /// The caller commits afterwards.
+    pub(super) fn ack(&mut self, core: &mut Core, now: Now, link: LinkId, zxid: Zxid) -> Outcome {
+        let Some(epoch) = self.phase.epoch().map(NewEpoch::zxid) else { return Ok(()) };
+        let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
+        if zxid != epoch {
+            if zxid.epoch() == epoch.epoch() && zxid <= core.log.last {
+                learner.acked = learner.acked.max(zxid);
+                learner.sid.into_iter().for_each(|sid| core.observe_ack(now, sid, zxid));
+                if let Some(sid) = learner.follower().filter(|_| learner.stage >= LearnerStage::Synced) {
+                    self.acks.note(sid, learner.acked);
+                }
+            }
+            return Ok(());
+        }
+        if learner.stage > LearnerStage::NewLeaderSent {
+            return Ok(());
+        }
+        learner.stage = LearnerStage::Synced;
+        if learner.is_zkd() {
+            // An Apache server may acknowledge NEWLEADER before the history is on its disk (zab.md 12).
+            learner.acked = learner.acked.max(learner.synced_upto);
+        }
+        info!(server = learner.sid.map(|sid| sid.0), observer = learner.is_observer(), "a server follows this leader");
+        let follower = learner.follower();
+        let method = learner.synced_by;
+        if let Some(sid) = follower.filter(|_| learner.acked > Zxid::ZERO) {
+            self.acks.note(sid, learner.acked);
+        }
+        sample_syncs(&self.learners, core, method);
+        if let LeaderPhase::Broadcast(_) = self.phase {
+            if let Some(learner) = self.learners.get_mut(&link) {
+                learner.let_serve(&mut core.outbox, now);
+            }
+            self.report_status(core);
+            return Ok(());
+        }
+        self.history_acknowledged(core, now, follower)
+    }
+
+    /// Sends followers the proposals since the last call.
+    pub(in crate::replication::peer) fn send_proposals(&mut self, core: &mut Core) {
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
+        if core.log.last <= broadcast.proposed {
+            return;
+        }
+        let mut new: Vec<_> =
+            core.log.in_flight.txns().rev().take_while(|(zxid, _)| *zxid > broadcast.proposed).collect();
+        new.reverse();
+        for follower in self.learners.values().filter(|learner| learner.is_forwarded_to() && !learner.is_observer()) {
+            core.outbox.propose_to_learner(follower.link, &new, core.log.in_flight.len());
+        }
+        core.config.metrics.count(Counter::proposal_count, new.len() as u64);
+        broadcast.proposed = core.log.last;
+    }
+
+    /// Commits what a quorum has synced. After a reconfiguration the quorums are different ones, so it is committed by itself.
+    pub(super) fn commit(&mut self, core: &mut Core, now: Now) {
+        self.send_proposals(core);
+        while self.takes_writes()
+            && let Some(upto) = self.committable(core).filter(|upto| *upto > core.log.committed)
+        {
+            assert!(upto <= core.log.last, "{upto} is committed, and the last proposal is {}", core.log.last);
+            match core.membership().pending().filter(|reconfig| *reconfig <= upto) {
+                Some(reconfig) => {
+                    self.commit_upto(core, Zxid(reconfig.0 - 1));
+                    self.commit_reconfig(core, now, reconfig);
+                }
+                None => self.commit_upto(core, upto),
+            }
+        }
+    }
+
+    fn committable(&self, core: &Core) -> Option<Zxid> {
+        self.acks.committed(core.membership(), self.oracle_for_commits(core))
+    }
+
+    fn commit_upto(&mut self, core: &mut Core, upto: Zxid) {
+        self.send_commits(core, upto, Packet::Commit, |zxid, txn| Packet::Inform { zxid, txn });
+        core.commit(upto.max(core.log.committed));
+    }
+
+    /// Commits a reconfiguration, and tells everybody who leads from now on. If that is another server, the followers leave
+    /// this leader, and then it steps down. The next leader commits the txns after the reconfiguration.
+    fn commit_reconfig(&mut self, core: &mut Core, now: Now, reconfig: Zxid) {
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
+        let (Some(next), me) = (core.membership().proposed(), core.me()) else { return };
+        let mut leader = me;
+        if !core.stays_leader(me, next) {
+            let successor = designated_leader(&self.learners, core, next);
+            leader = successor.unwrap_or(me);
+            warn!(successor = successor.map(|sid| sid.0), "a reconfiguration transfers leadership to another server");
+            broadcast.replaced = Some(Replaced { successor, until_ms: now.steady_ms + core.leave_timeout_ms() });
+        }
+        let designated = leader.0.into();
+        let commit = |zxid| Packet::CommitAndActivate { zxid, designated };
+        self.send_commits(core, reconfig, commit, |zxid, txn| Packet::InformAndActivate { zxid, designated, txn });
+        core.commit(reconfig);
+        self.report_status(core);
+    }
+
+    /// Tells learners what is newly committed: followers get a `commit`, observers an `inform`, which holds the txn.
+    fn send_commits(
+        &mut self,
+        core: &mut Core,
+        upto: Zxid,
+        commit: impl Fn(Zxid) -> Packet,
+        inform: impl Fn(Zxid, Bytes) -> Packet,
+    ) {
+        let (committed, mut count) = (core.log.committed, 0);
+        for (zxid, txn) in
+            core.log.in_flight.txns().skip_while(|(zxid, _)| *zxid <= committed).take_while(|(zxid, _)| *zxid <= upto)
+        {
+            count += 1;
+            // A learner matches what comes back with its requests in order, so SYNC has its place between two txns.
+            while let Some(link) = self.confirmation.pop_sync_before(zxid) {
+                core.outbox.send_to_learner(link, &Packet::Sync);
+            }
+            let commit = commit(zxid);
+            for learner in self.learners.values_mut().filter(|learner| learner.is_forwarded_to()) {
+                if learner.is_observer() {
+                    core.outbox.send_to_learner(learner.link, &inform(zxid, txn.clone()));
+                } else {
+                    learner.send_commit(&mut core.outbox, &commit);
+                }
+            }
+        }
+        core.config.metrics.count(Counter::commit_count, count);
+    }
+
+    /// Applies what is committed, and sends the responses to clients.
+    pub(in crate::replication::peer) fn apply(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
+        let last = broadcast.coordinator.apply(core, now, LATENCIES, wake);
+        let epoch = LearnersEpoch { zxid: broadcast.epoch.zxid(), has_begun: true };
+        if waits_for(&self.learners, last, epoch) {
+            self.synchronise_waiting(core);
+        }
+        self.poll_digests(core, now);
+    }
+
+    /// Ends the role if no quorum follows any more (EN-14). A leader that was replaced waits for that, and for a limited time.
+    pub(super) fn check_quorum(&mut self, core: &Core, now: Now) -> Outcome {
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return Ok(()) };
+        if now.steady_ms < broadcast.check_at_ms && !broadcast.is_replaced() {
+            return Ok(());
+        }
+        broadcast.check_at_ms = now.steady_ms + core.config.tick_ms;
+        let (replaced, has_handed_over) = (broadcast.replaced, matches!(broadcast.transfer, Transfer::Ended));
+        let followers = self.followers(core, now);
+        let has_quorum = core.quorums().is_quorum(|sid| sid == core.me() || followers.contains(&sid));
+        // Apache servers are not told of a hand-over, so they stay until this leader closes their connections.
+        let is_awaited = !has_handed_over || self.learners.values().any(|one| one.is_zkd() && one.is_serving());
+        match replaced {
+            Some(Replaced { until_ms, .. }) if has_quorum && is_awaited && now.steady_ms < until_ms => Ok(()),
+            Some(Replaced { successor: Some(next), .. }) if has_handed_over => {
+                Err(Leave::to(next, None, "it has handed over to"))
+            }
+            Some(Replaced { successor: Some(next), .. }) => {
+                Err(Leave::to(next, None, "a reconfiguration transfers leadership to"))
+            }
+            Some(Replaced { successor: None, .. }) => {
+                Err(Leave::because("a reconfiguration ends this server's leadership"))
+            }
+            None if has_quorum => Ok(()),
+            None => {
+                let left: Vec<_> = followers.iter().map(|sid| sid.0.to_string()).collect();
+                let left = if left.is_empty() { "none".to_owned() } else { left.join(", ") };
+                Err(Leave::because(format!("the quorum is lost; remaining followers: {left}")))
+            }
+        }
+    }
+}

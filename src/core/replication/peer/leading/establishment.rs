@@ -1,0 +1,279 @@
+//! How a leader begins its epoch (zab.md 3, 4): a quorum agrees on the epoch, accepts it, and gets this leader's history.
+
+use std::collections::BTreeSet;
+use std::task::Waker;
+
+use super::broadcast::Broadcast;
+use super::{Leader, LeaderPhase};
+use crate::database::storage::epochs::EpochFile;
+use crate::replication::peer::Output;
+use crate::replication::peer::core::Core;
+use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage, sid_of, too_new};
+use crate::replication::peer::leave::{Leave, Outcome};
+use crate::replication::zab::{
+    EpochAgreement, EpochHistory, EpochStart, LearnerInfo, PROTOCOL_VERSION, Packet, StateSummary,
+};
+use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
+
+/// Until a quorum has reported its accepted epochs.
+#[derive(Debug)]
+pub(super) struct Discovery {
+    agreement: EpochAgreement,
+    /// When this leader times out and steps down.
+    pub(super) until_ms: u64,
+}
+
+impl Discovery {
+    pub(super) fn begin(core: &Core, now: Now, timeout_ms: u64) -> Self {
+        Self { agreement: EpochAgreement::new(core.me(), least_epoch(core)), until_ms: now.steady_ms + timeout_ms }
+    }
+}
+
+/// The epoch that a leader begins.
+#[derive(Debug, Default)]
+pub(super) struct NewEpoch {
+    pub(super) number: Epoch,
+    /// The epochs of this leader's history, the new one included.
+    pub(super) history: EpochHistory,
+    /// When this leader joined it. Its quorum acknowledges NEWLEADER after that.
+    pub(super) joined_ms: u64,
+}
+
+impl NewEpoch {
+    /// The epoch's zxid before its first txn.
+    pub(super) const fn zxid(&self) -> Zxid {
+        Zxid::new(self.number, 0)
+    }
+}
+
+/// Until a quorum has accepted the new epoch, and has this leader's history.
+#[derive(Debug)]
+pub(super) struct Establishment {
+    pub(super) epoch: NewEpoch,
+    /// This leader's own history, with which those of its followers are compared.
+    own: StateSummary,
+    /// When this leader times out and steps down.
+    pub(super) until_ms: u64,
+    step: EstablishmentStep,
+}
+
+#[derive(Debug)]
+enum EstablishmentStep {
+    /// Until the new epoch is on this server's disk as accepted.
+    Accepting,
+    /// Until a quorum has accepted the epoch, and no server of that quorum has a newer history than this leader.
+    Comparing { compared: BTreeSet<Sid> },
+    /// Until the new epoch is on this server's disk as current.
+    Joining,
+    /// Until a quorum has this leader's history.
+    Synchronising { synced: BTreeSet<Sid> },
+}
+
+impl Establishment {
+    /// Whether learners are sent this leader's history.
+    pub(super) const fn synchronises(&self) -> bool {
+        matches!(self.step, EstablishmentStep::Synchronising { .. })
+    }
+
+    /// Gives the quorum `initLimit` from now on.
+    pub(super) fn extend(&mut self, core: &Core, now: Now) {
+        self.until_ms = now.steady_ms + core.ticks_ms(core.ensemble().init_limit);
+    }
+
+    /// What this leader waits for.
+    pub(super) const fn awaited(&self) -> &'static str {
+        match self.step {
+            EstablishmentStep::Accepting => "acceptedEpoch to be written to disk",
+            EstablishmentStep::Comparing { .. } => "a quorum to accept its epoch",
+            EstablishmentStep::Joining => "currentEpoch to be written to disk",
+            EstablishmentStep::Synchronising { .. } => "a quorum to synchronise with it",
+        }
+    }
+}
+
+impl Leader {
+    /// A learner has said who it is, and no other connection has its `myid`.
+    pub(super) fn admit(&mut self, core: &mut Core, link: LinkId, info: LearnerInfo) -> Outcome {
+        if let Some(reason) = too_new(info, core) {
+            self.close(core, link, &reason);
+            return Ok(());
+        }
+        let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
+        let sid = sid_of(info);
+        (learner.info, learner.sid, learner.stage) = (Some(info), sid, LearnerStage::Introduced);
+        let follower = learner.follower();
+        let voter = follower.is_some_and(|sid| core.membership().is_voter(sid));
+        debug!(learner = sid.map(|sid| sid.0), observer = info.observer, voter, "a learner has connected");
+        if let LeaderPhase::Discovery(discovery) = &mut self.phase {
+            discovery.agreement.tell(follower, info.epoch);
+            self.try_agree(core);
+            return Ok(());
+        }
+        if voter && self.phase.epoch().is_some_and(|epoch| info.epoch > epoch.number) {
+            // It has accepted the epoch of a server that never came to lead, and cannot follow an older one. A new election
+            // finds an epoch above that.
+            core.promised = info.epoch;
+            let (sid, epoch) = (sid.map_or(0, |sid| sid.0), info.epoch);
+            return Err(Leave::because(format!(
+                "server {sid} has accepted epoch {epoch}, which is newer than this leader's"
+            )));
+        }
+        self.send_epoch(core, link);
+        Ok(())
+    }
+
+    /// Begins the new epoch's establishment once a quorum has reported its accepted epochs.
+    pub(super) fn try_agree(&mut self, core: &mut Core) {
+        let LeaderPhase::Discovery(discovery) = &mut self.phase else { return };
+        let Some(number) = discovery.agreement.agree(core.quorums()) else { return };
+        let mut history = core.provenance.record.epochs.clone();
+        history.begin(EpochStart::of_leader(number, core.last_zxid(), &mut core.random));
+        let epoch = NewEpoch { number, history, joined_ms: 0 };
+        name_first_configuration(core, epoch.zxid());
+        core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
+        let (own, until_ms) = (core.own_history().reported(), discovery.until_ms);
+        self.phase =
+            LeaderPhase::Establishment(Establishment { epoch, own, until_ms, step: EstablishmentStep::Accepting });
+    }
+
+    /// Sends a learner LEADERINFO, once this server itself has accepted the epoch.
+    fn send_epoch(&mut self, core: &mut Core, link: LinkId) {
+        if let LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Accepting, .. }) = self.phase {
+            return;
+        }
+        let (Some(epoch), Some(learner)) = (self.phase.epoch(), self.learners.get_mut(&link)) else { return };
+        let epochs = learner.is_zkd().then(|| epoch.history.clone());
+        let (zxid, configurations) = (epoch.zxid(), core.membership().configurations().cloned().collect());
+        let leader_info = Packet::LeaderInfo {
+            zxid,
+            protocol: PROTOCOL_VERSION,
+            epochs,
+            knows_clickhouse: true,
+            configurations,
+            answers_heartbeats: true,
+        };
+        core.outbox.send_to_learner(link, &leader_info);
+        learner.stage = LearnerStage::EpochSent;
+    }
+
+    /// An epoch file of this server is written.
+    pub(in crate::replication::peer) fn epoch_written(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        file: EpochFile,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        let LeaderPhase::Establishment(establishment) = &mut self.phase else { return Ok(()) };
+        establishment.extend(core, now);
+        let me = BTreeSet::from([core.me()]);
+        match file {
+            EpochFile::Accepted => {
+                establishment.step = EstablishmentStep::Comparing { compared: me };
+                let introduced = self.learners.values().filter(|learner| learner.stage == LearnerStage::Introduced);
+                for link in introduced.map(|learner| learner.link).collect::<Vec<_>>() {
+                    self.send_epoch(core, link);
+                }
+                self.try_join(core);
+                Ok(())
+            }
+            EpochFile::Current => {
+                establishment.step = EstablishmentStep::Synchronising { synced: me };
+                establishment.epoch.joined_ms = now.steady_ms;
+                core.apply_log(now, wake);
+                self.synchronise_waiting(core);
+                self.try_begin(core, now)
+            }
+        }
+    }
+
+    /// ACKEPOCH: a learner has accepted the epoch. It is part of the quorum if it has made this promise to this leader and to no
+    /// other, and its history is not newer. Any other learner waits until there is a quorum without it.
+    pub(super) fn epoch_accepted(&mut self, core: &mut Core, link: LinkId, zxid: Zxid, epoch: Epoch) {
+        let Some(learner) = self.learners.get_mut(&link) else { return };
+        learner.stage = LearnerStage::Unsynced(zxid);
+        let LeaderPhase::Establishment(Establishment { own, step: EstablishmentStep::Comparing { compared }, .. }) =
+            &mut self.phase
+        else {
+            return self.synchronise_waiting(core);
+        };
+        let history = StateSummary::new(epoch, zxid);
+        if history.is_valid() && history <= *own {
+            compared.extend(learner.follower());
+        }
+        self.try_join(core);
+    }
+
+    /// Whether a learner cannot be part of the quorum that this leader waits for, although it has responded.
+    pub(super) fn is_left_out(&self, learner: &LearnerHandler) -> bool {
+        let LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Comparing { compared }, .. }) =
+            &self.phase
+        else {
+            return false;
+        };
+        learner.stage > LearnerStage::EpochSent && !learner.sid.is_some_and(|sid| compared.contains(&sid))
+    }
+
+    /// Joins the epoch once a quorum has accepted it.
+    pub(super) fn try_join(&mut self, core: &mut Core) {
+        let LeaderPhase::Establishment(establishment) = &mut self.phase else { return };
+        if let EstablishmentStep::Comparing { compared } = &establishment.step
+            && core.quorums().is_quorum(|sid| compared.contains(&sid))
+        {
+            establishment.step = EstablishmentStep::Joining;
+            let configurations = core.membership().configurations().cloned().collect();
+            core.write_record(establishment.epoch.history.clone(), configurations);
+            core.disk_work(Output::WriteEpoch(EpochFile::Current, establishment.epoch.number));
+        }
+    }
+
+    /// A learner has acknowledged NEWLEADER: this leader's history is on its disk.
+    pub(super) fn history_acknowledged(&mut self, core: &mut Core, now: Now, follower: Option<Sid>) -> Outcome {
+        if let LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Synchronising { synced }, .. }) =
+            &mut self.phase
+        {
+            synced.extend(follower);
+        }
+        self.try_begin(core, now)
+    }
+
+    /// Begins to broadcast once a quorum has this leader's history.
+    pub(super) fn try_begin(&mut self, core: &mut Core, now: Now) -> Outcome {
+        let LeaderPhase::Establishment(Establishment {
+            epoch, step: EstablishmentStep::Synchronising { synced }, ..
+        }) = &mut self.phase
+        else {
+            return Ok(());
+        };
+        if !core.quorums().is_quorum(|sid| synced.contains(&sid)) {
+            return Ok(());
+        }
+        let epoch = std::mem::take(epoch);
+        self.phase = LeaderPhase::Broadcast(Box::new(Broadcast::begin(core, now, epoch)?));
+        for learner in self.learners.values_mut().filter(|learner| learner.stage == LearnerStage::Synced) {
+            learner.let_serve(&mut core.outbox, now);
+        }
+        // The establishment may have taken longer than a lease lasts.
+        self.confirmation.request();
+        self.report_status(core);
+        self.synchronise_waiting(core);
+        Ok(())
+    }
+}
+
+/// The new epoch has to be above this one: the newest that was promised, and the epoch of the active members. The next
+/// members have the zxid of a txn as their version, which has to be newer.
+fn least_epoch(core: &Core) -> Epoch {
+    core.epochs.accepted.max(core.promised).max(core.membership().newest().zxid().epoch())
+}
+
+/// The configuration that an ensemble began with gets the first leader's epoch as its version. So it is newer than the
+/// configuration of a server that joins later (EN-31).
+fn name_first_configuration(core: &mut Core, epoch: Zxid) {
+    let membership = core.membership();
+    if membership.committed().version() == 0 && membership.proposed().is_none() {
+        let mut members = membership.committed().clone();
+        members.set_version(epoch.0);
+        core.propose_members(members);
+    }
+}

@@ -1,0 +1,212 @@
+//! How a leader hands over to another server (rule H2 of docs/replication.md): because it stops, because an operator asks for it,
+//! or because that server is preferred.
+//!
+//! ```text
+//! no new txns ── the successor has them all ──► HANDOVER ──► this server stops, or follows
+//!      └── it takes too long, and this server does not stop ──► the writes that have waited are ordered
+//! ```
+
+use std::task::Waker;
+
+use super::{Leader, LeaderPhase};
+use crate::replication::peer::core::Core;
+use crate::replication::peer::leave::Outcome;
+use crate::replication::peer::succession::{Attempts, Succession, Successor, keeps_up, pause_max_ms};
+use crate::replication::zab::{MoveMessage, MoveRequest, Packet};
+use crate::wire::ids::{LinkId, Now, Sid};
+
+/// How far a leader has come with handing over.
+#[derive(Debug)]
+pub(super) enum Transfer {
+    NotBegun,
+    /// A leader that does not stop waits for its successor.
+    Paused(Pause),
+    /// The learners know the successor, or this server stops without one.
+    Ended,
+}
+
+/// A leader makes no txns, so that its successor can catch up. The writes of its own clients wait with the held ones.
+#[derive(Debug)]
+pub(super) struct Pause {
+    successor: Sid,
+    /// The round of PINGs that began with the pause.
+    round: u64,
+    /// When this leader gives up, and serves on.
+    pub(super) until_ms: u64,
+    /// `None` if the leader acts by itself.
+    asker: Option<Asker>,
+    /// Requests of learners, oldest first. After a hand-over the learners send them again (C3).
+    pub(super) deferred: Vec<(LinkId, Packet)>,
+}
+
+/// An operator's request, and the learner that has passed it on, if any.
+type Asker = (MoveRequest, Option<LinkId>);
+
+fn tell(core: &mut Core, (request, link): Asker, successor: Result<Sid, String>) {
+    match link {
+        Some(link) => core.outbox.send_to_learner(link, &Packet::Move(MoveMessage::Verdict(request, successor))),
+        None => core.report_verdict(request, successor),
+    }
+}
+
+impl Leader {
+    fn transfer(&self) -> Option<&Transfer> {
+        if let LeaderPhase::Broadcast(broadcast) = &self.phase { Some(&broadcast.transfer) } else { None }
+    }
+
+    fn set_transfer(&mut self, transfer: Transfer) -> Option<Transfer> {
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return None };
+        Some(std::mem::replace(&mut broadcast.transfer, transfer))
+    }
+
+    /// Whether this leader must make no txn, because its successor would lack it.
+    pub(super) fn is_handing_over(&self) -> bool {
+        matches!(self.transfer(), Some(Transfer::Paused(_) | Transfer::Ended))
+    }
+
+    pub(super) fn pause_mut(&mut self) -> Option<&mut Pause> {
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return None };
+        if let Transfer::Paused(pause) = &mut broadcast.transfer { Some(pause) } else { None }
+    }
+
+    fn succession<'a>(&'a self, core: &'a Core, now: Now) -> Succession<'a> {
+        let last = Some(core.log.last).filter(|last| Some(last.epoch()) == self.epoch());
+        Succession { learners: &self.learners, core, now, last }
+    }
+
+    /// Why no hand-over can begin now, whatever the successor.
+    fn is_busy(&self, core: &Core) -> Option<&'static str> {
+        if self.epoch().is_none() {
+            Some("the ensemble is electing a leader")
+        } else if core.stopping || self.is_handing_over() || !self.takes_writes() {
+            Some("the leader is already handing over or stepping down")
+        } else {
+            core.membership().pending().map(|_| "a reconfiguration is in progress")
+        }
+    }
+
+    /// An operator wants another leader. `link` is the learner that has passed the request on.
+    pub(in crate::replication::peer) fn move_asked(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        request: MoveRequest,
+        link: Option<LinkId>,
+    ) -> Outcome {
+        let successor = match self.is_busy(core) {
+            Some(reason) => Err(reason.to_owned()),
+            None if request.wanted == Some(core.me()) => Ok(core.me()),
+            None => self.succession(core, now).for_operator(request.wanted),
+        };
+        if let Some(&successor) = successor.as_ref().ok().filter(|sid| !request.is_dry_run && **sid != core.me()) {
+            self.begin_pause(core, now, successor, Some((request, link)), "an operator has asked for it")?;
+        }
+        tell(core, (request, link), successor);
+        Ok(())
+    }
+
+    /// Begins to hand over if another server is preferred. It is called with every heartbeat.
+    pub(super) fn consider_moving(&mut self, core: &mut Core, now: Now) -> Outcome {
+        for learner in self.learners.values_mut() {
+            let since_ms = learner.steady_since_ms.unwrap_or(now.steady_ms);
+            learner.steady_since_ms = keeps_up(learner, core, now).then_some(since_ms);
+        }
+        if self.is_busy(core).is_none()
+            && let Some(successor) = self.succession(core, now).preferred()
+        {
+            Attempts::note(core, now, successor);
+            let is_draining = core.is_draining(core.me());
+            let reason = if is_draining { "this server is draining" } else { "it has a higher leaderPriority" };
+            self.begin_pause(core, now, successor, None, reason)?;
+        }
+        Ok(())
+    }
+
+    fn begin_pause(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        successor: Sid,
+        asker: Option<Asker>,
+        reason: &str,
+    ) -> Outcome {
+        info!(successor = successor.0, reason, "this leader begins to hand over to another server");
+        // In an epoch without txns, this server and the learners that got its snapshot report the beginning of the epoch as their
+        // last zxid. To the successor they would seem ahead: they could not be part of its quorum, and would need a snapshot.
+        if self.succession(core, now).last.is_none()
+            && let Some(coordinator) = self.coordinator_mut()
+        {
+            coordinator.propose_nothing(core, now)?;
+        }
+        let (round, until_ms) = (self.confirmation.request(), now.steady_ms + pause_max_ms(core));
+        self.set_transfer(Transfer::Paused(Pause { successor, round, until_ms, asker, deferred: Vec::new() }));
+        Ok(())
+    }
+
+    /// Once nothing is in flight and the successor has everything, tells the learners that run zkd whom to follow now. Apache
+    /// servers find out by an election.
+    pub(in crate::replication::peer) fn hand_over(&mut self, core: &mut Core, now: Now) {
+        let stays = !core.stopping;
+        let successor = match self.transfer() {
+            None | Some(Transfer::Ended) => return,
+            Some(Transfer::NotBegun) if stays => return,
+            Some(Transfer::Paused(pause)) if stays => self.succession(core, now).for_move(pause.successor, pause.round),
+            Some(Transfer::NotBegun | Transfer::Paused(_)) => self.succession(core, now).for_stop(),
+        };
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
+        let has_to_wait = broadcast.is_replaced() || !core.log.in_flight.is_empty();
+        match (successor, &mut broadcast.transfer) {
+            (Successor::Nobody, Transfer::Paused(pause)) if stays => pause.until_ms = now.steady_ms,
+            (Successor::NotYet, _) => {}
+            _ if has_to_wait => {}
+            (Successor::Nobody, _) => broadcast.transfer = Transfer::Ended,
+            (Successor::Ready(successor), _) => {
+                let packet = Packet::HandOver { successor, stays };
+                let told = self.learners.values().filter(|learner| learner.is_zkd() && learner.is_serving());
+                told.for_each(|learner| core.outbox.send_to_learner(learner.link, &packet));
+                broadcast.transfer = Transfer::Ended;
+                if stays {
+                    // Closing the connections at once could discard the packet.
+                    broadcast.replace_by(successor, now.steady_ms + core.heartbeat_ms());
+                } else {
+                    info!(successor = successor.0, "this leader is shutting down and hands over to another server");
+                }
+            }
+        }
+    }
+
+    /// Gives up a hand-over that takes too long or has lost its successor, and orders the requests that have waited.
+    pub(super) fn end_overdue_pause(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        if self.pause_mut().is_none_or(|pause| now.steady_ms < pause.until_ms) {
+            return Ok(());
+        }
+        let Some(Transfer::Paused(pause)) = self.set_transfer(Transfer::NotBegun) else { return Ok(()) };
+        let sid = pause.successor.0;
+        let reason = match self.succession(core, now).for_move(pause.successor, pause.round) {
+            Successor::Nobody => format!("server {sid} no longer follows the leader"),
+            Successor::Ready(_) | Successor::NotYet => {
+                format!("server {sid} and a quorum did not catch up within {} ms", pause_max_ms(core))
+            }
+        };
+        warn!(reason, "this leader could not hand over, and serves on");
+        if let Some(asker) = pause.asker {
+            tell(core, asker, Err(reason));
+        }
+        let writes = std::mem::take(&mut core.clients.held.unsent);
+        if !writes.is_empty() {
+            self.writes(core, now, writes, wake)?;
+        }
+        for (link, packet) in pause.deferred {
+            // A learner that has connected again relies on its earlier connection being void (C3).
+            if self.learners.contains_key(&link) {
+                self.request(core, now, link, packet, wake)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether this server can stop: nothing is in flight, and no learner has to hear anything more.
+    pub(in crate::replication::peer) fn can_stop(&self, core: &Core) -> bool {
+        self.transfer().is_none_or(|transfer| core.log.in_flight.is_empty() && matches!(transfer, Transfer::Ended))
+    }
+}

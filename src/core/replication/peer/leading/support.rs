@@ -1,0 +1,72 @@
+//! When a leader steps down without waiting for a timeout: it can no longer reach a quorum, or it yields to a member whose
+//! data it lacks (rules E7 and D4 of docs/replication.md).
+
+use super::{Leader, LeaderPhase};
+use crate::metrics::Counter;
+use crate::replication::peer::core::Core;
+use crate::replication::peer::learner_handler::LearnerHandler;
+use crate::replication::peer::leave::{Leave, Outcome};
+use crate::replication::zab::{Election, HistoryState, Packet};
+use crate::wire::ids::{LinkId, Now, Sid, Zxid};
+
+/// How long a yielding leader waits for its learners to leave, ms. Learners that run earlier releases do not leave by themselves.
+const GIVING_WAY_MS: u64 = 500;
+
+/// A leader whose database no client has written to yields to a member with data.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct GivingWay {
+    member: Sid,
+    /// That member's last txn.
+    last: Zxid,
+    pub(super) until_ms: u64,
+}
+
+impl Leader {
+    /// REFUSE: a learner has txns up to `last` in a history that has diverged from this leader's.
+    pub(super) fn refused(&mut self, core: &mut Core, now: Now, link: LinkId, last: Zxid) {
+        let Some(learner) = self.learners.get(&link) else { return };
+        let (member, follower) = (learner.sid.map_or(0, |sid| sid.0), learner.follower());
+        self.close(core, link, "it refuses to follow this leader");
+        match follower.filter(|sid| core.membership().may_lead(*sid) && core.is_untouched()) {
+            Some(member) => {
+                core.provenance.state = HistoryState::Replaceable;
+                self.giving_way.get_or_insert(GivingWay { member, last, until_ms: now.steady_ms + GIVING_WAY_MS });
+                // Otherwise the learners would elect one of themselves, with the same history.
+                for learner in self.learners.values().filter(|learner| learner.is_zkd()) {
+                    core.outbox.send_to_learner(learner.link, &Packet::Refuse(last));
+                }
+            }
+            None => error!(
+                member,
+                %last,
+                "server {member} does not follow: it has committed transactions that this ensemble lacks. See that server's \
+                 log for what to do"
+            ),
+        }
+    }
+
+    /// Ends the role if there is nothing left to wait for.
+    pub(in crate::replication::peer) fn check_support(&self, core: &Core, now: Now, election: &Election) -> Outcome {
+        if let Some(GivingWay { member, last, until_ms }) = self.giving_way {
+            if now.steady_ms < until_ms && self.learners.values().any(LearnerHandler::is_zkd) {
+                return Ok(());
+            }
+            let member = member.0;
+            return Err(Leave::because(format!(
+                "server {member} has data up to {last}, and this ensemble has none yet; stepping down so that it can lead"
+            )));
+        }
+        if let LeaderPhase::Broadcast(_) = self.phase {
+            return Ok(());
+        }
+        let may_join = |sid| match self.learners.values().find(|learner| learner.sid == Some(sid)) {
+            Some(learner) => !learner.is_observer() && !self.is_left_out(learner),
+            None => election.is_supporter(sid) && now.steady_ms < self.expects_until_ms,
+        };
+        if core.quorums().is_quorum(|sid| sid == core.me() || may_join(sid)) {
+            return Ok(());
+        }
+        core.config.metrics.count(Counter::quit_leading_due_to_disloyal_voter, 1);
+        Err(Leave::because("too few servers can still follow this one to form a quorum"))
+    }
+}

@@ -1,0 +1,241 @@
+//! Synchronising learners: what each is sent before it may serve (zab.md 4). A leader does this for all its learners, an
+//! observer master for its observers.
+
+use std::sync::Arc;
+
+use super::Output;
+use super::config::EnsembleConfig;
+use super::core::Core;
+use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage};
+use crate::metrics::{BasicSummary, Counter};
+use crate::replication::zab::{LearnerLog, LoggedTxn, Packet, SyncPlan, plan_sync};
+use crate::wire::ids::{LinkId, Zxid};
+
+/// The epoch into which learners are synchronised.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LearnersEpoch {
+    /// Its zxid before its first txn.
+    pub(super) zxid: Zxid,
+    /// Whether it has begun. Then everything before it is committed.
+    pub(super) has_begun: bool,
+}
+
+/// What a learner is sent to catch up with its leader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum SyncMethod {
+    /// The txns that it lacks.
+    Txns,
+    /// The whole database.
+    Snapshot,
+}
+
+/// A learner that has to be disconnected, and why.
+pub(super) type Rejected = (LinkId, &'static str);
+
+/// How many learners are being synchronised at this time. Those that get txns from memory are done at once, and do not count.
+struct Concurrent {
+    /// They are sent a snapshot.
+    snapshots: usize,
+    /// Txns are read from the log on disk for them.
+    log_reads: usize,
+}
+
+impl Concurrent {
+    fn count(learners: &LearnerHandlers, snapshots: usize) -> Self {
+        let reads_log = |learner: &&LearnerHandler| matches!(learner.stage, LearnerStage::ReadingLog { .. });
+        Self { snapshots, log_reads: learners.values().filter(reads_log).count() }
+    }
+
+    const fn is_full_for(&self, plan: &SyncPlan, config: &EnsembleConfig) -> bool {
+        match plan {
+            SyncPlan::Snap => self.snapshots >= config.snap_syncs_max,
+            SyncPlan::Log { .. } => self.log_reads >= config.diff_syncs_max,
+            SyncPlan::Diff { .. } | SyncPlan::Trunc { .. } => false,
+        }
+    }
+}
+
+/// Whether a learner has a txn of this epoch that is not applied here yet. An Apache server cannot forget that txn, and if it
+/// got this tree, it would take it for one that includes the txn. Once the txn is applied here, a DIFF is enough.
+fn is_in_flight(zxid: Zxid, applied: Zxid, epoch: LearnersEpoch) -> bool {
+    zxid > applied && zxid.epoch() == epoch.zxid.epoch()
+}
+
+/// Whether a learner waits for a txn that is applied now.
+pub(super) fn waits_for(learners: &LearnerHandlers, applied: Zxid, epoch: LearnersEpoch) -> bool {
+    let waits = |learner: &LearnerHandler| {
+        let LearnerStage::Unsynced(zxid) = learner.stage else { return false };
+        zxid.epoch() == epoch.zxid.epoch() && zxid <= applied
+    };
+    learners.values().any(waits)
+}
+
+/// Whether this learner is an Apache server that has more txns than this server. It cannot forget them (docs/design.md,
+/// "Replication").
+fn has_more(learner: &LearnerHandler, zxid: Zxid, last: Zxid) -> bool {
+    !learner.is_zkd() && zxid > last
+}
+
+/// Whether there is no quorum without this voter. Other connected learners that have more txns do not count.
+fn is_needed(learners: &LearnerHandlers, core: &Core, link: LinkId, last: Zxid) -> bool {
+    let may_join = |(other, learner): &(&LinkId, &LearnerHandler)| {
+        **other != link && !matches!(learner.stage, LearnerStage::Unsynced(zxid) if has_more(learner, zxid, last))
+    };
+    let others = || learners.iter().filter(may_join).filter_map(|(_, other)| other.follower());
+    let votes =
+        learners.get(&link).and_then(LearnerHandler::follower).is_some_and(|sid| core.membership().is_voter(sid));
+    votes && !core.quorums().is_quorum(|sid| sid == core.me() || others().any(|other| other == sid))
+}
+
+/// Synchronises the learners that wait for it, as far as that is possible now. Followers come first: a quorum may need them.
+///
+/// Before this is called, all proposals and commits so far must have been sent to the learners that are synchronised already.
+pub(super) fn synchronise_waiting(
+    learners: &mut LearnerHandlers,
+    core: &mut Core,
+    epoch: LearnersEpoch,
+) -> Vec<Rejected> {
+    let waiting = learners.values().filter(|learner| matches!(learner.stage, LearnerStage::Unsynced(_)));
+    let mut waiting: Vec<_> = waiting.map(|learner| (learner.is_observer(), learner.link)).collect();
+    waiting.sort_unstable();
+    waiting.into_iter().filter_map(|(_, link)| synchronise(learners, core, link, epoch)).collect()
+}
+
+fn synchronise(
+    learners: &mut LearnerHandlers,
+    core: &mut Core,
+    link: LinkId,
+    epoch: LearnersEpoch,
+) -> Option<Rejected> {
+    let concurrent = Concurrent::count(learners, core.snapshots.transfers());
+    let learner = learners.get(&link)?;
+    let LearnerStage::Unsynced(zxid) = learner.stage else { return None };
+    let applied = core.database.read().last_zxid();
+    // A follower's tree has the epoch's zxid only after the first txn of the epoch.
+    let last = if epoch.has_begun { applied.max(epoch.zxid) } else { applied };
+    if !learner.is_zkd() && epoch.has_begun && is_in_flight(zxid, last, epoch) {
+        return None;
+    }
+    let learner_log = LearnerLog { zxid, is_zkd: learner.is_zkd() };
+    let config = core.ensemble();
+    let mut plan = plan_sync(&core.log.history, last, learner_log, config.force_snapshot);
+    if matches!(plan, SyncPlan::Log { .. }) && !config.sync_from_log {
+        plan = SyncPlan::Snap;
+    }
+    // Followers are never throttled: without them there is no quorum.
+    if learner.is_observer() && concurrent.is_full_for(&plan, config) {
+        return Some((link, "too many other learners are being synchronised; it has to reconnect later"));
+    }
+    // An Apache server with more txns gets the tree. Once the epoch has begun, the snapshot has the epoch's zxid. Before, it
+    // must not: whoever has the beginning of an epoch has everything before it. Then the snapshot gets the learner's own last
+    // zxid, and only if the epoch cannot begin without this learner.
+    let has_more = matches!(plan, SyncPlan::Snap) && has_more(learner, zxid, last);
+    if has_more && !epoch.has_begun && (zxid.counter() == 0 || !is_needed(learners, core, link, last)) {
+        return None;
+    }
+    let learner = learners.get_mut(&link)?;
+    debug!(learner = learner.sid.map(|sid| sid.0), has = %zxid, last = %last, ?plan, "synchronising a learner");
+    match plan {
+        SyncPlan::Diff { from, to } => {
+            core.outbox.send_to_learner(link, &Packet::Diff(to));
+            core.outbox.committed_to_learner(link, core.log.history.after(from));
+            send_new_leader(learners, core, link, epoch, SyncMethod::Txns);
+        }
+        SyncPlan::Trunc { to } => {
+            core.outbox.send_to_learner(link, &Packet::Trunc(to));
+            core.outbox.committed_to_learner(link, core.log.history.after(to));
+            send_new_leader(learners, core, link, epoch, SyncMethod::Txns);
+        }
+        SyncPlan::Log { from, until } => {
+            learner.stage = LearnerStage::ReadingLog { from, until };
+            core.log.history.hold();
+            core.outbox.after_log(Output::ReadLog(link, from, until));
+        }
+        SyncPlan::Snap => {
+            let database = Arc::clone(&core.database);
+            let mut start = core.snapshots.begin_transfer(&mut database.write(), link);
+            // After a restart, an Apache server finds its newer txns in its log again, and would replay them on a snapshot with
+            // an older zxid.
+            start.zxid = if has_more { zxid } else { last };
+            core.outbox.snapshot_to_learner(link, start);
+            send_new_leader(learners, core, link, epoch, SyncMethod::Snapshot);
+        }
+    }
+    None
+}
+
+/// The log on disk was read for a learner. `None`: it does not go back far enough, or the txns are too many.
+pub(super) fn log_read(
+    learners: &mut LearnerHandlers,
+    core: &mut Core,
+    link: LinkId,
+    txns: Option<Vec<LoggedTxn>>,
+    epoch: LearnersEpoch,
+) -> Option<Rejected> {
+    let learner = learners.get_mut(&link)?;
+    let LearnerStage::ReadingLog { from, until } = learner.stage else { return None };
+    // The txns in memory are limited in bytes even while they are needed, so the oldest may be gone.
+    let is_kept = core.log.history.bounds().is_none_or(|(min, _)| min <= until);
+    let Some(txns) = txns.filter(|_| is_kept) else {
+        core.log.history.release();
+        // The learner gets a snapshot.
+        learner.stage = LearnerStage::Unsynced(Zxid(-1));
+        return synchronise(learners, core, link, epoch);
+    };
+    let read = txns.last().map_or(from, |(zxid, _)| *zxid);
+    let last = core.log.history.bounds().map_or(read, |(_, max)| max);
+    core.outbox.send_to_learner(link, &Packet::Diff(last));
+    core.outbox.committed_to_learner(link, txns.iter());
+    core.outbox.committed_to_learner(link, core.log.history.after(read));
+    // Only now may the txns in memory be dropped.
+    core.log.history.release();
+    send_new_leader(learners, core, link, epoch, SyncMethod::Txns);
+    None
+}
+
+/// Sends NEWLEADER, and after it everything that is not applied yet (zab.md 12.1).
+fn send_new_leader(
+    learners: &mut LearnerHandlers,
+    core: &mut Core,
+    link: LinkId,
+    epoch: LearnersEpoch,
+    method: SyncMethod,
+) {
+    let Some(learner) = learners.get_mut(&link) else { return };
+    // Before the epoch begins, a proposed configuration is part of the history. Later it comes as a txn.
+    let membership = core.membership();
+    let members = if epoch.has_begun { membership.of_leader() } else { membership.newest() };
+    let new_leader = Packet::NewLeader { zxid: epoch.zxid, config: Some(members.text().into()) };
+    core.outbox.send_to_learner(learner.link, &new_leader);
+    for (zxid, txn) in core.log.in_flight.txns() {
+        let is_committed = zxid <= core.log.committed;
+        let txn = txn.clone();
+        if !learner.is_observer() {
+            core.outbox.send_to_learner(learner.link, &Packet::Proposal { zxid, txn });
+            if is_committed {
+                core.outbox.send_to_learner(learner.link, &Packet::Commit(zxid));
+            }
+        } else if is_committed {
+            core.outbox.send_to_learner(learner.link, &Packet::Inform { zxid, txn });
+        }
+    }
+    learner.synced_upto = core.database.read().last_zxid();
+    (learner.stage, learner.synced_by) = (LearnerStage::NewLeaderSent, method);
+    let counter = match method {
+        SyncMethod::Txns => Counter::diff_count,
+        SyncMethod::Snapshot => Counter::snap_count,
+    };
+    core.config.metrics.count(counter, 1);
+    sample_syncs(learners, core, method);
+}
+
+/// Notes how many learners are being synchronised with this method: from what they are sent until they acknowledge NEWLEADER.
+pub(super) fn sample_syncs(learners: &LearnerHandlers, core: &Core, method: SyncMethod) {
+    let metric = match method {
+        SyncMethod::Txns => BasicSummary::inflight_diff_count,
+        SyncMethod::Snapshot => BasicSummary::inflight_snap_count,
+    };
+    let is_counted =
+        |learner: &&LearnerHandler| learner.stage == LearnerStage::NewLeaderSent && learner.synced_by == method;
+    core.config.metrics.sample(metric, learners.values().filter(is_counted).count() as u64);
+}

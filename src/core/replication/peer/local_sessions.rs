@@ -1,0 +1,142 @@
+//! Local sessions: only this server knows them, and no txn begins or ends them (SE-10). A read-only server treats every
+//! session as a local one.
+
+use std::sync::Arc;
+use std::task::Waker;
+
+use super::core::{Core, ResumedSession};
+use crate::database::pipeline::{ClientConnection, SessionRequest};
+use crate::database::session::{Session, SessionOwner, Sessions, password};
+use crate::wire::ids::{ConnectionId, Now, SessionId};
+
+/// The local sessions of a server.
+#[derive(Debug)]
+pub(super) struct LocalSessions {
+    sessions: Sessions,
+    read_only: bool,
+}
+
+impl LocalSessions {
+    /// No sessions yet. `read_only` is what clients are told of the server's mode.
+    pub(super) fn new(core: &Core, read_only: bool) -> Self {
+        Self { sessions: Sessions::new(core.config.tick_ms), read_only }
+    }
+
+    /// All local sessions.
+    pub(super) const fn sessions(&self) -> &Sessions {
+        &self.sessions
+    }
+
+    /// A client asks for a new session.
+    pub(super) fn create(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) {
+        let session = core.new_session(|id| self.sessions.get(id).is_some());
+        self.open(core, now, connection, session, request, wake);
+    }
+
+    /// A client reconnects to its session. Returns false if that is not a local session.
+    pub(super) fn reattach(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) -> bool {
+        let session = request.session;
+        let Some(tracked) = self.sessions.get_mut(session) else { return false };
+        let old = tracked.connection();
+        tracked.owner = None;
+        // The old connection is closed before the password is checked (CL-10).
+        core.clients.warn_of_takeover(session, old, connection);
+        core.clients.cut_connection(old, wake);
+        self.attach(core, now, connection, request, wake);
+        true
+    }
+
+    /// Opens a connection for the session that a client names, if it has the password.
+    pub(super) fn attach(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) {
+        if request.password == password(request.session) {
+            self.open(core, now, connection, request.session, request, wake);
+        } else {
+            wake.extend(connection.refuse(request.read_only.map(|_| self.read_only)));
+        }
+    }
+
+    fn open(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        session: SessionId,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) {
+        let timeout_ms = core.config.session_timeouts.negotiate(request.timeout_ms);
+        let tracked = self.sessions.track(now, session, timeout_ms);
+        tracked.owner = Some(SessionOwner::Connection(connection.id));
+        let read_only = request.read_only.map(|_| self.read_only);
+        core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only, wake);
+        core.clients.connections.insert(Arc::clone(connection));
+    }
+
+    /// Takes over a connection that was held. Its session is here already, unless an election has lost its upgrade.
+    pub(super) fn resume(&mut self, now: Now, resumed: ResumedSession) {
+        self.sessions.resume(now, resumed.session, resumed.timeout_ms, resumed.connection.id, resumed.heartbeat);
+    }
+
+    /// Whether this connection belongs to this local session.
+    pub(super) fn is_here(&self, session: SessionId, connection: ConnectionId) -> bool {
+        self.sessions.get(session).is_some_and(|session| session.connection() == Some(connection))
+    }
+
+    /// A connection is gone. Its session waits for another one until it expires.
+    pub(super) fn disconnected(&mut self, session: SessionId, connection: ConnectionId) {
+        if let Some(session) = self.sessions.get_mut(session).filter(|s| s.connection() == Some(connection)) {
+            session.owner = None;
+        }
+    }
+
+    /// Removes a session: it has ended, or becomes a global one.
+    pub(super) fn remove(&mut self, session: SessionId) -> Option<Session> {
+        self.sessions.remove(session)
+    }
+
+    /// Ends the sessions that have expired.
+    pub(super) fn expire(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+        if now.steady_ms < core.pauses.expires_from_ms() {
+            return;
+        }
+        for session in self.sessions.expire(now) {
+            info!(%session, "local session expired");
+            let connection = self.sessions.remove(session).and_then(|session| session.connection());
+            core.clients.cut_connection(connection, wake);
+        }
+    }
+
+    /// An operator closes a session. Returns false if it is not a local one.
+    pub(super) fn close(&mut self, core: &mut Core, session: SessionId, wake: &mut Vec<Waker>) -> bool {
+        let Some(closed) = self.sessions.remove(session) else { return false };
+        core.cut_held(session, wake);
+        core.clients.cut_connection(closed.connection(), wake);
+        true
+    }
+
+    /// When [`LocalSessions::expire`] is due.
+    pub(super) fn next_deadline(&self, core: &Core) -> Option<u64> {
+        self.sessions.next_deadline().map(|at_ms| at_ms.max(core.pauses.expires_from_ms()))
+    }
+}

@@ -1,0 +1,193 @@
+//! Tells the operator why a member of an ensemble does not serve: which servers are unreachable, and what to do.
+
+use super::core::Core;
+use super::leading::Leader;
+use super::leave::AfterRole;
+use super::role_status::{Mode, RoleStatus};
+use super::server::{QuorumPeer, Role};
+use crate::config::{ServerAddress, ServerSpec};
+use crate::replication::zab::{Election, EnsembleRecord, HistoryState, Oracle};
+use crate::wire::ids::{Now, Sid, Zxid};
+
+/// How often the reason in the [`RoleStatus`] is brought up to date, ms.
+const REPORT_EVERY_MS: u64 = 1000;
+/// How often the reason is logged, ms.
+const TELL_EVERY_MS: u64 = 10_000;
+/// How long other servers have to respond before they are reported as unreachable, ms.
+const ANSWER_MS: u64 = 2000;
+
+/// What is known about the time without service.
+#[derive(Debug, Default)]
+pub(super) struct NoService {
+    /// When the reason is reported next, and when it is logged next; `None` while this server serves.
+    due_ms: Option<(u64, u64)>,
+    /// Why the last role ended, and when.
+    ended: Option<(String, u64)>,
+    /// Why this server could not join its last leader. Unlike other ends of a role, this is likely to happen again.
+    refusal: Option<String>,
+}
+
+impl NoService {
+    /// Notes whether this server serves.
+    pub(super) fn note(&mut self, now: Now, serves: bool) {
+        if serves {
+            (self.due_ms, self.refusal) = (None, None);
+        } else {
+            self.due_ms.get_or_insert((now.steady_ms + REPORT_EVERY_MS, now.steady_ms + TELL_EVERY_MS));
+        }
+    }
+
+    /// A role has ended.
+    pub(super) fn role_ended(&mut self, now: Now, reason: &str, next: AfterRole) {
+        self.ended = Some((reason.to_owned(), now.steady_ms));
+        self.refusal = match next {
+            AfterRole::Avoid(leader, _) => Some(format!("it does not follow server {}: {reason}", leader.0)),
+            AfterRole::Pause(_) => Some(reason.to_owned()),
+            AfterRole::Election | AfterRole::Without(_) | AfterRole::HandOver(_) => None,
+        };
+    }
+
+    fn why_ended(&self) -> String {
+        let ended = self.refusal.as_ref().or_else(|| self.ended.as_ref().map(|(reason, _)| reason));
+        ended.map_or("it is still starting", String::as_str).to_owned()
+    }
+
+    /// Why the last role ended, if it ended recently.
+    fn just_ended(&self, now: Now) -> Option<&str> {
+        let (reason, ended_ms) = self.ended.as_ref()?;
+        (now.steady_ms < ended_ms + ANSWER_MS).then_some(reason)
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<u64> {
+        self.due_ms.map(|(report_ms, tell_ms)| report_ms.min(tell_ms))
+    }
+}
+
+impl QuorumPeer {
+    /// Reports that this server has no role.
+    pub(super) fn report_looking(&mut self) {
+        let no_service = Some(self.no_service.why_ended());
+        self.core.report_status(RoleStatus { mode: Mode::Looking, no_service, ..RoleStatus::default() });
+    }
+
+    /// Reports and logs why this server does not serve, if it is time.
+    pub(super) fn explain_no_service(&mut self, now: Now) {
+        let (Some(election), Some((report_ms, mut tell_ms))) = (&self.election, self.no_service.due_ms) else { return };
+        if now.steady_ms < report_ms.min(tell_ms) {
+            return;
+        }
+        let reason = self.why_no_service(now, election);
+        if now.steady_ms >= tell_ms {
+            tell_ms = now.steady_ms + TELL_EVERY_MS;
+            warn!(reason, "this server does not serve clients");
+        }
+        self.no_service.due_ms = Some((now.steady_ms + REPORT_EVERY_MS, tell_ms));
+        if self.core.role_status.no_service.as_ref() != Some(&reason) {
+            self.core.report_status(RoleStatus { no_service: Some(reason), ..self.core.role_status.clone() });
+        }
+    }
+
+    fn why_no_service(&self, now: Now, election: &Election) -> String {
+        let (core, refusal) = (&self.core, self.no_service.refusal.as_ref());
+        match &self.role {
+            _ if core.disk_full => "the transaction log's disk is full; free some space on it".to_owned(),
+            Role::Looking { .. } => {
+                let just_ended = self.no_service.just_ended(now);
+                let silent = election.silent(core.membership());
+                let is_current = just_ended.is_some() || core.quorums().is_quorum(|sid| !silent.contains(&sid));
+                match (refusal.filter(|_| is_current), just_ended) {
+                    (Some(refusal), _) => refusal.clone(),
+                    (None, Some(ended)) => format!("a new leader election has started: {ended}"),
+                    (None, None) => why_no_leader(core, election),
+                }
+            }
+            Role::Leading(leading) => why_no_followers(core, leading),
+            Role::Following(following) => {
+                let leader = following.leader();
+                let (sid, at) = (leader.0, place(core, leader, |address| address.quorum_port));
+                match (following.awaited_history(), refusal) {
+                    (Some(awaited), _) => {
+                        format!("it is synchronising with server {sid} ({at}), and waits for {awaited}")
+                    }
+                    (None, Some(refusal)) => refusal.clone(),
+                    (None, None) => {
+                        format!(
+                            "server {sid} ({at}) was elected but has not admitted this server yet; its log may say why"
+                        )
+                    }
+                }
+            }
+            Role::WindingUp { .. } if !core.is_settled() => {
+                format!("it waits for its disk to complete a write, after this: {}", self.no_service.why_ended())
+            }
+            Role::Standalone(_) | Role::WindingUp { .. } => self.no_service.why_ended(),
+        }
+    }
+}
+
+fn why_no_leader(core: &Core, election: &Election) -> String {
+    match core.provenance.state {
+        HistoryState::Lost if core.is_repairing() => {
+            return "the database here is damaged, so this server does not vote until a leader has sent it a new one; that needs \
+                    a quorum of other members with intact files"
+                .to_owned();
+        }
+        HistoryState::Lost if core.log.last == Zxid(-1) => {
+            return "logged transactions are missing here, so this server does not vote until a leader has sent it the database; \
+                    if the other members cannot elect a leader, restore the files, or accept the loss by creating an empty \
+                    file `initialize` in dataDir and restarting"
+                .to_owned();
+        }
+        HistoryState::Lost => {
+            return format!(
+                "{} is damaged, so this server does not vote until a leader has sent it the database; if the other members \
+                 cannot elect a leader and all have the same server.N entries, remove that file and restart",
+                EnsembleRecord::FILE
+            );
+        }
+        HistoryState::Replaceable => {
+            return "another member has data that this server lacks, so this server waits for that member to lead; to continue \
+                    with the empty database instead, stop that member and restart this server"
+                .to_owned();
+        }
+        HistoryState::Known => {}
+    }
+    let quorums = core.quorums();
+    let silent = election.silent(core.membership());
+    if quorums.is_quorum(|sid| !silent.contains(&sid)) {
+        return "the reachable members have not agreed on a leader yet; members that have lost their logs do not vote"
+            .to_owned();
+    }
+    let silent = list(core, silent, |address| address.election_port);
+    let oracle = if quorums.oracle() == Oracle::Denies {
+        ", and the oracle does not allow this server to serve alone"
+    } else {
+        ""
+    };
+    format!(
+        "there is no quorum without {silent}{oracle}; start the servers that are down, or find out why their election ports are unreachable"
+    )
+}
+
+fn why_no_followers(core: &Core, leading: &Leader) -> String {
+    let followers = leading.connected_voters();
+    let absent =
+        core.membership().voters().into_iter().filter(|sid| *sid != core.me() && !followers.contains(sid)).collect();
+    let absent = list(core, absent, |address| address.election_port);
+    if absent.is_empty() {
+        return "it was elected leader and is synchronising its followers".to_owned();
+    }
+    format!("it was elected leader and is waiting for a quorum of followers; not connected: {absent}")
+}
+
+/// Lists servers as `server 2 (host:3888), server 3 (host:3888)`.
+fn list(core: &Core, servers: Vec<Sid>, port: impl Fn(&ServerAddress) -> u16 + Copy) -> String {
+    let named: Vec<_> =
+        servers.into_iter().map(|sid| format!("server {} ({})", sid.0, place(core, sid, port))).collect();
+    named.join(", ")
+}
+
+fn place(core: &Core, sid: Sid, port: impl Fn(&ServerAddress) -> u16) -> String {
+    let at = |server: &ServerSpec| server.addresses.iter().map(|at| at.at(port(at))).collect::<Vec<_>>().join("|");
+    core.membership().server(sid).map_or_else(|| "an unknown address".to_owned(), at)
+}

@@ -1,0 +1,77 @@
+//! Read-only mode: a server without a quorum serves clients that accept a read-only server (semantics.md 7.1).
+
+use std::sync::Arc;
+use std::task::Waker;
+
+use super::core::Core;
+use super::local_sessions::LocalSessions;
+use super::role_status::{Mode, RoleStatus};
+use crate::database::pipeline::{ClientConnection, Origin, SessionRequest, WriteRequest};
+use crate::wire::ids::{ConnectionId, Now, SessionId};
+use crate::wire::proto::{ErrorCode, OpCode};
+
+/// The read-only service of a server that looks for a leader and finds none.
+#[derive(Debug)]
+pub(super) struct ReadOnlyService {
+    pub(super) local: LocalSessions,
+}
+
+impl ReadOnlyService {
+    /// Begins to serve.
+    pub(super) fn begin(core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Self {
+        warn!("no quorum was found: serving read-only clients");
+        // Only a connect response can tell a client that its server is read-only.
+        core.cut_held_if(ClientConnection::accepts_read_only, wake);
+        // Clients may have seen any txn in the log at other servers.
+        core.apply_log(now, wake);
+        let since = core.database.read().last_zxid();
+        let since_ms = now.steady_ms;
+        let (mode, no_service) = (Mode::ReadOnly, core.role_status.no_service.clone());
+        core.report_status(RoleStatus { mode, serves: true, since, since_ms, no_service, ..RoleStatus::default() });
+        Self { local: LocalSessions::new(core, true) }
+    }
+
+    pub(super) fn connect(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) {
+        let session = request.session;
+        let has = |local: &LocalSessions| local.sessions().get(session).is_some();
+        let is_known = has(&self.local)
+            || core.clients.held.local.as_ref().is_some_and(has)
+            || core.database.read().sessions().contains_key(&session);
+        let is_new = session == SessionId::NONE;
+        // With local sessions, an unknown session may have been a local one of another server. Then it is over. Without them, it
+        // may be newer than this server's database.
+        let is_over = !is_new && !is_known && core.ensemble().local_sessions;
+        if core.stopping || request.read_only != Some(true) || !(is_new || is_known || is_over) {
+            wake.extend(connection.lock().cut());
+        } else if is_new {
+            self.local.create(core, now, connection, request, wake);
+        } else if is_over {
+            wake.extend(connection.refuse(Some(true)));
+        } else if !self.local.reattach(core, now, connection, request, wake) {
+            self.local.attach(core, now, connection, request, wake);
+        }
+    }
+
+    /// Refuses all writes, because they need a quorum. A client may end its session.
+    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>, wake: &mut Vec<Waker>) {
+        for request in requests {
+            let mut error = ErrorCode::NOT_READ_ONLY;
+            if request.op == OpCode::CLOSE_SESSION {
+                self.local.remove(request.session);
+                error = ErrorCode::OK;
+            }
+            core.log.in_flight.refuse(error, Origin::of(request), &core.database.read(), now, wake);
+        }
+    }
+
+    pub(super) fn disconnected(&mut self, session: SessionId, connection: ConnectionId) {
+        self.local.disconnected(session, connection);
+    }
+}

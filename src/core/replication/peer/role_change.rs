@@ -1,0 +1,169 @@
+//! Role transitions: a server finishes its pending disk work ("winds up"), looks for a leader, and then leads or follows.
+
+use std::task::Waker;
+
+use super::Output;
+use super::clients::Clients;
+use super::following::Learner;
+use super::leading::Leader;
+use super::leave::{AfterRole, HandOver, Leave, Outcome};
+use super::server::{QuorumPeer, Role};
+use crate::replication::zab::{HistoryState, Notification};
+use crate::wire::ids::{Now, Sid};
+
+/// How long a successor waits for the servers that were told to follow it, ticks.
+const SUCCESSOR_TIMEOUT_TICKS: u32 = 1;
+/// How long a server looks for a leader before it serves read-only clients, ms. If a tick is longer, the tick applies instead
+/// (EN-35).
+const READ_ONLY_AFTER_MS: u64 = 2000;
+
+impl QuorumPeer {
+    /// Ends the role.
+    pub(super) fn wind_up(&mut self, now: Now, leave: Leave, wake: &mut Vec<Waker>) {
+        let Leave { reason, next } = leave;
+        match (&self.election, &self.role) {
+            (Some(_), Role::Leading(_)) => warn!(reason, "this server steps down as leader"),
+            (Some(_), _) => warn!(reason, "this server stops following its leader"),
+            (None, _) => warn!(reason, "clients are not served"),
+        }
+        let (mut not_before_ms, mut hand_over) = (now.steady_ms, None);
+        if let Some(election) = &mut self.election {
+            election.pause();
+            match next {
+                AfterRole::Election => {}
+                AfterRole::Without(leader) => election.reachable(leader, false),
+                AfterRole::Pause(pause_ms) => not_before_ms += pause_ms,
+                AfterRole::Avoid(leader, avoid_ms) => election.avoid(leader, now.steady_ms + avoid_ms),
+                AfterRole::HandOver(named) => hand_over = Some(named),
+            }
+        }
+        let mut local = None;
+        match &mut self.role {
+            Role::Leading(leader) => {
+                self.core.outbox.after_log(Output::Listen(None));
+                local = leader.coordinator_mut().and_then(|coordinator| coordinator.local.take());
+            }
+            Role::Following(learner) => {
+                learner.leave(&mut self.core);
+                local = learner.clients_mut().and_then(Clients::take_local);
+                if self.core.observes() && hand_over.is_none() {
+                    let chance_ms = self.core.random.u64(0..self.core.ensemble().observer_delay_ms.max(1));
+                    not_before_ms += self.core.ensemble().observer_reconnect_ms + chance_ms;
+                }
+            }
+            Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
+        }
+        self.core.outbox.discard_packets();
+        self.no_service.role_ended(now, &reason, next);
+        self.core.ended_roles += 1;
+        self.role = Role::WindingUp { not_before_ms, hand_over };
+        self.core.log.history.release_all();
+        self.core.hold_clients(now, local, wake);
+        self.report_looking();
+    }
+
+    /// Looks for a leader once the whole log is synced: a vote covers everything in it (election.md 4). Txns that are not
+    /// known to be committed stay unapplied, because the next leader may not have them.
+    pub(super) fn try_look(&mut self, now: Now, wake: &mut Vec<Waker>) {
+        let Role::WindingUp { not_before_ms, hand_over } = self.role else { return };
+        self.core.reload_if_unloaded();
+        self.core.write_unlogged(now, wake);
+        if !self.core.is_settled() || now.steady_ms < not_before_ms {
+            return;
+        }
+        match hand_over {
+            Some(hand_over) => self.take_over(now, hand_over, wake),
+            None => self.look(now),
+        }
+    }
+
+    /// Begins to look for a leader.
+    pub(super) fn look(&mut self, now: Now) {
+        let Some(election) = &mut self.election else { return };
+        assert!(self.core.is_settled(), "a server votes before its history is on disk");
+        let timeout_ms = self.core.config.tick_ms.max(READ_ONLY_AFTER_MS);
+        // Without its data it would tell clients that their znodes do not exist.
+        let reads = self.core.ensemble().read_only_mode && self.core.provenance.state == HistoryState::Known;
+        let read_only_at_ms = reads.then_some(now.steady_ms + timeout_ms);
+        self.role = Role::Looking { read_only_at_ms, read_only: None };
+        self.core.outbox.after_log(Output::ElectionStarted);
+        election.look(now, self.core.own_history());
+    }
+
+    /// While this server looks for a leader, it learns of other members from notifications. If newer ones are committed, the
+    /// election begins again with them (election.md 6).
+    pub(super) fn learn_members(&mut self, now: Now, from: Sid, heard: &Notification) -> Outcome {
+        let Some(members) = heard.members() else { return Ok(()) };
+        self.core.note_static_config(from, &members);
+        let (Role::Looking { .. }, Some(election)) = (&self.role, &mut self.election) else { return Ok(()) };
+        let is_news = self.core.adopt_members(now, members.clone());
+        [members].iter().chain(&heard.second_members()).for_each(|members| self.core.learn_candidates(from, members));
+        if !is_news {
+            return Ok(());
+        }
+        if self.core.snapshots.has_unlogged {
+            return Err(Leave::because("this server has become a voter, and has to write its database to disk first"));
+        }
+        election.look(now, self.core.own_history());
+        Ok(())
+    }
+
+    /// Lets the election take a step. If that decides it, this server takes its new role.
+    pub(super) fn elect(&mut self, now: Now, wake: &mut Vec<Waker>) {
+        let Some(election) = &mut self.election else { return };
+        let is_looking = matches!(self.role, Role::Looking { .. });
+        let elected = is_looking.then(|| election.step(now, self.core.quorums())).flatten();
+        while let Some((sid, notification)) = election.poll_send() {
+            self.core.outbox.push(Output::Notify(sid, notification));
+        }
+        if let Some(leader) = elected {
+            debug!(leader = leader.0, round = election.round(), "the election is decided");
+            self.core.outbox.after_log(Output::ElectionEnded);
+            let timeout_ms = self.core.ticks_ms(self.core.ensemble().init_limit);
+            self.take_role(now, leader, timeout_ms, wake);
+        }
+    }
+
+    /// Takes a role without an election, because the last leader has named its successor.
+    fn take_over(&mut self, now: Now, HandOver { successor, stopping }: HandOver, wake: &mut Vec<Waker>) {
+        let Some(election) = &mut self.election else { return };
+        let mut expected = self.core.membership().voters();
+        expected.retain(|sid| Some(*sid) != stopping);
+        election.hand_over(successor, self.core.own_history(), expected, self.core.membership());
+        // The servers that were told to follow connect at once.
+        let timeout_ms = self.core.ticks_ms(SUCCESSOR_TIMEOUT_TICKS);
+        self.take_role(now, successor, timeout_ms, wake);
+    }
+
+    /// Leads or follows. A leader's quorum has to connect within `timeout_ms`.
+    fn take_role(&mut self, now: Now, leader: Sid, timeout_ms: u64, wake: &mut Vec<Waker>) {
+        if let Role::Looking { read_only: Some(_), .. } = self.role {
+            self.core.cut_unheld(wake);
+            self.report_looking();
+        }
+        self.role = if leader == self.core.me() {
+            Role::Leading(Box::new(Leader::begin(&mut self.core, now, timeout_ms)))
+        } else {
+            Role::Following(Box::new(Learner::begin(&mut self.core, now, leader)))
+        };
+    }
+
+    /// Serves the held clients again, if this server has begun an epoch.
+    pub(super) fn resume_as_leader(&mut self, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        match &mut self.role {
+            Role::Leading(leader) if !self.core.clients.held.is_empty() => {
+                leader.resume_clients(&mut self.core, now, wake)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Ends a role that is waiting for something that can no longer happen.
+    pub(super) fn check_support(&self, now: Now) -> Outcome {
+        match (&self.role, &self.election) {
+            (Role::Leading(leader), Some(election)) => leader.check_support(&self.core, now, election),
+            (Role::Following(learner), Some(election)) => learner.check_support(election),
+            (_, _) => Ok(()),
+        }
+    }
+}

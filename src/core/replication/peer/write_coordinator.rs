@@ -1,0 +1,534 @@
+//! Orders writes, on a leader or a standalone server: prepares txns, tracks sessions, removes expired znodes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
+
+use super::Output;
+use super::core::{Core, ResumedSession, drop_request};
+use super::leave::{Leave, Outcome};
+use super::local_sessions::LocalSessions;
+use crate::database::pipeline::{
+    ClientConnection, Database, Origin, Prepared, Requester, SessionRequest, SyncRequest, TxnPreparer, WriteRequest,
+    makes_ephemeral,
+};
+use crate::database::session::{EndedSessions, Session, SessionOwner, Sessions, password};
+use crate::database::tree::Tree;
+use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
+use crate::replication::zab::{LearnerRequest, ReconfigLimits, next_members};
+use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId, Sid, Zxid};
+use crate::wire::jute::int;
+use crate::wire::proto::{ErrorCode, OpCode, OpKind, Request};
+
+/// Orders writes, and tracks sessions.
+#[derive(Debug)]
+pub(super) struct WriteCoordinator {
+    prepare: TxnPreparer,
+    pub(super) sessions: Sessions,
+    pub(super) local: Option<LocalSessions>,
+    /// Only with local sessions.
+    ended: EndedSessions,
+    reap_at_ms: u64,
+    /// The last txn that ends a session without a request of its client.
+    pub(super) last_expiry: Zxid,
+}
+
+fn apply_limits(core: &Core, prepare: &mut TxnPreparer, tree: &Tree) {
+    let (limits, metrics) = (&core.config.limits, Arc::clone(&core.config.metrics.overload));
+    prepare.limit_sessions(limits.session_ephemerals_max, limits.error_code, metrics);
+    prepare.limit_data(core.data_bytes_max(), tree);
+}
+
+impl WriteCoordinator {
+    /// Begins after the txn `last`. All sessions get their full timeouts again, and no connection has them yet.
+    pub(super) fn begin(core: &mut Core, now: Now, last: Zxid) -> Result<Self, Leave> {
+        core.database.write().follow(true);
+        core.fit_data_limit_to_tree();
+        let mut sessions = Sessions::new(core.config.tick_ms);
+        let prepare = {
+            let database = core.database.read();
+            for (&id, &timeout_ms) in database.sessions() {
+                sessions.track(now, id, timeout_ms);
+            }
+            let mut prepare = TxnPreparer::new(core.config.prepare.clone(), database.tree(), last);
+            apply_limits(core, &mut prepare, database.tree());
+            prepare
+        };
+        let reap_at_ms = now.steady_ms + core.config.reaper.interval_ms;
+        let mut serving = Self {
+            prepare,
+            sessions,
+            local: core.take_local_sessions(),
+            ended: EndedSessions::default(),
+            reap_at_ms,
+            last_expiry: Zxid::ZERO,
+        };
+        serving.close_orphans(core, now)?;
+        Ok(serving)
+    }
+
+    /// Applies what is committed, and sends the responses to clients. Returns the last txn in the tree.
+    pub(super) fn apply(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        latencies: &[AdvancedSummary],
+        wake: &mut Vec<Waker>,
+    ) -> Zxid {
+        let applied = core.apply(now, core.log.committed, latencies, wake);
+        let last = core.database.read().last_zxid();
+        let changes = self.prepare.applied(last);
+        for (counter, count) in [
+            (Counter::outstanding_changes_queued, changes.added),
+            (Counter::outstanding_changes_removed, changes.removed),
+        ] {
+            if count > 0 {
+                core.config.metrics.count(counter, count as u64);
+            }
+        }
+        for session in applied.ended {
+            let connection = self.sessions.remove(session).and_then(|session| session.connection());
+            core.clients.close_connection(connection, wake);
+            if self.local.is_some() {
+                // A learner that is further behind than this has been disconnected.
+                let (init_ms, sync_ms) = core.timeout_ms();
+                self.ended.insert(now, session, init_ms + 2 * sync_ms);
+            }
+        }
+        last
+    }
+
+    /// Ends sessions that have ephemerals but are missing in the session table, which should not happen (SE-08).
+    fn close_orphans(&mut self, core: &mut Core, now: Now) -> Outcome {
+        let mut orphans: Vec<_> = {
+            let database = core.database.read();
+            let sessions = database.tree().ephemeral_sessions();
+            sessions.filter(|id| !database.sessions().contains_key(id)).collect()
+        };
+        orphans.sort_unstable();
+        for session in orphans {
+            warn!(%session, "closing a session that has ephemerals but is not in the session table");
+            let prepared = self.prepare.close_session(now, core.database.read().tree(), session, 0);
+            propose(core, prepared, Origin::NoClientRecorded)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn connect(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        request: &SessionRequest,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        if core.stopping || core.disk_full && request.session == SessionId::NONE {
+            wake.extend(connection.lock().cut());
+            return Ok(());
+        }
+        let timeout_ms = core.config.session_timeouts.negotiate(request.timeout_ms);
+        let read_only = request.read_only.map(|_| false);
+        if request.session == SessionId::NONE {
+            if let Some(local) = &mut self.local {
+                local.create(core, now, connection, request, wake);
+                return Ok(());
+            }
+            return self.create_session(core, now, connection, timeout_ms, read_only);
+        }
+        if self.local.as_mut().is_some_and(|local| local.reattach(core, now, connection, request, wake)) {
+            return Ok(());
+        }
+        let session = request.session;
+        core.config.metrics.count(Counter::connection_revalidate_count, 1);
+        // The old connection is closed before the password is checked (CL-10).
+        let old = self.sessions.get(session).and_then(Session::connection);
+        core.clients.warn_of_takeover(session, old, connection);
+        core.clients.cut_connection(old, wake);
+        if !self.is_alive(session) || request.password != password(session) {
+            wake.extend(connection.refuse(read_only));
+            return Ok(());
+        }
+        let tracked = self.sessions.track(now, session, timeout_ms);
+        tracked.owner = Some(SessionOwner::Connection(connection.id));
+        // This server may have been deposed since its last confirmation.
+        let leased_from_ms = now.steady_ms.min(core.database.read().confirmed_ms());
+        core.grant_lease((session, timeout_ms), &tracked.heartbeat, leased_from_ms);
+        core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only, wake);
+        core.clients.connections.insert(Arc::clone(connection));
+        Ok(())
+    }
+
+    fn create_session(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        connection: &Arc<ClientConnection>,
+        timeout_ms: i32,
+        read_only: Option<bool>,
+    ) -> Outcome {
+        let session = core.new_session(|id| self.sessions.get(id).is_some());
+        let tracked = self.sessions.track(now, session, timeout_ms);
+        tracked.owner = Some(SessionOwner::Connection(connection.id));
+        let heartbeat = Arc::clone(&tracked.heartbeat);
+        heartbeat.grant_lease(now.steady_ms, timeout_ms);
+        core.clients.connections.insert(Arc::clone(connection));
+        let prepared = self.prepare.create_session(now, core.database.read().tree(), session, timeout_ms);
+        let (connection, asked_ms) = (Arc::clone(connection), now.steady_ms);
+        let origin = Origin::Connect { connection, session, timeout_ms, heartbeat, read_only, asked_ms };
+        propose(core, prepared, origin)
+    }
+
+    /// Takes over the connections that were held.
+    pub(super) fn resume(&mut self, now: Now, sessions: Vec<ResumedSession>) {
+        for resumed in sessions {
+            match self.local.as_mut().filter(|_| !resumed.is_global) {
+                Some(local) => local.resume(now, resumed),
+                None => {
+                    let ResumedSession { session, connection, timeout_ms, heartbeat, .. } = resumed;
+                    self.sessions.resume(now, session, timeout_ms, connection.id, heartbeat);
+                }
+            }
+        }
+    }
+
+    /// Writes of this server's clients. `followers` have the leader's history, which matters for a reconfiguration. Syncs wait
+    /// until a quorum has confirmed the leader in `round`.
+    pub(super) fn writes(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        requests: Vec<WriteRequest>,
+        (followers, round): (&BTreeSet<Sid>, u64),
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        core.config.metrics.sample(BasicSummary::prep_processor_queue_size, requests.len() as u64);
+        let database = Arc::clone(&core.database);
+        let database = database.read();
+        let mut requests = requests.into_iter();
+        while let Some(request) = requests.next() {
+            let queued_ms = now.steady_ms.saturating_sub(request.received_ms);
+            core.config.metrics.observe(AdvancedSummary::prep_processor_queue_time_ms, queued_ms);
+            if core.stopping {
+                drop_request(&request.connection, wake);
+                continue;
+            }
+            if request.op == OpCode::SYNC {
+                sync(core, request, round, now, &database, wake);
+                continue;
+            }
+            match self.prepare_write(core, now, database.tree(), &request, followers) {
+                Some(Prepared::Txn { zxid, body, result_ops, .. }) => {
+                    core.append(zxid, body, Origin::Request { request, result_ops });
+                }
+                Some(Prepared::Refused(error)) => {
+                    core.log.in_flight.refuse(error, Origin::of(request), &database, now, wake);
+                }
+                Some(Prepared::EpochFull) => {
+                    core.clients.held.unsent.extend([request].into_iter().chain(requests));
+                    return Err(epoch_is_full());
+                }
+                None => drop_request(&request.connection, wake),
+            }
+        }
+        Ok(())
+    }
+
+    /// `None`: the session has moved to another connection. This one is closed without a response (CL-58).
+    fn prepare_write(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        tree: &Tree,
+        request: &WriteRequest,
+        followers: &BTreeSet<Sid>,
+    ) -> Option<Prepared> {
+        let WriteRequest { connection, session, xid, op, body, identities, .. } = request;
+        let (session, op) = (*session, *op);
+        if core.disk_full {
+            // A write that cannot be logged gets no zxid and no txn.
+            return Some(Prepared::Refused(ErrorCode::SYSTEM_ERROR));
+        }
+        let requester = Requester { session, cxid: *xid, identities, is_local: false };
+        if self.is_local_here(session, connection.id) {
+            if op == OpCode::CLOSE_SESSION {
+                self.local.as_mut().map(|local| local.remove(session));
+                return Some(Prepared::Refused(ErrorCode::OK));
+            }
+            if !core.ensemble().local_sessions_upgrade || !makes_ephemeral(op, body) {
+                let requester = Requester { is_local: true, ..requester };
+                return Some(self.prepare(core, now, tree, requester, (op, body), followers));
+            }
+            if self.upgrade(core, now, tree, session).is_err() {
+                return Some(Prepared::EpochFull);
+            }
+        }
+        match self.sessions.get_mut(session) {
+            Some(tracked) if !tracked.closing => {
+                if tracked.connection() != Some(connection.id) && op != OpCode::CLOSE_SESSION {
+                    return None;
+                }
+                tracked.closing = op == OpCode::CLOSE_SESSION;
+                Some(self.prepare(core, now, tree, requester, (op, body), followers))
+            }
+            Some(_) | None => Some(self.prepare.refuse(now, tree, session, *xid, error_without_session(core, op))),
+        }
+    }
+
+    /// Whether this is a global session that has not begun to close.
+    pub(super) fn is_alive(&self, session: SessionId) -> bool {
+        self.sessions.get(session).is_some_and(|session| !session.closing)
+    }
+
+    fn is_local_here(&self, session: SessionId, connection: ConnectionId) -> bool {
+        self.local.as_ref().is_some_and(|local| local.is_here(session, connection))
+    }
+
+    /// Turns a local session into a global one.
+    fn upgrade(&mut self, core: &mut Core, now: Now, tree: &Tree, session: SessionId) -> Outcome {
+        let Some(local) = self.local.as_mut().and_then(|local| local.remove(session)) else { return Ok(()) };
+        let tracked = self.sessions.track(now, session, local.timeout_ms);
+        (tracked.owner, tracked.heartbeat) = (local.owner, local.heartbeat);
+        tracked.heartbeat.grant_lease(now.steady_ms, local.timeout_ms);
+        let prepared = self.prepare.create_session(now, tree, session, local.timeout_ms);
+        propose(core, prepared, Origin::NoClientRecorded)
+    }
+
+    /// A write of a learner's client.
+    pub(super) fn learner_request(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        link: LinkId,
+        request: &LearnerRequest,
+        followers: &BTreeSet<Sid>,
+    ) -> Outcome {
+        let LearnerRequest { session, cxid, op, body, identities } = request;
+        let (session, cxid, op, here) = (*session, *cxid, *op, SessionOwner::Learner(link));
+        let database = Arc::clone(&core.database);
+        let database = database.read();
+        let tree = database.tree();
+        let identities = identities.as_deref().unwrap_or_default();
+        let requester = Requester { session, cxid, identities, is_local: false };
+        // With local sessions, only the server that has created a session may know it.
+        let maybe_local = self.local.is_some() && session.issuer() != core.me() && !self.ended.contains(session);
+        let prepared = if op == OpCode::CREATE_SESSION {
+            let timeout_ms = int(body).map_or(0, |(_, timeout_ms)| timeout_ms);
+            self.sessions.track(now, session, timeout_ms).owner = Some(here);
+            self.prepare.create_session(now, tree, session, timeout_ms)
+        } else {
+            match self.sessions.get_mut(session) {
+                _ if op.kind() != OpKind::Write => {
+                    self.prepare.refuse(now, tree, session, cxid, ErrorCode::UNIMPLEMENTED)
+                }
+                Some(tracked) if !tracked.closing => {
+                    // A client may end its session at any server where it was (client-protocol.md 3.4).
+                    if *tracked.owner.get_or_insert(here) == here || op == OpCode::CLOSE_SESSION {
+                        tracked.closing = op == OpCode::CLOSE_SESSION;
+                        self.prepare(core, now, tree, requester, (op, body), followers)
+                    } else {
+                        self.prepare.refuse(now, tree, session, cxid, ErrorCode::SESSION_MOVED)
+                    }
+                }
+                None if maybe_local => {
+                    self.prepare(core, now, tree, Requester { is_local: true, ..requester }, (op, body), followers)
+                }
+                Some(_) | None => self.prepare.refuse(now, tree, session, cxid, error_without_session(core, op)),
+            }
+        };
+        // Each forwarded request comes back as exactly one txn (zab.md 7).
+        let prepared = match prepared {
+            Prepared::Refused(error) => self.prepare.refuse(now, tree, session, cxid, error),
+            prepared => prepared,
+        };
+        propose(core, prepared, Origin::NoClientRecorded)?;
+        if (op, cxid) == (OpCode::CLOSE_SESSION, 0) {
+            // An operator has closed the session. Its client must not hear of that before it is committed.
+            self.last_expiry = core.log.last;
+        }
+        Ok(())
+    }
+
+    fn prepare(
+        &mut self,
+        core: &Core,
+        now: Now,
+        tree: &Tree,
+        requester: Requester<'_>,
+        (op, body): (OpCode, &[u8]),
+        followers: &BTreeSet<Sid>,
+    ) -> Prepared {
+        if op == OpCode::CLOSE_SESSION {
+            core.config.metrics.session_ends.fetch_add(1, Relaxed);
+        }
+        if op != OpCode::RECONFIG {
+            return self.prepare.request(now, tree, requester, (op, body));
+        }
+        self.prepare.reconfig(now, tree, requester, body, |request, zxid| {
+            // A standalone server cannot be reconfigured (EN-27).
+            let membership = core.members.membership.as_ref().ok_or(ErrorCode::UNIMPLEMENTED)?;
+            let follows = |sid: Sid| sid == core.me() || followers.contains(&sid);
+            let config = core.ensemble();
+            let limits = ReconfigLimits {
+                standalone_enabled: config.standalone_enabled,
+                several_addresses: config.several_addresses,
+            };
+            let next = next_members(membership, request, zxid, limits, follows)?;
+            let warn = |reason: &_| warn!(%reason, "refusing a reconfiguration: a new voter has too little memory");
+            let has_room = |next: &_| core.check_voter_sizes(next, tree.memory_bytes()).inspect_err(warn).is_ok();
+            Ok(next.filter(has_room).map(|next| next.text()))
+        })
+    }
+
+    /// A client has moved to a learner with this session. Returns whether the session is valid. If so, it belongs to that
+    /// learner, and its connection here is closed (CL-58).
+    pub(super) fn revalidate(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        link: LinkId,
+        (session, timeout_ms): (SessionId, i32),
+        wake: &mut Vec<Waker>,
+    ) -> bool {
+        if !self.is_alive(session) {
+            return false;
+        }
+        let tracked = self.sessions.track(now, session, timeout_ms);
+        core.clients.cut_connection(tracked.connection(), wake);
+        tracked.owner = Some(SessionOwner::Learner(link));
+        true
+    }
+
+    /// A learner has heard of these sessions. A client may have reconnected with a longer timeout than the log has, under an
+    /// earlier leader.
+    pub(super) fn touch(&mut self, now: Now, sessions: &[(SessionId, i32)]) {
+        for &(session, timeout_ms) in sessions {
+            if let Some(tracked) = self.sessions.get_mut(session) {
+                tracked.timeout_ms = tracked.timeout_ms.max(timeout_ms);
+                tracked.heartbeat.touch(now.steady_ms);
+            }
+        }
+    }
+
+    /// A client's connection is gone. A global session keeps it as its owner until the client has connected again. So late
+    /// requests on a still older connection are refused.
+    pub(super) fn disconnected(&mut self, session: SessionId, connection: ConnectionId) {
+        if let Some(local) = &mut self.local {
+            local.disconnected(session, connection);
+        }
+    }
+
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+        if core.disk_full || core.stopping {
+            return Ok(());
+        }
+        // The voters change, and so do their limits; an operator may change the settings.
+        apply_limits(core, &mut self.prepare, core.database.read().tree());
+        let may_expire = now.steady_ms >= core.pauses.expires_from_ms();
+        for session in if may_expire { self.sessions.expire(now) } else { Vec::new() } {
+            info!(%session, "session expired");
+            core.outbox.after_log(Output::SessionExpired(session));
+            self.end_session(core, now, session, wake)?;
+        }
+        if let Some(local) = &mut self.local {
+            local.expire(core, now, wake);
+        }
+        if now.steady_ms >= self.reap_at_ms {
+            self.reap_at_ms = now.steady_ms + core.config.reaper.interval_ms.max(1);
+            self.reap(core, now)?;
+        }
+        Ok(())
+    }
+
+    /// An operator closes a session. To its client it has expired.
+    pub(super) fn close_session(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        session: SessionId,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
+        if core.disk_full || core.stopping || self.local.as_mut().is_some_and(|local| local.close(core, session, wake))
+        {
+            return Ok(());
+        }
+        let Some(tracked) = self.sessions.get_mut(session).filter(|tracked| !tracked.closing) else { return Ok(()) };
+        tracked.closing = true;
+        self.end_session(core, now, session, wake)
+    }
+
+    /// Ends a global session, which is marked as closing, without a request of its client.
+    fn end_session(&mut self, core: &mut Core, now: Now, session: SessionId, wake: &mut Vec<Waker>) -> Outcome {
+        let connection = self.sessions.get(session).and_then(Session::connection);
+        if let Some(connection) = connection.and_then(|connection| core.clients.connections.get(connection)) {
+            wake.extend(connection.lock().cut());
+        }
+        core.config.metrics.session_ends.fetch_add(1, Relaxed);
+        let prepared = self.prepare.close_session(now, core.database.read().tree(), session, 0);
+        propose(core, prepared, Origin::NoClientRecorded)?;
+        self.last_expiry = core.log.last;
+        Ok(())
+    }
+
+    /// Proposes a txn that changes nothing and belongs to no session, like that of a container which could not be removed.
+    pub(super) fn propose_nothing(&mut self, core: &mut Core, now: Now) -> Outcome {
+        let prepared = self.prepare.refuse(now, core.database.read().tree(), SessionId::NONE, 0, ErrorCode::NO_NODE);
+        propose(core, prepared, Origin::NoClientRecorded)
+    }
+
+    fn reap(&mut self, core: &mut Core, now: Now) -> Outcome {
+        let config = core.config.reaper;
+        let most = (config.per_minute_max * config.interval_ms.max(1)).div_ceil(60_000);
+        let database = Arc::clone(&core.database);
+        let database = database.read();
+        let due = database.tree().reapable(now.wall_ms, config.never_used_ms);
+        for path in due.iter().take(usize::try_from(most).unwrap_or(usize::MAX)) {
+            let prepared = self.prepare.delete_container(now, database.tree(), path);
+            propose(core, prepared, Origin::NoClientRecorded)?;
+        }
+        Ok(())
+    }
+
+    /// When [`WriteCoordinator::tick`] is due. Nothing expires while the expiry cannot be logged.
+    pub(super) fn next_deadline(&self, core: &Core) -> Option<u64> {
+        if core.disk_full || core.stopping {
+            return None;
+        }
+        let local = self.local.as_ref().and_then(|local| local.next_deadline(core));
+        let global = self.sessions.next_deadline().map(|at_ms| at_ms.max(core.pauses.expires_from_ms()));
+        Some(global.into_iter().chain(local).fold(self.reap_at_ms, u64::min))
+    }
+}
+
+/// The error for a request of a session that has ended.
+fn error_without_session(core: &Core, op: OpCode) -> ErrorCode {
+    let disabled = op == OpCode::RECONFIG && !core.config.prepare.reconfig_enabled;
+    if disabled { ErrorCode::RECONFIG_DISABLED } else { ErrorCode::SESSION_EXPIRED }
+}
+
+fn propose(core: &mut Core, prepared: Prepared, origin: Origin) -> Outcome {
+    match prepared {
+        Prepared::Txn { zxid, body, .. } => {
+            core.append(zxid, body, origin);
+            Ok(())
+        }
+        Prepared::Refused(error) => unreachable!("only what a client sends is refused before it is a txn: {error:?}"),
+        Prepared::EpochFull => Err(epoch_is_full()),
+    }
+}
+
+fn epoch_is_full() -> Leave {
+    Leave::because("the zxid counter of this epoch is exhausted; a new epoch is needed")
+}
+
+fn sync(core: &mut Core, request: WriteRequest, round: u64, now: Now, database: &Database, wake: &mut Vec<Waker>) {
+    match Request::decode(OpCode::SYNC, &request.body) {
+        Ok((_, Request::Sync(path))) => {
+            let path = path.map(std::borrow::Cow::into_owned);
+            let sync = (SyncRequest { origin: Origin::of(request), path }, core.sync_barrier(round));
+            // On a full disk, writes may stay in flight for long, and no client has received a response to them.
+            core.log.in_flight.sync(sync, core.disk_full, database, now, wake);
+        }
+        Ok(_) | Err(_) => core.log.in_flight.refuse(ErrorCode::MARSHALLING, Origin::of(request), database, now, wake),
+    }
+}

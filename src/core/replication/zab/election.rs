@@ -1,0 +1,229 @@
+//! Fast leader election (election.md 4, 5), by the rules E1 to E7 of docs/replication.md.
+//!
+//! An election only proposes a leader. Safety rests on discovery, so a wrong result costs time and nothing else. A server is
+//! in a [`LeaderSearch`] while it is LOOKING. Afterwards it has a [`Decision`], and keeps track of who else supports that leader,
+//! so that it can give up as soon as the leader can no longer reach a quorum.
+
+mod decision;
+mod search;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use self::decision::Decision;
+use self::search::LeaderSearch;
+use super::notification::{NOTIFICATION_VERSION, Notification, PeerState, Vote};
+use super::{Ensemble, Membership, OwnHistory, Quorums};
+use crate::wire::ids::{Epoch, Now, Sid};
+
+/// A vote with a higher round is ignored: the next round must fit into the number as well.
+const ROUND_MAX: i64 = i64::MAX >> 1;
+
+/// Election timeouts.
+#[derive(Clone, Copy, Debug)]
+pub struct ElectionConfig {
+    /// `zookeeper.fastleader.minNotificationInterval`, ms: the vote is sent again after this time, ...
+    pub resend_min_ms: u64,
+    /// ... and then after twice the time before, up to `zookeeper.fastleader.maxNotificationInterval`, ms.
+    pub resend_max_ms: u64,
+    /// Once a quorum agrees: how long the server waits for a better vote, ms.
+    pub finalize_ms: u64,
+}
+
+impl Default for ElectionConfig {
+    /// Apache's defaults.
+    fn default() -> Self {
+        Self { resend_min_ms: 200, resend_max_ms: 60_000, finalize_ms: 200 }
+    }
+}
+
+/// The elections of one server, as long as it runs.
+#[derive(Debug)]
+pub struct Election {
+    context: Context,
+    phase: Phase,
+}
+
+/// What outlives a search.
+#[derive(Debug)]
+struct Context {
+    me: Sid,
+    config: ElectionConfig,
+    /// The election round, which Apache calls the logical clock. It never decreases, and is only in memory.
+    round: i64,
+    /// How many elections were decided since this server served last.
+    attempts: u32,
+    /// Servers whose election connection has ended or could not be made.
+    unreachable: BTreeSet<Sid>,
+    /// Leaders that this server could not join, and until when it neither votes for them nor follows them, ms.
+    avoided: BTreeMap<Sid, u64>,
+    outbox: VecDeque<(Sid, Notification)>,
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// Between two roles: the server answers nobody.
+    Paused {
+        has_followed: bool,
+    },
+    Looking(Box<LeaderSearch>),
+    Decided(Decision),
+}
+
+impl Election {
+    /// The server `me`, which is not LOOKING yet.
+    #[must_use]
+    pub fn new(me: Sid, config: ElectionConfig) -> Self {
+        let (unreachable, avoided, outbox) = (BTreeSet::new(), BTreeMap::new(), VecDeque::new());
+        let context = Context { me, config, round: 0, attempts: 0, unreachable, avoided, outbox };
+        Self { context, phase: Phase::Paused { has_followed: false } }
+    }
+
+    /// The election round.
+    #[must_use]
+    pub const fn round(&self) -> i64 {
+        self.context.round
+    }
+
+    /// The next message to send.
+    pub fn poll_send(&mut self) -> Option<(Sid, Notification)> {
+        self.context.outbox.pop_front()
+    }
+
+    /// When [`Election::step`] is due.
+    #[must_use]
+    pub fn next_deadline(&self) -> Option<u64> {
+        let Phase::Looking(search) = &self.phase else { return None };
+        self.context.avoided.values().copied().chain([search.next_deadline()]).min()
+    }
+
+    /// This server's role has ended, and it does not look for a leader yet.
+    pub fn pause(&mut self) {
+        let has_followed = matches!(&self.phase, Phase::Decided(decision) if decision.state != PeerState::Leading);
+        self.phase = Phase::Paused { has_followed };
+    }
+
+    /// This server could not join `leader`. It passes that server over until `until_ms`, or until it has reconnected (E6).
+    pub fn avoid(&mut self, leader: Sid, until_ms: u64) {
+        self.context.avoided.insert(leader, until_ms);
+    }
+
+    /// Starts to look for a leader.
+    ///
+    /// A server that has lost its leader skips a round. The old leader begins the next round when it steps down, and can
+    /// be elected again only after it has heard of the later one. If it can send and not receive, its votes stay too old.
+    pub fn look(&mut self, now: Now, own: OwnHistory) {
+        let rounds = if matches!(self.phase, Phase::Paused { has_followed: true }) { 2 } else { 1 };
+        self.context.round = self.context.round.saturating_add(rounds);
+        self.phase = Phase::Looking(Box::new(LeaderSearch::new(now, own, self.context.config)));
+    }
+
+    /// There is a new connection to a server, or it cannot be reached.
+    pub fn reachable(&mut self, sid: Sid, is_reachable: bool) {
+        if is_reachable {
+            self.context.unreachable.remove(&sid);
+            self.context.avoided.remove(&sid);
+        } else {
+            self.context.unreachable.insert(sid);
+        }
+        match &mut self.phase {
+            Phase::Looking(search) => search.connection_changed(sid, is_reachable),
+            Phase::Decided(decision) if !is_reachable => decision.disconnected(sid),
+            Phase::Decided(_) | Phase::Paused { .. } => {}
+        }
+    }
+
+    /// A notification from another server.
+    pub fn receive(&mut self, now: Now, from: Sid, heard: &Notification, membership: &Membership) {
+        if from == self.context.me {
+            return;
+        }
+        if heard.vote.round > ROUND_MAX {
+            warn!(from = from.0, round = heard.vote.round, "ignoring a vote with an invalid election round");
+            return;
+        }
+        self.context.unreachable.remove(&from);
+        match &mut self.phase {
+            Phase::Looking(search) => search.receive(now, from, heard, self.context.config),
+            Phase::Decided(decision) => {
+                if decision.receive(now, from, heard, self.context.config) {
+                    self.context.send([from], decision.state, decision.vote, membership);
+                }
+            }
+            Phase::Paused { .. } => {}
+        }
+    }
+
+    /// Draws the conclusions from everything that has happened. It has to follow every other call that changes something, and
+    /// every change of `quorums`. Returns the elected server when the search ends.
+    pub fn step(&mut self, now: Now, quorums: Quorums<'_>) -> Option<Sid> {
+        let Phase::Looking(search) = &mut self.phase else { return None };
+        self.context.avoided.retain(|_, until_ms| *until_ms > now.steady_ms);
+        let (leader, vote) = search.step(&mut self.context, now, quorums)?;
+        let membership = quorums.membership();
+        let state = self.context.state_under(leader, membership);
+        let (audience, supporters) = (search.audience(membership), search.supporters(vote));
+        self.context.round = self.context.round.max(vote.round);
+        self.context.attempts = self.context.attempts.saturating_add(1);
+        // Servers that have this server's earlier vote must not go on counting it (E4).
+        self.context.send(audience, state, vote, membership);
+        self.phase = Phase::Decided(Decision::elected(state, vote, supporters.into_iter().chain([leader])));
+        Some(leader)
+    }
+
+    /// The last leader has named its successor, so there is no search. The `expected` servers were told the same.
+    pub fn hand_over(&mut self, successor: Sid, own: OwnHistory, expected: BTreeSet<Sid>, membership: &Membership) {
+        let state = self.context.state_under(successor, membership);
+        let vote = Vote::new(successor.0.into(), own.reported(), self.context.round);
+        self.phase = Phase::Decided(Decision::handed_over(state, vote, expected.into_iter().chain([successor])));
+    }
+
+    /// Whether a server supports this server's leader, as far as its notifications tell (E7).
+    #[must_use]
+    pub fn is_supporter(&self, sid: Sid) -> bool {
+        matches!(&self.phase, Phase::Decided(decision) if decision.is_supporter(sid))
+    }
+
+    /// The new leader's epoch has begun. From now on the vote names it (election.md 5.6).
+    pub fn epoch_began(&mut self, epoch: Epoch) {
+        if let Phase::Decided(decision) = &mut self.phase {
+            (decision.vote.epoch, self.context.attempts) = (epoch.into(), 0);
+        }
+    }
+
+    /// The voters that have sent nothing since this server began to look for a leader.
+    #[must_use]
+    pub fn silent(&self, membership: &Membership) -> Vec<Sid> {
+        let is_heard = |sid| matches!(&self.phase, Phase::Looking(search) if search.has_heard(sid));
+        membership.voters().into_iter().filter(|sid| *sid != self.context.me && !is_heard(*sid)).collect()
+    }
+}
+
+impl Context {
+    fn state_under(&self, leader: Sid, membership: &Membership) -> PeerState {
+        if leader == self.me {
+            PeerState::Leading
+        } else if membership.committed().is_observer(self.me) {
+            PeerState::Observing
+        } else {
+            PeerState::Following
+        }
+    }
+
+    /// Sends a vote with the active configuration, and a second one if the receiver may need it to find the candidate.
+    fn send(&mut self, to: impl IntoIterator<Item = Sid>, state: PeerState, vote: Vote, membership: &Membership) {
+        let mut to = to.into_iter().filter(|sid| *sid != self.me).peekable();
+        if to.peek().is_none() {
+            return;
+        }
+        let text = |ensemble: &Ensemble| ensemble.text().into();
+        let candidate = vote.candidate().filter(|candidate| !membership.committed().may_lead(candidate.sid));
+        let previous = candidate.and_then(|named| membership.previous().iter().find(|old| old.may_lead(named.sid)));
+        let (config, second_config) =
+            (Some(text(membership.committed())), membership.proposed().or(previous).map(text));
+        let message = Notification { state, vote, version: NOTIFICATION_VERSION, config, second_config };
+        self.outbox.extend(to.map(|sid| (sid, message.clone())));
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,81 @@
+//! The protocol as readable scenarios: each file says what happens to an ensemble, and shows what its servers do. The
+//! servers are the production core. They run in one thread, with simulated time and disks. Where a scenario needs
+//! special behaviour of an Apache server, a scripted peer sends the packets that the scenario lists.
+//!
+//! A file has paragraphs: steps, a line `----`, and the expected output. `UPDATE_SCENARIOS=1 cargo test --test
+//! scenario` replaces the expected output by the real one; review the diff. `SCENARIO=word` runs only the files whose
+//! names contain the word. `steps.rs` lists the steps.
+#![allow(missing_docs, clippy::print_stderr, reason = "a test")]
+
+mod client;
+mod connections;
+mod damage;
+mod environment;
+mod initial_files;
+mod operator;
+mod packet_text;
+mod scenario_text;
+mod scripted_peers;
+mod server;
+mod show;
+mod steps;
+#[path = "../support/mod.rs"]
+mod support;
+mod warnings;
+mod world;
+
+use std::path::{Path, PathBuf};
+
+use scenario_text::Scenario;
+use world::World;
+
+/// Runs one scenario. Returns its text with the real output.
+fn run_scenario(scenario: &Scenario) -> String {
+    let mut world = World::new();
+    let mut text = Vec::new();
+    for paragraph in &scenario.paragraphs {
+        let output = world.run_paragraph(&paragraph.steps);
+        text.push(paragraph.with(&output));
+    }
+    text.join("\n\n") + "\n"
+}
+
+fn scenario_files() -> Vec<PathBuf> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/scenario");
+    let wanted = std::env::var("SCENARIO").unwrap_or_default();
+    let entries = std::fs::read_dir(folder).expect("the folder of this test");
+    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("a file").path()).collect();
+    paths.retain(|path| path.extension().is_some_and(|ending| ending == "txt"));
+    paths.retain(|path| path.to_string_lossy().contains(&wanted));
+    paths.sort();
+    assert!(!paths.is_empty(), "no scenario is called {wanted:?}");
+    paths
+}
+
+/// Shows the first line that differs, and the lines around it.
+fn difference(expected: &str, found: &str) -> String {
+    let at = expected.lines().zip(found.lines()).take_while(|(a, b)| a == b).count();
+    let cut = |text: &str| {
+        text.lines().skip(at.saturating_sub(4)).take(14).map(|line| format!("    {line}\n")).collect::<String>()
+    };
+    format!("from line {} on, expected:\n{}  found:\n{}", at + 1, cut(expected), cut(found))
+}
+
+#[test]
+fn every_scenario_gives_the_expected_output() {
+    let update = std::env::var_os("UPDATE_SCENARIOS").is_some();
+    let mut failures = String::new();
+    for path in scenario_files() {
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let expected = std::fs::read_to_string(&path).expect("a scenario");
+        let scenario = Scenario::parse(&expected);
+        let result = std::panic::catch_unwind(|| warnings::collect(|| run_scenario(&scenario)));
+        match result {
+            Ok(found) if found == expected => {}
+            Ok(found) if update => std::fs::write(&path, found).expect("the scenario rewritten"),
+            Ok(found) => failures += &format!("{name}, {}\n", difference(&expected, &found)),
+            Err(_) => failures += &format!("{name} does not come to its end; see above\n"),
+        }
+    }
+    assert!(failures.is_empty(), "\n{failures}UPDATE_SCENARIOS=1 writes down what was found");
+}
