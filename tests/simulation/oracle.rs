@@ -31,9 +31,6 @@ impl World {
 
     /// Gives the chosen server the oracle's next answer.
     pub(crate) fn oracle_acts(&mut self) {
-        if self.phase > Phase::Survival {
-            return;
-        }
         // After the faults it keeps to its answer, and repeats it in time.
         let is_erratic = self.phase == Phase::Faults;
         let pause = self.random.u64(1..ms(self.plan.tick_ms * if is_erratic { VALID_TICKS + 1 } else { 1 }));

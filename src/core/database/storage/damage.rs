@@ -74,10 +74,28 @@ pub(super) fn is_intact_record(disk: &dyn Disk, file: &str, offset: u64) -> io::
 /// If the bad record at `offset` differs from a good one in a single byte, returns the zxid of that one. An interrupted write
 /// lacks whole sectors or its end, so such a record was complete once, and may have been acknowledged.
 pub(super) fn altered_txn(disk: &dyn Disk, file: &str, offset: u64, body_bytes_max: usize) -> io::Result<Option<Zxid>> {
+    Ok(original_zxid(&read_record(disk, file, offset, body_bytes_max)?))
+}
+
+/// If `error` is about a last record of which only the end byte is wrong, corrects that byte and returns true. A crash can cause
+/// this as well as damage can, and the checksum shows that the txn is intact.
+pub(super) fn mend_end_byte(disk: &dyn Disk, error: &RecoveryError, body_bytes_max: usize) -> io::Result<bool> {
+    let RecoveryError::Log(LogError { file, offset, fault: LogFault::Altered }) = error else { return Ok(false) };
+    let record = read_record(disk, file, *offset, body_bytes_max)?;
+    let Some((expected, length, rest)) = split_prefix(&record) else { return Ok(false) };
+    let body = rest.get(..u32::from_be_bytes(length) as usize);
+    let Some(body) = body.filter(|body| u64::from(simd_adler32::adler32(body)) == expected) else { return Ok(false) };
+    let mut intact =
+        disk.open(Dir::Logs, file, 0)?.take(offset + (PREFIX_LENGTH + body.len()) as u64).chain(&[END][..]);
+    disk.replace(Dir::Logs, file, &mut |out| io::copy(&mut intact, out).map(drop))?;
+    Ok(true)
+}
+
+fn read_record(disk: &dyn Disk, file: &str, offset: u64, body_bytes_max: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let bytes_max = body_bytes_max.saturating_add(RECORD_OVERHEAD) as u64;
     disk.open(Dir::Logs, file, offset)?.take(bytes_max).read_to_end(&mut bytes)?;
-    Ok(original_zxid(&bytes))
+    Ok(bytes)
 }
 
 fn split_prefix(record: &[u8]) -> Option<(u64, [u8; 4], &[u8])> {

@@ -481,7 +481,8 @@ fn no_flipped_bit_removes_a_txn_unnoticed() {
             let (before, mut told) = (format!("{disk:?}"), Told::default());
             let found = find_damage(&disk, Zxid(third + 2), member().body_bytes_max).expect("memory");
             let (recovered, damage) = recover_or_repair(&disk, &member(), true, &mut told).expect("a member starts");
-            assert_eq!(found.is_some(), damage.is_some(), "{name}, byte {at}: {found:?}, {damage:?}");
+            let is_end_byte = *dir == Dir::Logs && intact.get(*dir, name).is_some_and(|bytes| at + 1 == bytes.len());
+            assert_eq!(found.is_some() && !is_end_byte, damage.is_some(), "{name}, byte {at}: {found:?}, {damage:?}");
             if let Some(damage) = damage {
                 assert_eq!((recovered.last_zxid, format!("{disk:?}")), (Zxid(-1), before), "{name}, byte {at}");
                 assert!(damage.remains.last >= Zxid(third + 1), "{name}, byte {at}");

@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 use std::io;
 
-use super::damage::is_damage;
+use super::damage::{is_damage, mend_end_byte};
 use super::disk::{Dir, Disk, read_if_exists, temporary_name};
 use super::durable::Durable;
 use super::epochs::{EpochError, EpochFile, Epochs, open_epochs, read_epoch};
@@ -141,6 +141,10 @@ pub fn recover_or_repair(
             Ok(recovered) => {
                 remove_marker(disk)?;
                 return Ok((recovered, None));
+            }
+            Err(error) if mend_end_byte(disk, &error, options.body_bytes_max).unwrap_or(false) => {
+                warn!(%error, "corrected the end byte of a transaction whose checksum is right");
+                return recover_or_repair(disk, options, may_repair, target);
             }
             Err(error) if may_repair && is_damage(disk, &error) => error.to_string(),
             Err(error) => return Err(error),

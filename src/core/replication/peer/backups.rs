@@ -59,7 +59,7 @@ impl QuorumPeer {
     /// that is known to be committed and the last one in the database; `None` if this server keeps nothing on disk.
     pub fn limit_log(&mut self, bytes: u64) -> Option<(Zxid, Zxid)> {
         self.core.limit_log(bytes);
-        self.core.keeps_log().then(|| (self.known_committed(), self.core.database.read().last_zxid()))
+        self.core.keeps_log().then(|| (self.core.provenance.known_committed, self.core.database.read().last_zxid()))
     }
 
     /// Begins a snapshot because the log waits for space, unless the snapshot at `newest` has everything. Returns whether one

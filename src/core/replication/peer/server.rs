@@ -144,11 +144,13 @@ impl QuorumPeer {
         self.core.log.proposal_bytes = None;
     }
 
-    /// The last txn in the log that is known to be committed. The server needs it at its next start. An observer that keeps
-    /// no log names none: its disk may still have a log that ends with txns which were never committed.
+    /// The last txn in the log that is known to be committed. The server needs it at its next start, so it must hold for good.
+    /// An observer that keeps no log names none: its disk may still have a log that ends with txns which were never committed. Nor
+    /// does a member whose history another may replace (rule D4 of docs/replication.md).
     #[must_use]
     pub fn known_committed(&self) -> Zxid {
-        if self.core.keeps_log() { self.core.provenance.known_committed } else { Zxid::ZERO }
+        let is_replaceable = self.election.is_some() && self.core.database.read().tree().is_untouched();
+        if self.core.keeps_log() && !is_replaceable { self.core.provenance.known_committed } else { Zxid::ZERO }
     }
 
     /// The last txn that is known to be committed.
