@@ -17,7 +17,7 @@ use crate::wire::ids::LinkId;
 
 /// Room that is reserved before each read, bytes.
 const READ_BYTES: usize = 64 * 1024;
-/// If this many inputs of one connection wait for the event loop, its socket is not read.
+/// If this many inputs of one connection wait for the event loop, its socket is not read. A long one counts as several.
 const UNHANDLED_MAX: usize = 64;
 
 /// Decodes the packets of a learner until the connection ends. `received` are the bytes that were read before. `on_packet` sees
@@ -33,11 +33,11 @@ pub(super) async fn receive_from_learner(
     let mut buffer = BytesMut::from(received);
     let permits = Arc::new(Semaphore::new(UNHANDLED_MAX));
     loop {
-        read_more(&mut reader, &mut buffer).await?;
+        let bytes = read_more(&mut reader, &mut buffer).await?;
         let mut packets = Vec::new();
         decoder.take(&mut buffer, &mut packets).map_err(io::Error::other)?;
         packets.iter().for_each(&on_packet);
-        inputs.send_with_permit(Input::FromLearner(link, packets), acquire(&permits).await?);
+        inputs.send_with_permit(Input::FromLearner(link, packets), acquire(&permits, bytes).await?);
     }
 }
 
@@ -51,24 +51,25 @@ pub(super) async fn receive_from_leader(
     let mut buffer = BytesMut::new();
     let permits = Arc::new(Semaphore::new(UNHANDLED_MAX));
     loop {
-        read_more(&mut reader, &mut buffer).await?;
+        let bytes = read_more(&mut reader, &mut buffer).await?;
         let mut messages = Vec::new();
         decoder.take(&mut buffer, &mut messages).map_err(io::Error::other)?;
-        inputs.send_with_permit(Input::FromLeader(link, messages), acquire(&permits).await?);
+        inputs.send_with_permit(Input::FromLeader(link, messages), acquire(&permits, bytes).await?);
     }
 }
 
 /// Waits until fewer than [`UNHANDLED_MAX`] inputs wait for the event loop.
-async fn acquire(permits: &Arc<Semaphore>) -> io::Result<FlowPermit> {
-    let permit = Arc::clone(permits).acquire_owned().await.map_err(io::Error::other)?;
+async fn acquire(permits: &Arc<Semaphore>, bytes: usize) -> io::Result<FlowPermit> {
+    let count = bytes.div_ceil(READ_BYTES).min(UNHANDLED_MAX) as u32;
+    let permit = Arc::clone(permits).acquire_many_owned(count).await.map_err(io::Error::other)?;
     Ok(Box::new(permit))
 }
 
-/// Reads more bytes.
-async fn read_more(reader: &mut ReadSide, buffer: &mut BytesMut) -> io::Result<()> {
+/// Reads more bytes, and returns their number.
+async fn read_more(reader: &mut ReadSide, buffer: &mut BytesMut) -> io::Result<usize> {
     buffer.reserve(READ_BYTES);
     match reader.read_buf(buffer).await? {
         0 => Err(io::ErrorKind::UnexpectedEof.into()),
-        _ => Ok(()),
+        bytes => Ok(bytes),
     }
 }

@@ -202,7 +202,7 @@ impl EventLoop {
             wake.drain(..).for_each(Waker::wake);
             self.announce_history();
             self.executor.clients.throttles.wake_stalled();
-            if !self.executor.log.is_behind() {
+            if !self.executor.log.is_behind(self.peer.sync_backlog_bytes()) {
                 permits.clear();
             }
             if stopping && self.peer.is_idle(self.clock.now()) {

@@ -56,6 +56,8 @@ pub(super) struct Learner {
     heard_ms: u64,
     /// What the leader has sent, and this server cannot handle yet.
     inbox: VecDeque<LeaderMessage>,
+    /// The size of the txns that have arrived before UPTODATE, bytes.
+    early_bytes: usize,
     /// Whether this server has connected again to ask for a snapshot, because what the leader sent does not fit its log.
     has_asked_for_snapshot: bool,
 }
@@ -128,6 +130,7 @@ impl Learner {
             dialling,
             heard_ms: now.steady_ms,
             inbox: VecDeque::new(),
+            early_bytes: 0,
             has_asked_for_snapshot: false,
         }
     }
@@ -153,6 +156,12 @@ impl Learner {
             LearnerPhase::Truncating(_) | LearnerPhase::Synchronising(_) => Some(self.phase.awaited()),
             _ => None,
         }
+    }
+
+    /// The size of the txns in memory that wait for work on this server's files, bytes.
+    pub(super) fn backlog_bytes(&self, core: &Core) -> usize {
+        let waits = !self.inbox.is_empty() || core.snapshots.is_installing();
+        if waits { self.early_bytes } else { 0 }
     }
 
     /// This server's clients, while it serves.
@@ -267,6 +276,9 @@ impl Learner {
             return Ok(());
         }
         self.heard_ms = now.steady_ms;
+        if self.serving().is_none() {
+            self.early_bytes += messages.iter().map(txn_bytes).sum::<usize>();
+        }
         self.inbox.extend(messages);
         self.handle_inbox(core, now, wake)
     }
@@ -550,4 +562,11 @@ impl Learner {
 /// Whether handling this message truncates or replaces what is on disk.
 const fn changes_files(message: &LeaderMessage) -> bool {
     matches!(message, LeaderMessage::Database(_) | LeaderMessage::Packet(Packet::Trunc(_)))
+}
+
+fn txn_bytes(message: &LeaderMessage) -> usize {
+    match message {
+        LeaderMessage::Packet(Packet::Proposal { txn, .. } | Packet::Inform { txn, .. }) => txn.len(),
+        LeaderMessage::Packet(_) | LeaderMessage::Database(_) => 0,
+    }
 }

@@ -101,6 +101,12 @@ impl QuorumPeer {
         self.core.data_bytes_max()
     }
 
+    /// The size of the leader's txns that wait in memory while a snapshot is written or the log is truncated, bytes.
+    #[must_use]
+    pub fn sync_backlog_bytes(&self) -> usize {
+        if let Role::Following(learner) = &self.role { learner.backlog_bytes(&self.core) } else { 0 }
+    }
+
     /// False while the tree is dropped from memory to make room for its replacement.
     #[must_use]
     pub const fn has_tree(&self) -> bool {
