@@ -93,7 +93,7 @@ impl QuorumPeer {
     /// While this server looks for a leader, it learns of other members from notifications. If newer ones are committed, the
     /// election begins again with them (election.md 6).
     pub(super) fn learn_members(&mut self, now: Now, from: Sid, heard: &Notification) -> Outcome {
-        let Some(members) = heard.members() else { return Ok(()) };
+        let Some(members) = self.core.members.parse(heard) else { return Ok(()) };
         self.core.note_static_config(from, &members);
         let (Role::Looking { .. }, Some(election)) = (&self.role, &mut self.election) else { return Ok(()) };
         let is_news = self.core.adopt_members(now, members.clone());

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
+use std::sync::Arc;
 
 use crate::config::{Config, ConfigError, DynamicConfig, ServerRole, ServerSpec};
 use crate::wire::ids::{Sid, Zxid};
@@ -13,7 +14,9 @@ use crate::wire::ids::{Sid, Zxid};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ensemble {
     version: i64,
-    servers: BTreeMap<Sid, ServerSpec>,
+    servers: Arc<BTreeMap<Sid, ServerSpec>>,
+    /// Quorums are evaluated for every commit and heartbeat.
+    voters: Arc<[Sid]>,
     groups: Option<Groups>,
 }
 
@@ -50,8 +53,10 @@ impl Ensemble {
     /// An ensemble whose quorums are the majorities of its participants.
     #[must_use]
     pub fn new(version: i64, servers: impl IntoIterator<Item = ServerSpec>) -> Self {
-        let servers = servers.into_iter().map(|server| (Sid(server.id), server)).collect();
-        Self { version, servers, groups: None }
+        let servers: BTreeMap<_, _> = servers.into_iter().map(|server| (Sid(server.id), server)).collect();
+        let voters =
+            servers.iter().filter(|(_, server)| server.role == ServerRole::Participant).map(|(sid, _)| *sid).collect();
+        Self { version, servers: Arc::new(servers), voters, groups: None }
     }
 
     /// The same servers in groups; a participant without a weight weighs 1.
@@ -108,7 +113,7 @@ impl Ensemble {
     pub fn from_members(
         DynamicConfig { version, servers, groups, weights }: DynamicConfig,
     ) -> Result<Self, EnsembleError> {
-        let ensemble = Self { version, servers, groups: None };
+        let ensemble = Self::new(version, servers.into_values());
         // An Apache server cannot read a configuration without participants: its election would stop for good.
         if ensemble.voters().next().is_none() {
             return Err(EnsembleError::NoParticipants);
@@ -170,7 +175,7 @@ impl Ensemble {
 
     /// The ids of all participants, in order.
     pub fn voters(&self) -> impl Iterator<Item = Sid> {
-        self.servers().filter(|(_, server)| server.role == ServerRole::Participant).map(|(sid, _)| sid)
+        self.voters.iter().copied()
     }
 
     /// The weight of this server's vote. A server with weight 0 cannot lead.

@@ -3,12 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
+
 use super::{Core, OracleAnswer};
 use crate::config::{ServerAddress, ServerSpec};
 use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
 use crate::replication::peer::role_status::Mode;
-use crate::replication::zab::{Ensemble, EnsembleRecord, EpochHistory, Membership, Quorums, reconfiguration};
+use crate::replication::zab::{
+    Ensemble, EnsembleRecord, EpochHistory, Membership, Notification, Quorums, reconfiguration,
+};
 use crate::wire::ids::{Now, Sid, Zxid};
 use crate::wire::path::CONFIG;
 
@@ -21,6 +25,8 @@ pub(crate) struct Members {
     pub(crate) oracle_answer: Option<OracleAnswer>,
     /// For each other server, the voters of the static configuration in its last notification.
     voters_of: BTreeMap<Sid, BTreeSet<Sid>>,
+    /// The configuration in the last notification, with its text. Most notifications repeat it.
+    last_heard: (Option<Bytes>, Option<Ensemble>),
     /// For each other server, the size of the tree that it can hold, bytes.
     pub(super) data_limits: BTreeMap<Sid, u64>,
     /// The largest tree with which this server has begun to serve, bytes.
@@ -32,10 +38,19 @@ impl Members {
         Self {
             membership,
             oracle_answer: None,
+            last_heard: (None, None),
             voters_of: BTreeMap::new(),
             data_limits: BTreeMap::new(),
             given_tree_bytes: 0,
         }
+    }
+
+    /// The configuration in a notification.
+    pub(crate) fn parse(&mut self, heard: &Notification) -> Option<Ensemble> {
+        if self.last_heard.0 != heard.config {
+            self.last_heard = (heard.config.clone(), heard.members());
+        }
+        self.last_heard.1.clone()
     }
 
     /// Whether `candidate` is not a voter in the static configuration of `server`, as far as this server has heard.
