@@ -4,6 +4,7 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use super::atomic_file::{replace, sync_dir};
 use super::read_ahead::PrefetchingReader;
@@ -160,6 +161,17 @@ impl Disk for RealDisk {
             file.seek(SeekFrom::Start(offset))?;
         }
         Ok(Box::new(file))
+    }
+
+    fn overwrite(&self, dir: Dir, name: &str, bytes: &[u8]) -> io::Result<()> {
+        File::options().write(true).create(true).truncate(false).open(self.path(dir, name))?.write_all(bytes)
+    }
+
+    fn identity(&self, dir: Dir, name: &str) -> io::Result<u64> {
+        // Inode numbers are reused, and not every file system has the time of creation.
+        let metadata = fs::metadata(self.path(dir, name))?;
+        let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Ok(metadata.ino().rotate_left(32) ^ created.unwrap_or_default().as_nanos() as u64)
     }
 
     fn open_to_load(&self, dir: Dir, name: &str) -> io::Result<Box<dyn Read + Send>> {

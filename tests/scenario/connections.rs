@@ -256,7 +256,7 @@ impl World {
             packets.iter().for_each(|packet| self.print_packet(learner, leader, packet));
         }
         if is_scripted {
-            self.scripted_leader_gets(leader, &packets);
+            self.scripted_leader_gets(id, leader, &packets);
         } else if !packets.is_empty() {
             self.give(leader, Input::FromLearner(number, packets));
         }
@@ -274,7 +274,10 @@ impl World {
     }
 
     fn print_packet(&mut self, from: Node, to: Node, packet: &Packet) {
-        if self.pings || !matches!(packet, Packet::Ping(_) | Packet::Pong { .. } | Packet::Heartbeat(_)) {
+        if self.pings
+            || *packet != super::scripted_peers::PROBE
+                && !matches!(packet, Packet::Ping(_) | Packet::Pong { .. } | Packet::Heartbeat(_))
+        {
             self.print(format!("{from} -> {to} {}", packet_text::packet(packet)));
         }
     }

@@ -42,7 +42,6 @@ pub(crate) fn packet(packet: &Packet) -> String {
         Packet::Heartbeat(_) => "HEARTBEAT".to_owned(),
         Packet::DataLimits(limits) => format!("DATALIMITS of {} servers", limits.len()),
         Packet::Digest(DigestMessage::Answer(zxid, _)) => format!("DIGEST at {zxid}"),
-        Packet::LastWrites(sessions) => format!("LASTWRITES of {} sessions", sessions.len()),
         Packet::Pong { sessions, .. } => format!("PING with {} sessions", sessions.len()),
         other => format!("{other:?}"),
     }

@@ -28,6 +28,9 @@ pub(crate) struct ScriptedPeer {
     requested_session: Option<SessionId>,
 }
 
+/// With this a learner finds out whether an Apache leader hears it. Scenarios treat it like a ping.
+pub(crate) const PROBE: Packet = Packet::Revalidate { session: SessionId::NONE, timeout_ms: 0 };
+
 impl World {
     /// Adds a scripted peer.
     pub(crate) fn add_scripted_peer(&mut self, node: Node) {
@@ -73,8 +76,8 @@ impl World {
         }
     }
 
-    /// A scripted leader notes which session it is asked to create.
-    pub(crate) fn scripted_leader_gets(&mut self, node: Node, packets: &[Packet]) {
+    /// A scripted leader notes which session it is asked to create, and answers probes.
+    pub(crate) fn scripted_leader_gets(&mut self, id: ConnId, node: Node, packets: &[Packet]) {
         let peer = self.scripted_peers.get_mut(&node).expect("a scripted peer");
         for packet in packets {
             if let Packet::Request(request) = packet
@@ -82,6 +85,13 @@ impl World {
             {
                 peer.requested_session = Some(request.session);
             }
+        }
+        if packets.contains(&PROBE) && !peer.quiet {
+            self.send(
+                id,
+                LEADER_END,
+                Packet::Revalidated { session: SessionId::NONE, valid: false }.to_bytes().to_vec(),
+            );
         }
     }
 

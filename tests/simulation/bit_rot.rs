@@ -1,7 +1,8 @@
-//! Bit rot: single bits flip in the files of members, which run or are down. Nothing limits how many members are damaged at once,
-//! so the ensemble may have to wait for an operator. No acknowledged write may be lost even then.
+//! Bit rot: single bits flip in the files of members, which run or are down, or the end of a log reads as zeros. Nothing limits how
+//! many members are damaged at once, so the ensemble may have to wait for an operator. No acknowledged write may be lost even then.
 
 use zkd_core::database::storage::epochs::{EpochFile, read_epoch};
+use zkd_core::database::storage::flushed_zxid::{FLUSHED_FILE, write_flushed};
 use zkd_core::database::storage::last_logged::LAST_LOGGED_FILE;
 use zkd_core::database::storage::log_files::list_logs;
 use zkd_core::database::storage::recovery::{RecoveryOptions, recover};
@@ -48,6 +49,10 @@ impl World {
         // The end of a file is where damage looks like the trace of a crash.
         let from = if self.random.u32(0..3) == 0 { length.saturating_sub(60) } else { 0 };
         let at = self.random.usize(from..length);
+        let is_last_log = list_logs(&*disk).is_ok_and(|logs| logs.last().is_some_and(|last| last.name == name));
+        if is_last_log && self.random.u32(0..3) == 0 {
+            return self.zero_log_end(node, &name, at);
+        }
         // The epoch files have no checksum: another digit in them cannot be detected at a start.
         let bit = if name.ends_with("Epoch") { 6 } else { self.random.u32(0..8) };
         self.trace(|world| format!("bit {bit} of byte {at} flips in {name} of {}", world.name(node)));
@@ -60,6 +65,18 @@ impl World {
                 disk.set_fuse(Some(self.random.u32(0..50)));
             }
         }
+        self.scrub_later(node);
+    }
+
+    /// The disk loses blocks that it has flushed some time ago.
+    fn zero_log_end(&mut self, node: usize, name: &str, at: usize) {
+        self.die(node, Death::Kill);
+        self.trace(|world| format!("{name} of {} reads as zeros from byte {at}", world.name(node)));
+        let disk = self.disk(node);
+        write_flushed(&*disk, self.invariants.durability.flushed_on(node)).expect("a disk that works");
+        let _none_if_lost = disk.sync_file(Dir::Logs, FLUSHED_FILE).and_then(|()| disk.sync_dir(Dir::Logs));
+        disk.zero_from(Dir::Logs, name, at);
+        self.servers[node].rot = Rot::Fresh;
         self.scrub_later(node);
     }
 

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use bytes::{Buf, BytesMut};
 use zkd_core::database::session::password;
 use zkd_core::wire::ids::{Epoch, SessionId, Zxid};
-use zkd_core::wire::proto::{ConnectRequest, ConnectResponse, OpCode, OpKind, ReplyHeader, RequestHeader};
+use zkd_core::wire::proto::{ConnectRequest, ConnectResponse, ErrorCode, OpCode, OpKind, ReplyHeader, RequestHeader};
 
 use super::invariants::barrier::Barrier;
 use super::invariants::persistent_watches::PersistentWatch;
@@ -32,6 +32,8 @@ enum State {
     SessionRequest(ConnId),
     /// Has its session and may send requests.
     Open(ConnId),
+    /// Has reached a read-only server, and tries one write there.
+    ReadOnly(ConnId),
 }
 
 /// A request that is not answered yet.
@@ -69,12 +71,16 @@ pub(crate) struct Client {
     persistent_watch: Option<PersistentWatch>,
     barrier: Barrier,
     /// The epoch in which the server last sent something on this connection.
-    epoch: Option<Epoch>,
+    pub(crate) epoch: Option<Epoch>,
     heard_at: Us,
     sent_at: Us,
-    server: usize,
+    /// When the server last read something on this connection. `None` after a silence of half the session timeout.
+    pinged_at: Option<Us>,
+    pub(crate) server: usize,
     /// Writes that were answered in the current phase.
     pub(crate) served: u32,
+    /// Until then it only pings, as the holder of a lock does.
+    pub(crate) idles_until: Us,
     /// It sends no new requests.
     pub(crate) stopped: bool,
 }
@@ -103,8 +109,10 @@ impl Client {
             epoch: None,
             heard_at: 0,
             sent_at: 0,
+            pinged_at: None,
             server: 0,
             served: 0,
+            idles_until: 0,
             stopped: false,
         }
     }
@@ -117,6 +125,15 @@ impl Client {
         self.session
     }
 
+    /// The connection, if the client has pinged on it in time, and has no reason to doubt its session.
+    pub(crate) fn trusted_conn(&self, now: Us) -> Option<ConnId> {
+        self.conn().filter(|_| self.is_open() && self.has_pinged(now) && now - self.heard_at < self.timeout * 2 / 3)
+    }
+
+    fn has_pinged(&self, now: Us) -> bool {
+        self.pinged_at.is_some_and(|at| now - at < self.timeout / 2)
+    }
+
     /// Forgets the session: the client begins a new one.
     fn forget(&mut self) {
         self.session = SessionId::NONE;
@@ -126,7 +143,7 @@ impl Client {
 
     fn conn(&self) -> Option<ConnId> {
         match self.state {
-            State::SessionRequest(conn) | State::Open(conn) => Some(conn),
+            State::SessionRequest(conn) | State::Open(conn) | State::ReadOnly(conn) => Some(conn),
             State::Idle | State::Dialling => None,
         }
     }
@@ -157,12 +174,12 @@ impl World {
                 self.connect(node, server, Purpose::Client);
             }
             State::Dialling => {}
-            State::SessionRequest(conn) | State::Open(conn)
+            State::SessionRequest(conn) | State::Open(conn) | State::ReadOnly(conn)
                 if now - client.heard_at > client.timeout.max(ms(300)) * 2 / 3 =>
             {
                 self.leave(node, conn);
             }
-            State::SessionRequest(_) => {}
+            State::SessionRequest(_) | State::ReadOnly(_) => {}
             State::Open(conn) => self.send_random_request(number, conn),
         }
     }
@@ -178,7 +195,7 @@ impl World {
             self.send_request(number, conn, Request::Close);
             return;
         }
-        if busy {
+        if busy || self.now < client.idles_until {
             if idle {
                 self.send_request(number, conn, Request::Ping);
             }
@@ -223,6 +240,31 @@ impl World {
         self.trace(|world| format!("{} leaves its connection", world.name(node)));
     }
 
+    /// A client gives up its connection, and the server is not told.
+    pub(crate) fn vanish(&mut self, number: usize) {
+        if let Some(conn) = self.clients[number].conn() {
+            self.network.conns[conn].ends[0].open = false;
+            self.leave(self.clients[number].node, conn);
+        }
+    }
+
+    /// Sends several requests at once, if the client is connected.
+    pub(crate) fn send_pipeline(&mut self, number: usize) {
+        if let State::Open(conn) = self.clients[number].state {
+            let requests = draw_pipeline(&mut self.random, number, self.clients[number].serial + 1);
+            self.send_requests(number, conn, requests.into_iter().map(Request::without_watch).collect());
+        }
+    }
+
+    /// A server reads bytes of a client.
+    pub(crate) fn server_hears(&mut self, conn: ConnId) {
+        let now = self.now;
+        let client = self.client(self.network.conns[conn].ends[0].node);
+        if client.state == State::Open(conn) {
+            client.pinged_at = client.has_pinged(now).then_some(now);
+        }
+    }
+
     /// A client crashes, and nobody uses its session any more. A new client takes its place.
     pub(crate) fn client_dies(&mut self, number: usize) {
         let node = self.clients[number].node;
@@ -230,10 +272,12 @@ impl World {
         if let Some(conn) = self.clients[number].conn() {
             self.leave(node, conn);
         }
-        self.clients[number].forget();
+        let client = &mut self.clients[number];
+        self.locks.dead.push((client.session, client.timeout, self.now));
+        client.forget();
     }
 
-    fn send_requests(&mut self, number: usize, conn: ConnId, requests: Vec<Request>) {
+    pub(crate) fn send_requests(&mut self, number: usize, conn: ConnId, requests: Vec<Request>) {
         for request in requests {
             self.send_request(number, conn, request);
         }
@@ -285,7 +329,7 @@ impl World {
             return;
         }
         client.state = State::SessionRequest(conn);
-        (client.heard_at, client.sent_at) = (now, now);
+        (client.heard_at, client.sent_at, client.pinged_at) = (now, now, Some(now));
         client.input.clear();
         (client.persistent_watch, client.barrier, client.epoch) = (None, Barrier::default(), None);
         if client.plan.restarts_xids {
@@ -299,7 +343,7 @@ impl World {
             timeout_ms,
             session: client.session,
             password: Some(&secret),
-            read_only: Some(false),
+            read_only: Some(node.is_multiple_of(2)),
         }
         .encode(&mut frame);
         let length = u32::try_from(frame.len() - 4).expect("a short frame");
@@ -363,6 +407,11 @@ impl World {
             self.trace(|world| format!("{} has lost its session {session}", world.name(node)));
             return;
         }
+        if response.read_only == Some(true) {
+            client.state = State::ReadOnly(conn);
+            let write = Request::Delete { path: ANCHOR.to_owned(), version: -1 };
+            return self.send_request(node - self.servers.len(), conn, write);
+        }
         let known = client.session;
         assert!(
             known == SessionId::NONE || known == response.session,
@@ -384,6 +433,9 @@ impl World {
             let request = draw_add_watch(&mut self.random);
             self.send_request(number, conn, request);
         }
+        if self.plan.weights.abandon > 0 && self.phase == Phase::Faults {
+            self.disturb_connection(number, conn);
+        }
     }
 
     /// A server hands frames for a client to the network.
@@ -392,9 +444,11 @@ impl World {
         if frames.is_empty() || self.client(node).conn() != Some(conn) {
             return;
         }
-        let name = self.name(server);
+        let has_leases = self.has_leases(server);
         let client = &mut self.clients[node - self.servers.len()];
-        self.invariants.pings.sent(&name, client.session, frames);
+        if has_leases {
+            self.invariants.pings.sent(server, client.session, frames);
+        }
         let role = &self.invariants.role_status[server];
         if role.serves && client.epoch.replace(role.epoch).is_some_and(|before| before != role.epoch) {
             let writes = client.pending.iter().filter(|pending| pending.request.op().kind() == OpKind::Write);
@@ -408,6 +462,10 @@ impl World {
         let number = node - self.servers.len();
         self.trace(|world| format!("{} hears {header:?}, {} bytes", world.name(node), body.len()));
         let client = &mut self.clients[number];
+        if client.state == State::ReadOnly(conn) {
+            assert_eq!(header.error, ErrorCode::NOT_READ_ONLY, "[read-only] the response to a write");
+            return self.leave(node, conn);
+        }
         if header.xid == ReplyHeader::NOTIFICATION_XID {
             let event = WatchEvent::decode(header.zxid, body);
             match &mut client.persistent_watch {
@@ -429,7 +487,7 @@ impl World {
             Some(watch) => watch.has_all_up_to(header.zxid, &self.invariants.model),
             None => client.persistent_watch = PersistentWatch::added(&pending, &header),
         }
-        if pending.request.op().kind() == OpKind::Write && header.error == zkd_core::wire::proto::ErrorCode::OK {
+        if pending.request.op().kind() == OpKind::Write && header.error == ErrorCode::OK {
             client.served += 1;
         }
         if pending.request.op() == OpCode::CLOSE_SESSION {
@@ -444,7 +502,7 @@ impl World {
         self.clients[number].stopped = true;
         match self.clients[number].state {
             State::Open(conn) if self.random.bool() => self.send_request(number, conn, Request::Close),
-            State::Open(_) | State::SessionRequest(_) | State::Dialling | State::Idle => self.client_dies(number),
+            _ => self.client_dies(number),
         }
     }
 }

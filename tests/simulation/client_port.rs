@@ -27,6 +27,7 @@ impl World {
     pub(crate) fn server_bytes(&mut self, conn: ConnId, bytes: &[u8]) {
         let node = self.network.conns[conn].ends[SERVER_END].node;
         if self.process(node).client_port.receive(id_of(conn), bytes) && !self.servers[node].paused {
+            self.server_hears(conn);
             self.read_client(node, conn);
             self.write_client(node, conn);
         }

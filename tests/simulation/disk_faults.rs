@@ -6,6 +6,7 @@ use std::rc::Rc;
 use zkd_core::database::storage::last_logged::write_last_logged;
 use zkd_core::wire::ids::Zxid;
 
+use super::bit_rot::Rot;
 use super::plan::{node as node_of, sid};
 use super::server::Death;
 use super::support::disk::SimDisk;
@@ -87,8 +88,8 @@ impl World {
         let mut others =
             configurations.iter().flat_map(|members| members.voters()).map(node_of).filter(|other| *other != node);
         match loss {
-            // `ensembleRecord` is what makes a change of the static configuration safe.
-            Loss::TextFiles => self.plan.new_lines.is_none(),
+            // `ensembleRecord` is what makes a change of the static configuration safe, and only `flushedZxid` shows a zeroed log.
+            Loss::TextFiles => self.plan.new_lines.is_none() && self.servers[node].rot != Rot::Fresh,
             // What a standalone server has committed is on its disk alone, until the others have copied it.
             Loss::Log if !self.plan.begins_standalone => has_quorum,
             // The server cannot tell what it has promised, or acknowledged. So all others must know it.

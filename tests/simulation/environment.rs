@@ -70,6 +70,9 @@ impl Environment for World {
         if self.is_traced() {
             self.trace_output(node, output);
         }
+        if self.is_foreign(node) {
+            return self.check_foreign_output(node, output);
+        }
         match output {
             Output::Append(txns) => self.invariants.appended(node, txns),
             Output::WriteSnapshot(start) => {
@@ -119,6 +122,7 @@ impl Environment for World {
 
     fn after_change(&mut self, node: usize, change: DiskChange) -> bool {
         match change {
+            _ if self.is_foreign(node) => {}
             DiskChange::Flush | DiskChange::SetAside => {}
             DiskChange::Epoch(file, epoch) => self.invariants.epoch_written(node, file, epoch),
             DiskChange::Snapshot(zxid) => self.invariants.snapshot_written(node, zxid),

@@ -4,9 +4,10 @@ use zkd_core::replication::zab::Membership;
 
 use super::network::ConnectionKind;
 use super::plan::{pick, sid};
+use super::requests::{ANCHOR, EPHEMERAL, Request, SEQUENTIAL};
 use super::schedule::{Event, FaultEnd, Us, ms};
 use super::server::Death;
-use super::support::environment::Environment;
+use super::support::environment::{ConnId, Environment, LEARNER_END};
 use super::world::{Phase, World};
 
 /// The kinds of faults.
@@ -30,6 +31,9 @@ enum Fault {
     Disk,
     Depose,
     BitRot,
+    Abandon,
+    Flap,
+    Foreign,
 }
 
 impl World {
@@ -90,6 +94,17 @@ impl World {
                 let node = self.pick_server();
                 self.flip_bit(node);
             }
+            Fault::Abandon => self.abandon_write(),
+            Fault::Flap => {
+                let client = self.random.usize(0..self.clients.len());
+                self.vanish(client);
+                self.client_dies(client);
+                self.flap(self.clients[client].server, 20);
+            }
+            Fault::Foreign => {
+                let node = self.pick_server();
+                self.give_foreign_directory(node);
+            }
             Fault::AllDown => {
                 for node in 0..self.servers.len() {
                     if self.servers[node].process.is_some() {
@@ -97,6 +112,66 @@ impl World {
                     }
                 }
             }
+        }
+        self.note_delays();
+    }
+
+    /// A client sends writes, and moves without its server noticing, which may be cut off for a moment. Or the client stays, and the
+    /// server is cut off for longer.
+    fn abandon_write(&mut self) {
+        let client = self.random.usize(0..self.clients.len());
+        let (node, servers) = (self.clients[client].server, self.servers.len());
+        let stays = self.random.u32(0..4) < if self.plan.older_peers.is_some() { 3 } else { 1 };
+        let at = self.now + self.random.u64(0..ms(self.plan.tick_ms * if stays { 24 } else { 4 }));
+        if stays {
+            self.clients[client].idles_until = at;
+        } else {
+            self.send_pipeline(client);
+            self.vanish(client);
+        }
+        if stays || self.random.u32(0..4) > 0 {
+            self.block(|from, to| from < servers && to < servers && (from == node || to == node));
+            self.schedule.at(at, Event::Flap { node, left: 0 });
+            self.schedule.at(at, Event::FaultEnds(FaultEnd::Partition));
+        }
+    }
+
+    /// Disturbs the first requests of a connection, whose xids may be those of the connection before.
+    pub(crate) fn disturb_connection(&mut self, client: usize, conn: ConnId) {
+        let (node, soon) = (self.clients[client].server, self.now + self.plan.latency * self.random.u64(2..6));
+        if self.invariants.model.is_local(self.clients[client].session()) && self.invariants.anchor().is_some() {
+            let create = |path: &str, flags| Request::Create { path: path.to_owned(), data: String::new(), flags };
+            self.send_requests(client, conn, vec![create("/s-", SEQUENTIAL), create(ANCHOR, EPHEMERAL)]);
+            return self.schedule.at(soon, Event::Flap { node, left: 0 });
+        }
+        // A lock recipe looks at once for the outcome of its writes.
+        match self.random.u32(0..12) {
+            0..4 => self.send_requests(client, conn, vec![Request::Sync]),
+            4..9 => self.send_pipeline(client),
+            9 if self.plan.observers > 0 && self.plan.disk_hangs == 0 => {
+                self.send_pipeline(client);
+                self.vanish(client);
+                for node in 0..self.plan.voters {
+                    self.servers[node].stalled = true;
+                    self.schedule.at(soon, Event::FaultEnds(FaultEnd::Stall(node)));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Breaks a learner's connection to its leader.
+    pub(crate) fn flap(&mut self, node: usize, left: u32) {
+        if self.phase != Phase::Faults {
+            return;
+        }
+        for (conn, end) in self.network.ends_of(node, self.boot_of(node)) {
+            if end == LEARNER_END && matches!(self.network.conns[conn].kind, ConnectionKind::Quorum(..)) {
+                self.cut(conn);
+            }
+        }
+        if let Some(left) = left.checked_sub(1) {
+            self.schedule.at(self.now + ms(self.plan.tick_ms * self.random.u64(1..4)), Event::Flap { node, left });
         }
     }
 
@@ -121,6 +196,9 @@ impl World {
             (weights.disk, Fault::Disk),
             (weights.depose, Fault::Depose),
             (weights.bit_rot, Fault::BitRot),
+            (weights.abandon, Fault::Abandon),
+            (weights.flap, Fault::Flap),
+            (weights.foreign, Fault::Foreign),
         ];
         let total: u32 = table.iter().map(|(weight, _)| weight).sum();
         if total == 0 {
@@ -138,7 +216,7 @@ impl World {
         self.random.u64(ms(1)..self.plan.fault_lasts.max(ms(2)) * 2)
     }
 
-    fn end_fault_later(&mut self, end: FaultEnd) {
+    pub(crate) fn end_fault_later(&mut self, end: FaultEnd) {
         let at = self.now + self.lasts();
         self.schedule.at(at, Event::FaultEnds(end));
     }

@@ -82,6 +82,11 @@ impl Network {
         self.slow.fill(0);
     }
 
+    /// Whether all bytes arrive with the usual latency.
+    pub(crate) fn is_healthy(&self) -> bool {
+        !self.blocked.contains(&true) && self.slow.iter().all(|by| *by == 0)
+    }
+
     fn is_open(&self, a: usize, b: usize) -> bool {
         !self.is_blocked(a, b) && !self.is_blocked(b, a)
     }

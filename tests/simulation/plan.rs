@@ -5,6 +5,7 @@ use zkd_core::config::{ServerRole, ServerSpec};
 use zkd_core::replication::zab::{ElectionConfig, Ensemble};
 use zkd_core::wire::ids::Sid;
 
+use super::older_peers::OlderPeers;
 use super::schedule::{Us, ms};
 
 const CLIENTS_MAX: usize = 4;
@@ -30,6 +31,9 @@ pub(crate) struct FaultWeights {
     pub(crate) disk: u32,
     pub(crate) depose: u32,
     pub(crate) bit_rot: u32,
+    pub(crate) abandon: u32,
+    pub(crate) flap: u32,
+    pub(crate) foreign: u32,
 }
 
 /// All timing settings of the servers.
@@ -166,6 +170,12 @@ pub(crate) struct Plan {
     pub(crate) fault_lasts: Us,
     /// The mean time between two actions of an operator, if there is one.
     pub(crate) operator_every: Option<Us>,
+    pub(crate) older_peers: Option<OlderPeers>,
+    pub(crate) read_only_mode: bool,
+    /// `dataMaxBytes`.
+    pub(crate) data_bytes_max: Option<u64>,
+    /// `maxWatchesPerSession`.
+    pub(crate) session_watches_max: Option<usize>,
     pub(crate) weights: FaultWeights,
     /// The percentage of faults for a single server that hit the leader.
     pub(crate) aim_at_leader: u32,
@@ -213,6 +223,9 @@ impl Plan {
             disk: weight(40, 8),
             depose: if extra.u32(0..100) < 40 { extra.u32(1..=8) } else { 0 },
             bit_rot: 0,
+            abandon: 0,
+            flap: 0,
+            foreign: 0,
         };
         let mut plan = Self {
             voters,
@@ -249,11 +262,23 @@ impl Plan {
             fault_every: ms(tick_ms * random.u64(2..12)),
             fault_lasts: ms(tick_ms * random.u64(2..15)),
             operator_every: None,
+            older_peers: None,
+            read_only_mode: false,
+            data_bytes_max: None,
+            session_watches_max: None,
             weights,
             aim_at_leader: *pick(random, &[20, 50, 80]),
         };
         plan.weights.bit_rot = if extra.u32(0..4) == 0 { extra.u32(4..=24) } else { 0 };
         plan.operator_every = extra.bool().then(|| ms(tick_ms) * extra.u64(1..12) / 2);
+        plan.weights.abandon = if extra.u32(0..3) == 0 { extra.u32(4..=40) } else { 0 };
+        plan.weights.flap = if extra.u32(0..6) == 0 { extra.u32(1..=20) } else { 0 };
+        plan.weights.foreign = if extra.u32(0..3) == 0 { extra.u32(1..=8) } else { 0 };
+        // Only zkd's additions make a change of the static configuration safe.
+        plan.older_peers = (extra.u32(0..5) == 0 && plan.new_lines.is_none()).then(|| OlderPeers::draw(extra));
+        plan.read_only_mode = extra.u32(0..6) == 0;
+        plan.data_bytes_max = (extra.u32(0..8) == 0).then(|| extra.u64(1500..4000));
+        plan.session_watches_max = (extra.u32(0..8) == 0).then(|| extra.usize(1..5));
         plan
     }
 
@@ -285,7 +310,7 @@ impl Plan {
     pub(crate) fn line(&self) -> String {
         format!(
             "{} voters, {} observers{}, {} outside{}, {} clients, tick {} ms, window {} txns, snapshot every {}, network {} us, flush {} us, \
-             {:?}, peer timeout {} ms, {:?}{}{}{}{}{}{}",
+             {:?}, peer timeout {} ms, {:?}, {:?}, limits {:?}{}{}{}{}{}{}{}",
             self.voters,
             self.observers,
             if self.observer_masters { " with masters" } else { "" },
@@ -300,6 +325,9 @@ impl Plan {
             self.timing,
             self.peer_timeout_ms,
             &self.client_plans[..self.clients],
+            self.older_peers,
+            (self.data_bytes_max, self.session_watches_max),
+            if self.read_only_mode { ", read-only mode" } else { "" },
             if self.local_sessions { ", local sessions" } else { "" },
             if self.keeps_connections { "" } else { ", connections close with the role" },
             if self.has_proxies { ", proxies" } else { "" },

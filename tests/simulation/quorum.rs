@@ -28,9 +28,13 @@ impl World {
             }
             return;
         }
-        let Some((arrivals, result)) = self.quorum_port(node).arrivals(leader_link, bytes) else { return };
+        let Some((mut arrivals, result)) = self.quorum_port(node).arrivals(leader_link, bytes) else { return };
         result.expect("a leader sends valid packets");
-        for arrival in &arrivals {
+        let nodes = self.network.conns[conn].ends.each_ref().map(|end| end.node);
+        for arrival in &mut arrivals {
+            if let LeaderMessage::Packet(packet) = arrival {
+                self.plan.strip_additions(nodes, packet);
+            }
             match arrival {
                 LeaderMessage::Database(load) => self.process(node).installing = Some(load.last_zxid()),
                 LeaderMessage::Packet(Packet::LeaderInfo { zxid, .. }) => self.invariants.invited(node, zxid.epoch()),

@@ -21,6 +21,7 @@ impl World {
                     && self.servers.iter().any(|server| server.is_standalone || server.boots == 0) => {}
             Phase::Faults => {
                 self.network.speed_up();
+                self.return_own_directory();
                 self.begin_survival();
             }
             Phase::Survival | Phase::Calm if self.is_quorum_lost() => self.enter(Phase::Over),

@@ -86,6 +86,13 @@ impl Request {
         }
     }
 
+    pub(crate) const fn sets_watch(&self) -> bool {
+        matches!(
+            self,
+            Self::Get { watch: true, .. } | Self::Exists { watch: true, .. } | Self::Children { watch: true, .. }
+        )
+    }
+
     /// The same request, but it sets no one-shot watch.
     pub(crate) fn without_watch(mut self) -> Self {
         if let Self::Get { watch, .. } | Self::Exists { watch, .. } | Self::Children { watch, .. } = &mut self {

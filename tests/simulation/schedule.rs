@@ -62,6 +62,10 @@ pub(crate) enum Event {
     Resume { node: usize },
     /// A server checks its files.
     Scrub { node: usize },
+    /// A learner's link breaks, and will do so `left` more times.
+    Flap { node: usize, left: u32 },
+    /// Check that the locks of dead clients are freed in time.
+    CheckLocks,
     /// A fault ends.
     FaultEnds(FaultEnd),
     /// A fault begins.
@@ -81,6 +85,8 @@ pub(crate) enum FaultEnd {
     Stall(usize),
     /// A full disk.
     Full(usize),
+    /// A foreign directory.
+    Foreign,
 }
 
 struct Entry {

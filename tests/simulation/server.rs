@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use zkd_core::config::DataLimit;
 use zkd_core::database::auth::AuthConfig;
-use zkd_core::database::pipeline::PrepareConfig;
+use zkd_core::database::pipeline::{DatabaseLimits, PrepareConfig};
 use zkd_core::database::session::SessionTimeoutBounds;
 use zkd_core::database::storage::recovery::RecoveryOptions;
 use zkd_core::database::storage::repair::RepairHistory;
@@ -43,6 +44,8 @@ pub(crate) struct Server {
     pub(crate) disk: Rc<SimDisk>,
     /// An earlier copy of the disk, and of `committed`.
     pub(crate) old_disk: Option<(SimDisk, Zxid)>,
+    /// Its own disk, while it runs on that of another ensemble.
+    pub(crate) own_disk: Option<Rc<SimDisk>>,
     /// It has lost its data, or never had any, and knows that.
     pub(crate) is_lost: bool,
     pub(crate) rot: Rot,
@@ -105,6 +108,7 @@ impl Server {
             autocreate: !waits_for_data,
             disk: Rc::default(),
             old_disk: None,
+            own_disk: None,
             is_lost: waits_for_data,
             rot: Rot::Never,
             is_repairing: false,
@@ -146,6 +150,7 @@ fn rules(plan: &Plan, server: &Server, auth: &Arc<AuthConfig>, seed: u64) -> Pee
         // One start in three has no room for two trees.
         limits: PeerLimits {
             replaced_tree_bytes_max: if seed.is_multiple_of(3) { 0 } else { u64::MAX },
+            data: plan.data_bytes_max.map(DataLimit::fixed),
             ..PeerLimits::NONE
         },
         seed,
@@ -171,9 +176,9 @@ fn rules(plan: &Plan, server: &Server, auth: &Arc<AuthConfig>, seed: u64) -> Pee
             observer_delay_ms: timing.observer_delay_ms,
             local_sessions: plan.local_sessions,
             local_sessions_upgrade: plan.local_sessions,
-            read_only_mode: false,
-            keeps_connections: plan.keeps_connections,
-            peer_timeout_ms: plan.peer_timeout_ms,
+            read_only_mode: plan.read_only_mode,
+            keeps_connections: plan.keeps_connections && !plan.is_older(server.node),
+            peer_timeout_ms: if plan.is_older(server.node) { u64::MAX } else { plan.peer_timeout_ms },
         }),
     }
 }
@@ -231,7 +236,11 @@ impl World {
         if has_rot && last == Zxid(-1) {
             self.invariants.found_damage(node);
         }
-        self.invariants.started(node, last, epochs);
+        if !self.is_foreign(node) {
+            self.invariants.started(node, last, epochs);
+        }
+        let session_watches_max = self.plan.session_watches_max;
+        storage.database.write().set_limits(DatabaseLimits { session_watches_max, ..DatabaseLimits::NONE });
         let recovered_state = RecoveredState { committed: self.servers[node].committed, ..recovered_state };
         let now = self.clock(node);
         let history = RepairHistory::load(&*disk).expect("a disk that can be read");
@@ -310,8 +319,11 @@ impl World {
                 return;
             }
         }
-        self.observe(node);
+        if !self.is_foreign(node) {
+            self.observe(node);
+        }
         self.serve_clients(node);
+        self.check_lock_holders();
         let now = self.clock(node);
         let process = self.process(node);
         if process.stopping && process.peer.is_idle(now) {
@@ -323,7 +335,10 @@ impl World {
             self.plan_step(node);
             return;
         }
-        if let Some(at) = process.peer.next_deadline().filter(|at| *at != process.tick_at_ms) {
+        // A tick that comes too early schedules the next one.
+        let is_needed =
+            |at: &u64| *at < process.tick_at_ms || process.tick_at_ms <= now.steady_ms && *at != process.tick_at_ms;
+        if let Some(at) = process.peer.next_deadline().filter(is_needed) {
             process.tick_at_ms = at;
             let in_ms = at.saturating_sub(now.steady_ms);
             let at = (self.now / 1000 + in_ms) * 1000;

@@ -7,6 +7,7 @@ use zkd_core::wire::ids::Now;
 
 use super::client::{Client, Kept};
 use super::invariants::Invariants;
+use super::locks::Locks;
 use super::network::{ConnectionKind, Network};
 use super::oracle::Oracle;
 use super::plan::{Plan, sid};
@@ -43,6 +44,7 @@ pub(crate) struct World {
     pub(crate) servers: Vec<Server>,
     pub(crate) clients: Vec<Client>,
     pub(crate) invariants: Invariants,
+    pub(crate) locks: Locks,
     pub(crate) kept: Kept,
     /// How often a server has replaced its damaged database.
     pub(crate) repairs: u64,
@@ -80,6 +82,7 @@ impl World {
             servers,
             clients,
             invariants,
+            locks: Locks::default(),
             kept: Kept::default(),
             oracle: Oracle::default(),
             survival: Survival::default(),
@@ -119,6 +122,7 @@ impl World {
         if let Some(every) = self.plan.operator_every {
             self.schedule.at(every, Event::Operator);
         }
+        self.schedule.at(0, Event::CheckLocks);
         self.schedule.at(self.plan.fault_every, Event::Fault);
         self.schedule.at(self.plan.faults_until, Event::Check);
         while self.phase != Phase::Over {
@@ -154,6 +158,9 @@ impl World {
             Event::FaultEnds(FaultEnd::Slow) => self.network.speed_up(),
             Event::FaultEnds(FaultEnd::Stall(node)) => self.servers[node].stalled = false,
             Event::FaultEnds(FaultEnd::Full(node)) => self.servers[node].disk.set_full(false),
+            Event::FaultEnds(FaultEnd::Foreign) => self.return_own_directory(),
+            Event::Flap { node, left } => self.flap(node, left),
+            Event::CheckLocks => self.check_dead_holders(),
             Event::Scrub { node } => self.scrub_rotten(node),
             Event::Operator => self.operator_acts(),
             Event::Oracle => self.oracle_acts(),
@@ -216,7 +223,7 @@ impl World {
 
     /// Bytes have arrived at one end of a connection.
     pub(crate) fn received(&mut self, conn: ConnId, end: usize, bytes: &[u8]) {
-        self.add_to_fingerprint(conn as u64 * 2 + end as u64, u64::from(hash_of(bytes)));
+        self.add_to_fingerprint(conn as u64 * 2 + end as u64, crc32fast::hash(bytes).into());
         match self.network.conns[conn].kind {
             ConnectionKind::Election => self.election_bytes(conn, end, bytes),
             ConnectionKind::Quorum(..) => self.quorum_bytes(conn, end, bytes),
@@ -288,8 +295,4 @@ impl World {
     pub(crate) fn disk(&self, node: usize) -> Rc<SimDisk> {
         Rc::clone(&self.servers[node].disk)
     }
-}
-
-fn hash_of(bytes: &[u8]) -> u32 {
-    bytes.iter().fold(0x811c_9dc5, |sum, byte| (sum ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
 }

@@ -202,6 +202,15 @@ impl SimDisk {
         inode.flushed[at] ^= 1 << bit;
     }
 
+    /// A file reads as zeros from `at` on.
+    pub(crate) fn zero_from(&self, dir: Dir, name: &str, at: usize) {
+        let mut state = self.state.borrow_mut();
+        let inode = state.inode(&(dir, name.to_owned())).expect("a file that exists");
+        let inode = &mut state.inodes[inode];
+        inode.live[at..].fill(0);
+        inode.flushed[at..].fill(0);
+    }
+
     /// A flush has failed: the content of the file is undefined.
     pub(crate) fn spoil(&self, dir: Dir, name: &str, random: &mut fastrand::Rng) {
         let mut state = self.state.borrow_mut();
@@ -313,6 +322,14 @@ impl Disk for SimDisk {
         self.rename(dir, &temporary, name)?;
         self.sync_dir(dir)?;
         Ok(size)
+    }
+
+    /// A thread of its own does this in a real server, so it is no step at which the machine crashes.
+    fn overwrite(&self, dir: Dir, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let (mut state, name) = (self.state.borrow_mut(), (dir, name.to_owned()));
+        let inode = state.inode(&name).unwrap_or_else(|_| state.put(name, Vec::new()));
+        state.inodes[inode].live = bytes.to_vec();
+        Ok(())
     }
 
     fn remove(&self, dir: Dir, name: &str) -> io::Result<()> {

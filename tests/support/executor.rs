@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use zkd_core::database::storage::epochs::write_epoch;
+use zkd_core::database::storage::flushed_zxid::write_flushed;
 use zkd_core::database::storage::last_logged::write_last_logged;
 use zkd_core::database::storage::log_range::read_txns_between;
 use zkd_core::database::storage::recovery::RecoveryOptions;
@@ -187,6 +188,9 @@ pub(crate) trait OutputExecutor: Environment {
 
     fn tell_durable(&mut self, node: Self::Node, durable: Option<Zxid>) {
         let Some(zxid) = durable else { return };
+        if zxid.counter().is_multiple_of(Self::RECORD_LOGGED_EVERY.div_ceil(3)) {
+            let _lower_bound = write_flushed(&*self.storage(node).disk, zxid);
+        }
         if zxid.counter().is_multiple_of(Self::RECORD_LOGGED_EVERY) {
             // A server continues without this record if the disk is full.
             let _full = write_last_logged(&*self.storage(node).disk, zxid, "");

@@ -1,19 +1,25 @@
-//! Keeps the file `lastLoggedZxid` up to date. It tells the next start how far this server has logged, so that the start
-//! notices missing logs. The log thread never waits for it.
+//! Keeps the files `lastLoggedZxid` and `flushedZxid` up to date. They tell the next start how far this server has logged, so that
+//! the start notices missing txns. The log thread never waits for them.
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
-use std::thread;
+use std::sync::{Arc, OnceLock};
+use std::thread::{self, Thread};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::database::storage::flushed_zxid::{FLUSHED_FILE, write_flushed};
 use crate::database::storage::last_logged::{
     LAST_LOGGED_FILE, read_last_logged, remove_last_logged, write_last_logged,
 };
+use crate::database::storage::{Dir, Disk};
 use crate::disk::RealDisk;
 use crate::wire::ids::Zxid;
+
+/// `flushedZxid` is written at most this often.
+const FLUSHED_EVERY: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(super) struct LastLoggedFile {
@@ -26,18 +32,48 @@ pub(super) struct LastLoggedFile {
     durable: AtomicI64,
     /// Held while the file is written and while the log is truncated: the file must not name txns that were truncated.
     writing: Mutex<()>,
+    /// The thread that writes `flushedZxid`.
+    follower: OnceLock<Thread>,
 }
 
 impl LastLoggedFile {
     pub(super) fn new(disk: Arc<RealDisk>, data_log_dir: &Path, force_sync: bool) -> Arc<Self> {
         let data_log_dir = data_log_dir.display().to_string();
-        Arc::new(Self { disk, data_log_dir, force_sync, durable: AtomicI64::new(0), writing: Mutex::new(()) })
+        Arc::new(Self {
+            disk,
+            data_log_dir,
+            force_sync,
+            durable: AtomicI64::new(0),
+            writing: Mutex::new(()),
+            follower: OnceLock::new(),
+        })
+    }
+
+    /// Starts the thread that writes `flushedZxid`.
+    pub(super) fn follow_log(self: &Arc<Self>) -> io::Result<()> {
+        let this = Arc::downgrade(self);
+        let work = move || {
+            while this.upgrade().map(|this| this.write_flushed()).is_some() {
+                thread::sleep(FLUSHED_EVERY);
+                thread::park();
+            }
+        };
+        let thread = thread::Builder::new().name("flushed-zxid".to_owned()).spawn(work)?;
+        self.follower.get_or_init(|| thread.thread().clone());
+        Ok(())
+    }
+
+    fn write_flushed(&self) {
+        let _one_at_a_time = self.writing.lock();
+        // A directory that cannot be written is reported with `lastLoggedZxid`, which is written less often.
+        let _lower_bound = write_flushed(&*self.disk, Zxid(self.durable.load(Relaxed)));
     }
 
     /// Notes that the log thread has written every txn up to `zxid`.
     pub(super) fn note_logged(&self, zxid: Zxid) {
         if self.force_sync {
             self.note_durable(zxid);
+            self.follower.get().into_iter().for_each(Thread::unpark);
         }
     }
 
@@ -48,12 +84,19 @@ impl LastLoggedFile {
 
     /// Writes the file. If that fails, the server continues, but its next start may not detect missing logs.
     pub(super) fn write(&self) {
+        self.write_flushed();
         let _one_at_a_time = self.writing.lock();
         if let Err(error) = write_last_logged(&*self.disk, Zxid(self.durable.load(Relaxed)), &self.data_log_dir) {
             tracing::warn!(
                 "cannot write {LAST_LOGGED_FILE}: {error}; until it is written, a start may not notice that logs are missing"
             );
         }
+    }
+
+    /// The log is finished, so `lastLoggedZxid` is exact from now on, also in a copy of the directories.
+    pub(super) fn finish(&self) {
+        self.write();
+        let _only_a_lower_bound = self.while_truncating(|| self.disk.remove(Dir::Logs, FLUSHED_FILE));
     }
 
     /// Writes the file again if it cannot be parsed, or names a txn that was not logged. Returns whether it was damaged.

@@ -197,7 +197,7 @@ impl OutputExecutor {
             ensemble.stop().await;
         }
         self.log.stop_writer();
-        self.log.last_logged.write();
+        self.log.last_logged.finish();
     }
 }
 

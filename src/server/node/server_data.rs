@@ -87,6 +87,7 @@ impl ServerData {
             last_logged.note_durable(recovered.last_zxid);
             last_logged.write();
         }
+        last_logged.follow_log()?;
         let epochs = match (&damage, &settings.ensemble) {
             (Some(damage), _) => damage.epochs,
             (None, Some(_)) => open_epochs(&*disk, recovered.last_zxid)?,

@@ -119,3 +119,33 @@ fn the_initialize_marker_is_read_from_data_dir_with_a_separate_data_log_dir() {
     server.connect().create("/a", "").expect("created");
     assert!(!marker.exists());
 }
+
+#[test]
+fn a_copy_whose_text_files_are_newer_than_its_logs_starts_and_the_original_does_not() {
+    let mut server = Server::standalone("");
+    let (dir, original) = (server.data_dir().join("version-2"), server.data_dir().join("original"));
+    let names =
+        || fs::read_dir(&dir).expect("listed").map(|entry| entry.expect("listed").file_name()).collect::<Vec<_>>();
+    server.connect().create("/before", "").expect("created");
+    server.stop();
+    server.start();
+    let listed = names();
+    server.connect().create("/during", "").expect("created");
+    // A start brings the text files up to date.
+    server.kill();
+    server.start();
+    server.kill();
+    for name in names().iter().filter(|name| !listed.contains(name)) {
+        fs::remove_file(dir.join(name)).expect("removed");
+    }
+    server.launch();
+    assert!(!server.wait_until_ended().success());
+    fs::rename(&dir, &original).expect("moved");
+    fs::create_dir(&dir).expect("created");
+    for name in &listed {
+        fs::copy(original.join(name), dir.join(name)).expect("copied");
+    }
+    server.start();
+    assert!(server.log().contains("continuing without the missing transactions"));
+    server.connect().get("/before").expect("there");
+}

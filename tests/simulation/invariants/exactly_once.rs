@@ -1,6 +1,6 @@
 //! Each write takes effect at most once, and in the order in which its session sent it, also over several connections. A write that
 //! was answered took effect exactly once, or not at all if the response is an error (ZooKeeper, USENIX ATC 2010, section 2.3: "FIFO
-//! client order").
+//! client order"). No write takes effect after a later one has failed, or after a later `sync` was answered.
 //!
 //! A session and an xid do not identify a write, because some clients restart their xids with each connection. So the check is that
 //! the txns of a session are a subsequence of its writes, in which each answered write has the txn that its response names.
@@ -26,6 +26,8 @@ struct Write {
     content: Content,
     /// The last txn that was committed when the write was sent.
     after: Zxid,
+    /// The zxid at which a later write or `sync` of the session was answered.
+    until: Option<Zxid>,
     is_answered: bool,
 }
 
@@ -54,7 +56,7 @@ impl ExactlyOnce {
     pub(super) fn sent(&mut self, session: SessionId, pending: &Pending, committed: Zxid) {
         let Some(change) = requested(&pending.request) else { return };
         let content = Content { xid: pending.xid, change };
-        let write = Write { serial: pending.serial, content, after: committed, is_answered: false };
+        let write = Write { serial: pending.serial, content, after: committed, until: None, is_answered: false };
         self.sessions.entry(session).or_default().writes.push(write);
     }
 
@@ -64,6 +66,14 @@ impl ExactlyOnce {
         let history = self.sessions.entry(header.session).or_default();
         history.effects.push(Effect { zxid: header.zxid, content: Content { xid: header.cxid, change }, write: None });
         history.check(header.session);
+    }
+
+    /// A write or a `sync` is answered at `zxid`, so the outcome of all earlier writes is final there.
+    pub(super) fn ordered(&mut self, session: SessionId, pending: &Pending, zxid: Zxid) {
+        let history = self.sessions.entry(session).or_default();
+        let open = history.writes.iter_mut().rev().take_while(|write| write.until.is_none());
+        open.filter(|write| write.serial < pending.serial).for_each(|write| write.until = Some(zxid));
+        history.check(session);
     }
 
     /// A write is answered with the txn `zxid`, or was refused without one.
@@ -95,11 +105,12 @@ impl SessionHistory {
     fn check(&self, session: SessionId) {
         let mut next = 0;
         for Effect { zxid, content, write } in &self.effects {
-            let fits = |write: &Write| !write.is_answered && write.after < *zxid && write.content == *content;
+            let is_in_time = |write: &Write| write.after < *zxid && write.until.is_none_or(|until| *zxid <= until);
+            let fits = |write: &Write| !write.is_answered && is_in_time(write) && write.content == *content;
             let found = write.or_else(|| self.writes[next..].iter().position(fits).map(|at| next + at));
             let Some(at) = found.filter(|at| *at >= next) else {
                 panic!(
-                    "[exactly once] {content:?} of {session} takes effect at {zxid}: for the second time, after a later write, or \
+                    "[exactly once] {content:?} of {session} takes effect at {zxid}: for the second time, after a later request, or \
                      although its response says otherwise"
                 )
             };

@@ -79,7 +79,7 @@ impl Lineage {
     }
 
     /// The txns after `from` up to `to`, oldest first.
-    pub(super) fn between(&self, from: Zxid, to: Zxid) -> Vec<Zxid> {
+    pub(crate) fn between(&self, from: Zxid, to: Zxid) -> Vec<Zxid> {
         let mut txns = Vec::new();
         let mut at = to;
         while at > from {

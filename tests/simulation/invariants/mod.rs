@@ -66,6 +66,7 @@ pub(crate) struct Invariants {
     observers_forget: bool,
     /// Empty servers may elect each other before they hear of the standalone server's data. No client reaches them then.
     begins_standalone: bool,
+    limits_watches: bool,
     /// Which servers follow as observers.
     observes: Vec<bool>,
     /// The number of answered writes.
@@ -96,6 +97,7 @@ impl Invariants {
             txns: 0,
             observers_forget: !plan.observer_writes,
             begins_standalone: plan.begins_standalone,
+            limits_watches: plan.session_watches_max.is_some(),
             observes: vec![false; plan.servers()],
             writes_answered: 0,
             reads_answered: 0,
@@ -300,7 +302,7 @@ impl Invariants {
         };
         let applied = self.lineage.canonical(database.last_zxid());
         self.states.at(node, applied, database);
-        if self.role_status[node].serves {
+        if self.role_status[node].serves && self.role_status[node].mode != Mode::ReadOnly {
             assert!(
                 self.lineage.holds(self.agreement.committed, applied),
                 "[reads] {} shows clients {applied}, which is not committed",
@@ -333,6 +335,12 @@ impl Invariants {
             "[linearizable writes] {session} gets an answer at {zxid}, which is not committed"
         );
         self.highest_seen = self.highest_seen.max(zxid);
+        if has_txn || op == OpCode::SYNC && header.error == ErrorCode::OK {
+            self.exactly_once.ordered(session, pending, zxid);
+        }
+        if self.limits_watches && pending.request.sets_watch() && header.error == ErrorCode::BAD_ARGUMENTS {
+            return;
+        }
         if op.kind() != OpKind::Write {
             self.reads_answered += 1;
             reads::answered(&self.model, pending, header, zxid, body);

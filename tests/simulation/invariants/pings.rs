@@ -17,7 +17,7 @@ const NO_REQUEST: i32 = 0;
 /// The sessions that have expired, each with the txn that ended it.
 #[derive(Default)]
 pub(crate) struct Pings {
-    expired: BTreeMap<SessionId, Zxid>,
+    pub(crate) expired: BTreeMap<SessionId, Zxid>,
     closed_by_operator: BTreeSet<SessionId>,
 }
 
@@ -34,12 +34,13 @@ impl Pings {
     }
 
     /// A server hands whole frames to the network, on the connection that the session's client is using.
-    pub(crate) fn sent(&self, server: &str, session: SessionId, mut frames: &[u8]) {
+    pub(crate) fn sent(&self, server: usize, session: SessionId, mut frames: &[u8]) {
         let Some(expiry) = self.expired.get(&session) else { return };
         while let Ok((rest, Some(frame))) = buffer(frames) {
             assert!(
                 !frame.starts_with(&ReplyHeader::PING_XID.to_be_bytes()),
-                "[expired ping] {server} answers a ping of {session}, whose expiry {expiry} is committed"
+                "[expired ping] {} answers a ping of {session}, whose expiry {expiry} is committed",
+                super::name(server)
             );
             frames = rest;
         }

@@ -34,6 +34,10 @@ impl Syncs {
 
     /// A request arrives at a server whose log ends at `logged`.
     pub(super) fn received(&mut self, node: usize, link: LinkId, request: &LearnerRequest, logged: Zxid) {
+        // No learner waits for an operator's request, and several may send the same one.
+        if (request.op, request.cxid) == (OpCode::CLOSE_SESSION, 0) {
+            return;
+        }
         let write = Forwarded::Write { session: request.session, cxid: request.cxid, after: logged };
         let forwarded = if request.op == OpCode::SYNC { Forwarded::Sync } else { write };
         self.waiting.entry((node, link)).or_default().push_back(forwarded);

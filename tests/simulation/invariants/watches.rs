@@ -113,7 +113,7 @@ impl Watches {
         let (book, path) = match &pending.request {
             Request::Get { path, watch: true } if ok => (&mut self.data, path),
             Request::Exists { path, watch: true } if ok => (&mut self.data, path),
-            Request::Exists { path, watch: true } => (&mut self.exist, path),
+            Request::Exists { path, watch: true } if header.error == ErrorCode::NO_NODE => (&mut self.exist, path),
             Request::Children { path, watch: true } if ok => (&mut self.child, path),
             _ => return,
         };

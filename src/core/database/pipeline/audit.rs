@@ -175,13 +175,13 @@ pub fn logged_in(client: SocketAddr, auth: &AuthConfig, proven: &[Identity]) {
             continue;
         }
         let (scheme, user) = (&identity.scheme, sanitize(auth.user(identity)));
-        tracing::info!(%client, %scheme, user, "a client has logged in");
+        info!(%client, %scheme, user, "a client has logged in");
     }
 }
 
 /// Logs a failed login.
 pub(crate) fn login_failed(client: SocketAddr, scheme: &str, reason: &str) {
-    tracing::warn!(%client, scheme = sanitize(scheme), reason, "a client's login has failed");
+    warn!(%client, scheme = sanitize(scheme), reason, "a client's login has failed");
 }
 
 /// Makes text from a client safe for a line of the log: without control or invisible characters, and not too long.

@@ -80,6 +80,7 @@ pub struct ClientConnection {
     /// The server's port.
     pub port_kind: ClientPortKind,
     accepts_read_only: AtomicBool,
+    needs_claim: AtomicBool,
     /// When it was accepted, ms since the Unix epoch.
     pub established_ms: i64,
     state: Mutex<ConnectionState>,
@@ -195,6 +196,7 @@ impl ClientConnection {
             ip,
             port,
             port_kind,
+            needs_claim: AtomicBool::new(false),
             accepts_read_only: AtomicBool::new(false),
             established_ms,
             state: Mutex::new(state),

@@ -17,7 +17,7 @@ use crate::database::session::Heartbeat;
 use crate::metrics::AdvancedSummary;
 use crate::wire::ids::{Now, SessionId, Zxid};
 use crate::wire::proto::{ErrorCode, OpCode, ReplyHeader};
-use crate::wire::txn::{LogEntry, Txn};
+use crate::wire::txn::{LogEntry, Txn, TxnHeader};
 
 /// The client that waits for a txn, as far as it is known when the txn is queued.
 #[derive(Debug)]
@@ -49,6 +49,8 @@ pub enum Origin {
     },
     /// A client that has reconnected while its session had writes in flight. Its reads wait for them.
     Reconnected(Arc<ClientConnection>),
+    /// The claim of a client that has reconnected (rule C2 of docs/replication.md). It has no response.
+    Claim(Arc<ClientConnection>),
 }
 
 impl Origin {
@@ -80,6 +82,11 @@ impl Origin {
         }
     }
 
+    /// A claim changes nothing, so no read has to wait for it.
+    pub(super) const fn is_claim(&self) -> bool {
+        matches!(self, Self::Claim(_))
+    }
+
     /// The connection that waits.
     #[must_use]
     pub const fn connection(&self) -> Option<&Arc<ClientConnection>> {
@@ -87,7 +94,8 @@ impl Origin {
             Self::NoClientRecorded => None,
             Self::Request { request: WriteRequest { connection, .. }, .. }
             | Self::Connect { connection, .. }
-            | Self::Reconnected(connection) => Some(connection),
+            | Self::Reconnected(connection)
+            | Self::Claim(connection) => Some(connection),
         }
     }
 }
@@ -200,7 +208,7 @@ impl InFlight {
     #[must_use]
     pub fn has_request_of(&self, session: SessionId) -> bool {
         let of = session.0.to_be_bytes();
-        self.queue.iter().any(|item| matches!(item, InFlightItem::Txn { body, .. } if body.starts_with(&of)))
+        self.queue.iter().any(|item| matches!(item, InFlightItem::Txn { body, origin, .. } if body.starts_with(&of) && !origin.is_claim()))
     }
 
     /// Answers a request without a txn. If the same client has something in flight, the response comes after that.
@@ -264,8 +272,10 @@ impl InFlight {
         for item in std::mem::take(&mut self.queue) {
             match item {
                 InFlightItem::Txn { zxid, body, origin } => {
-                    if let Origin::Request { request, .. } = &origin {
-                        forwarded.push(request.session, request.xid, Zxid(zxid.0 - 1), origin);
+                    if let (Origin::Request { .. } | Origin::Claim(_), Ok((_, txn))) =
+                        (&origin, TxnHeader::decode(&body))
+                    {
+                        forwarded.push(txn.session, txn.cxid, Zxid(zxid.0 - 1), origin);
                     }
                     self.queue.push_back(InFlightItem::Txn { zxid, body, origin: Origin::NoClientRecorded });
                 }
@@ -344,7 +354,9 @@ fn apply_txn(
     };
     assert_eq!(entry.header.zxid, zxid, "the record says another zxid");
     let origin = match origin {
-        Origin::NoClientRecorded => forwarded.take(&entry, database, now, wake).unwrap_or(Origin::NoClientRecorded),
+        Origin::NoClientRecorded => {
+            forwarded.take(&entry.header, database, now, wake).unwrap_or(Origin::NoClientRecorded)
+        }
         origin => origin,
     };
     let error = match &entry.txn {
@@ -353,6 +365,7 @@ fn apply_txn(
         Txn::Multi(parts) if parts.iter().any(is_moved) => ErrorCode::SESSION_MOVED,
         _ => ErrorCode::OK,
     };
+    forwarded.note_writer(&entry.header, error, &origin, database);
     // A trace shows a write before the notifications that it causes.
     if database.tracer().is_on() {
         origin.trace(database, Some(&entry.txn), error, now);
@@ -404,7 +417,8 @@ fn answer_client(
     record: impl FnOnce(&mut Vec<u8>),
 ) {
     match origin {
-        Origin::NoClientRecorded => {}
+        Origin::Claim(connection) if error == ErrorCode::SESSION_MOVED => wake.extend(connection.lock().cut()),
+        Origin::NoClientRecorded | Origin::Claim(_) => {}
         Origin::Connect { connection, session, timeout_ms, heartbeat, read_only, asked_ms } => {
             connection.statistics().count_operation(OpCode::CREATE_SESSION);
             let latency_ms = now.steady_ms.saturating_sub(*asked_ms);
@@ -414,7 +428,6 @@ fn answer_client(
         Origin::Reconnected(connection) => {
             let mut state = connection.lock();
             if state.pop_write() {
-                state.account_for(zxid);
                 let _reads = answer_waiting(database, connection, &mut state, now.steady_ms);
                 wake.extend(state.take_waker());
                 let unsent = state.unsent_memory();
@@ -437,9 +450,6 @@ fn answer_client(
             }
             if error == ErrorCode::OK {
                 connection.statistics().count_operation(*op);
-                if *op != OpCode::SYNC {
-                    state.account_for(zxid);
-                }
             }
             let header = ReplyHeader { xid: *xid, zxid, error };
             let kind = if *op == OpCode::SYNC { AdvancedSummary::readlatency } else { AdvancedSummary::updatelatency };

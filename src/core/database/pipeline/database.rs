@@ -1,7 +1,6 @@
 //! The database of a server: its tree, the watches on it, the sessions, and the last applied zxid.
 
 mod limits;
-mod replacement;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use super::audit::ephemeral_deleted;
 use super::client_connection::{ClientConnection, ConnectionState};
 use super::trace::Tracer;
 use crate::database::auth::AuthConfig;
-use crate::database::session::{LastWrites, NO_LEASES};
+use crate::database::session::NO_LEASES;
 use crate::database::storage::snapshot::SnapshotDigest;
 use crate::database::tree::{ChangeListener, Tree, TreeChange, WalkProgress};
 use crate::database::watch::{WatchKind, WatchTable, WatcherId};
@@ -37,7 +36,6 @@ pub struct Database {
     last_zxid: Zxid,
     /// The sessions of the log and the snapshots, with their timeouts, ms.
     sessions: BTreeMap<SessionId, i32>,
-    last_writes: LastWrites,
     /// See [`Database::confirmed_ms`].
     confirmed_ms: AtomicU64,
     watchers: Mutex<Watchers>,
@@ -119,7 +117,6 @@ impl Database {
         Self {
             tree,
             last_zxid,
-            last_writes: LastWrites::at_most(last_zxid, sessions.keys().copied()),
             sessions,
             confirmed_ms: AtomicU64::new(NO_LEASES),
             watchers,
@@ -187,15 +184,16 @@ impl Database {
         &self.sessions
     }
 
-    /// When each global session has written last.
-    #[must_use]
-    pub const fn last_writes(&self) -> &LastWrites {
-        &self.last_writes
+    /// Replaces the tree and the sessions with those that a leader has sent or that are left after a truncation. No watch fires, so
+    /// all connections must be closed. Snapshots that are being written or sent are aborted.
+    pub fn install(&mut self, load: super::DatabaseBuilder) {
+        (self.is_fuzzy, self.last_zxid, self.file_walk) = (load.is_fuzzy, load.last_zxid(), None);
+        (self.tree, self.sessions) = load.into_parts();
     }
 
-    /// When each global session has written last, mutable.
-    pub const fn last_writes_mut(&mut self) -> &mut LastWrites {
-        &mut self.last_writes
+    /// Frees the tree until [`Database::install`] brings another.
+    pub fn drop_tree(&mut self) {
+        self.tree = Tree::new(self.tree.options());
     }
 
     /// The time that the leases of sessions depend on: see [`Heartbeat`](crate::database::session::Heartbeat).
@@ -343,14 +341,11 @@ impl Database {
         match entry.txn {
             Txn::CreateSession(timeout_ms) => {
                 self.sessions.insert(session, timeout_ms);
-                self.last_writes.begin(session);
             }
             Txn::CloseSession(_) => {
                 self.sessions.remove(&session);
-                self.last_writes.end(session);
             }
-            Txn::Error(_) => {}
-            _ => self.last_writes.note(session, entry.header.zxid),
+            _ => {}
         }
         self.last_zxid = self.last_zxid.max(entry.header.zxid);
         if self.tree.options().digest {

@@ -3,27 +3,29 @@
 use std::collections::VecDeque;
 use std::task::Waker;
 
+use foldhash::fast::FixedState;
+use hashbrown::HashSet;
+
 use super::commit::{Origin, SyncRequest};
 use super::database::Database;
-use crate::wire::ids::{LinkId, Now, SessionId, Zxid};
-use crate::wire::jute::text;
+use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId, Zxid};
 use crate::wire::proto::{ErrorCode, OpCode};
-use crate::wire::txn::{LogEntry, Txn, TxnHeader};
+use crate::wire::txn::TxnHeader;
 
 /// The requests of this server's clients that were forwarded to the leader and have not come back, oldest first.
 ///
 /// The leader turns each forwarded write into exactly one txn, in the order in which they were sent. So a txn answers the
-/// oldest write if session and cxid match (zab.md 7). A txn that was proposed before the write was sent belongs to an older
-/// request: some clients restart their cxids when they reconnect. Syncs come back in the same order, and responses that need no
-/// leader wait for their turn.
+/// oldest write if session and cxid match (zab.md 7). Some clients restart their cxids when they reconnect, so a claim with a random
+/// cxid goes before the writes of such a connection. Syncs come back in the same order, and responses that need no leader wait for
+/// their turn.
 #[derive(Debug, Default)]
 pub struct ForwardedRequests {
     queue: VecDeque<ForwardedRequest>,
     /// The requests that were in flight when the last role ended. The next leader's history may have txns for the first of them
-    /// (rule C2 of docs/replication.md).
+    /// (rule C3 of docs/replication.md).
     interrupted: VecDeque<ForwardedRequest>,
-    /// Whether a snapshot has replaced part of that history, so that no txn can be matched with them any more.
-    has_skipped_txns: bool,
+    /// The global sessions that have written elsewhere since they last connected to this server or made a claim here.
+    moved: HashSet<SessionId, FixedState>,
 }
 
 #[derive(Debug)]
@@ -45,18 +47,21 @@ enum ForwardedRequest {
 
 impl ForwardedRequest {
     fn is_answered_by(&self, txn: &TxnHeader) -> bool {
-        let Self::Write { session, cxid, sent_after, .. } = self else { return false };
-        (*session, *cxid) == (txn.session, txn.cxid) && txn.zxid > *sent_after && txn.zxid.epoch() == sent_after.epoch()
+        let Self::Write { session, cxid, sent_after, origin } = self else { return false };
+        // A leader accepts the end of a session from any of its connections.
+        let closes = || matches!(origin, Origin::Request { request, .. } if request.op == OpCode::CLOSE_SESSION);
+        (*session, *cxid) == (txn.session, txn.cxid)
+            && txn.zxid > *sent_after
+            && txn.zxid.epoch() == sent_after.epoch()
+            && (txn.op != OpCode::CLOSE_SESSION || closes())
     }
 
-    /// Whether this is a write to another znode than the txn's. Then the txn is from a later connection of the same client,
-    /// which numbers its requests from the beginning again.
-    fn is_for_other_znode(&self, txn: &Txn<'_>) -> bool {
-        let Self::Write { origin: Origin::Request { request, .. }, .. } = self else { return false };
-        let names_path = [OpCode::CREATE, OpCode::CREATE2, OpCode::DELETE, OpCode::SET_DATA].contains(&request.op);
-        match (txn.path(), text(&request.body)) {
-            (Some(changed), Ok((_, asked))) if names_path => !changed.starts_with(&*asked),
-            (_, _) => false,
+    fn connection(&self) -> Option<ConnectionId> {
+        match self {
+            Self::Write { origin, .. } | Self::Sync(SyncRequest { origin, .. }) | Self::Answer(_, origin) => {
+                Some(origin.connection()?.id)
+            }
+            Self::Relayed(_) => None,
         }
     }
 
@@ -98,7 +103,7 @@ impl ForwardedRequests {
     #[must_use]
     pub fn has_request_of(&self, session: SessionId) -> bool {
         let mut requests = self.interrupted.iter().chain(&self.queue);
-        requests.any(|request| matches!(request, ForwardedRequest::Write { session: of, .. } if *of == session))
+        requests.any(|request| matches!(request, ForwardedRequest::Write { session: of, origin, .. } if *of == session && !origin.is_claim()))
     }
 
     /// Adds a sync that was sent to the leader.
@@ -165,7 +170,7 @@ impl ForwardedRequests {
     /// The role has ended, so its leader will answer none of the requests. No earlier ones may be left.
     pub fn interrupt(&mut self) {
         assert!(self.interrupted.is_empty(), "requests of two roles are interrupted");
-        (self.interrupted, self.has_skipped_txns) = (std::mem::take(&mut self.queue), false);
+        self.interrupted = std::mem::take(&mut self.queue);
     }
 
     /// Drops the requests of the present role: their clients are disconnected.
@@ -173,23 +178,30 @@ impl ForwardedRequests {
         self.queue.drain(..).for_each(|request| request.into_origin().abandon());
     }
 
-    /// A snapshot replaces txns that may have answered the interrupted requests.
-    pub const fn skip_txns(&mut self) {
-        self.has_skipped_txns = true;
-    }
-
-    /// Whether a snapshot may contain interrupted writes.
+    /// Whether the history shows that the session's client has left its connection to this server.
     #[must_use]
-    pub const fn has_skipped_txns(&self) -> bool {
-        self.has_skipped_txns
+    pub fn has_moved(&self, session: SessionId) -> bool {
+        self.moved.contains(&session)
     }
 
-    /// The clients of the interrupted writes that no txn has answered.
-    pub fn unanswered_writes(&self) -> impl Iterator<Item = &Origin> {
-        self.interrupted.iter().filter_map(|request| match request {
-            ForwardedRequest::Write { origin, .. } => Some(origin),
-            ForwardedRequest::Sync(_) | ForwardedRequest::Relayed(_) | ForwardedRequest::Answer(..) => None,
-        })
+    /// The session's client has connected to this server.
+    pub fn arrived(&mut self, session: SessionId) {
+        self.moved.remove(&session);
+    }
+
+    /// Notes where a txn's client is. A write that came too late tells nothing.
+    pub(super) fn note_writer(&mut self, txn: &TxnHeader, error: ErrorCode, origin: &Origin, database: &Database) {
+        match origin {
+            _ if error == ErrorCode::SESSION_MOVED => {}
+            _ if txn.op == OpCode::CLOSE_SESSION => self.arrived(txn.session),
+            Origin::Claim(_) => self.arrived(txn.session),
+            Origin::NoClientRecorded
+                if !self.has_moved(txn.session) && database.sessions().contains_key(&txn.session) =>
+            {
+                self.moved.insert(txn.session);
+            }
+            _ => {}
+        }
     }
 
     /// Takes the interrupted requests that are not answered, oldest first.
@@ -200,19 +212,22 @@ impl ForwardedRequests {
     /// Takes the client that waits for a txn which is about to be applied.
     pub(super) fn take(
         &mut self,
-        entry: &LogEntry<'_>,
+        txn: &TxnHeader,
         database: &Database,
         now: Now,
         wake: &mut Vec<Waker>,
     ) -> Option<Origin> {
-        let txn = &entry.header;
-        let is_match =
-            |request: &ForwardedRequest| request.is_answered_by(txn) && !request.is_for_other_znode(&entry.txn);
         let first = self.interrupted.iter().position(|request| matches!(request, ForwardedRequest::Write { .. }));
-        if let Some(at) = first.filter(|at| !self.has_skipped_txns && is_match(&self.interrupted[*at])) {
-            // A write that was sent after a sync is in the history. So is everything that the sync had to wait for.
-            self.interrupted.drain(..at).for_each(|request| request.answer(database, now, wake));
-            return self.interrupted.pop_front().map(ForwardedRequest::into_origin);
+        if let Some(at) = first.filter(|at| self.interrupted[*at].is_answered_by(txn)) {
+            // A write that its connection sent after a sync is in the history. So is everything that the sync had to wait for. The
+            // syncs of others must not rely on that: if the client has left, the txn may be an older one of its next connection.
+            let write = self.interrupted.remove(at)?;
+            let before: Vec<_> = self.interrupted.drain(..at).collect();
+            let (own, others): (Vec<_>, Vec<_>) =
+                before.into_iter().partition(|other| other.connection() == write.connection());
+            own.into_iter().for_each(|request| request.answer(database, now, wake));
+            others.into_iter().rev().for_each(|request| self.interrupted.push_front(request));
+            return Some(write.into_origin());
         }
         self.queue.pop_front_if(|request| request.is_answered_by(txn)).map(ForwardedRequest::into_origin)
     }

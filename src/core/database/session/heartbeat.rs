@@ -3,9 +3,7 @@
 //! A member of an ensemble learns from time to time that its clients' activity before some moment has reached a leader which
 //! still had a quorum afterwards. That moment is *confirmed*. All times are on this server's monotonic clock, in ms.
 
-use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
-
-use crate::wire::ids::Zxid;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 
 /// In place of a confirmed time: this server expires sessions alone, or its leader confirms nothing.
 pub const NO_LEASES: u64 = u64::MAX;
@@ -20,8 +18,6 @@ pub struct Heartbeat {
     unconfirmed_ms: AtomicU64,
     /// The timeout in the session's createSession txn, which is all that a new leader knows. 0: the session needs no lease.
     logged_timeout_ms: AtomicU32,
-    /// See [`Heartbeat::accounted`]. Only the event loop writes it.
-    accounted: AtomicI64,
 }
 
 impl Heartbeat {
@@ -38,27 +34,11 @@ impl Heartbeat {
         self.heard_ms.load(Relaxed)
     }
 
-    /// Every write of the session up to this zxid is from its present connection, or was ordered before that opened.
-    #[must_use]
-    pub fn accounted(&self) -> Zxid {
-        Zxid(self.accounted.load(Relaxed))
-    }
-
-    /// Raises [`Heartbeat::accounted`].
-    pub fn account_for(&self, zxid: Zxid) {
-        self.accounted.store(self.accounted().max(zxid).0, Relaxed);
-    }
-
     /// Begins a lease: the session's timeout starts at `from_ms` or later, under every leader.
     pub fn grant_lease(&self, from_ms: u64, logged_timeout_ms: i32) {
         self.leased_ms.store(from_ms, Relaxed);
         self.unconfirmed_ms.store(from_ms, Relaxed);
         self.logged_timeout_ms.store(logged_timeout_ms.max(1).cast_unsigned(), Relaxed);
-    }
-
-    /// The session is a local one, which no other server can expire.
-    pub fn drop_lease(&self) {
-        self.logged_timeout_ms.store(0, Relaxed);
     }
 
     /// Notes a request. Returns whether the lease still runs, so that the request may be answered.

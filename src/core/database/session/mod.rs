@@ -2,12 +2,10 @@
 
 mod ended;
 mod heartbeat;
-mod last_writes;
 mod password;
 mod tracker;
 
 pub use ended::EndedSessions;
 pub use heartbeat::{Heartbeat, NO_LEASES};
-pub use last_writes::LastWrites;
 pub use password::password;
 pub use tracker::{Session, SessionOwner, SessionTimeoutBounds, Sessions};

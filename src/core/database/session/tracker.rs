@@ -34,7 +34,9 @@ impl SessionTimeoutBounds {
 pub enum SessionOwner {
     /// A connection to this server.
     Connection(ConnectionId),
-    /// The learner to which the client is connected.
+    /// A connection that this server has kept through its election, and that has not written since. Its client may have left.
+    Kept(ConnectionId),
+    /// The learner to which the client is connected, by its first link in this epoch.
     Learner(LinkId),
 }
 
@@ -47,6 +49,8 @@ pub struct Session {
     pub owner: Option<SessionOwner>,
     /// Set when the session begins to close. From then on its requests are dropped.
     pub closing: bool,
+    /// Whether the client has moved to a learner, and the log does not show that yet.
+    pub needs_claim: bool,
     /// Shared with the connection.
     pub heartbeat: Arc<Heartbeat>,
     id: SessionId,
@@ -62,11 +66,20 @@ impl HasId for Session {
 }
 
 impl Session {
+    /// Whether a write from this connection is accepted. From then on the session is its own.
+    pub fn accept_from(&mut self, connection: ConnectionId) -> bool {
+        let is_owner = self.connection() == Some(connection);
+        if is_owner {
+            self.owner = Some(SessionOwner::Connection(connection));
+        }
+        is_owner
+    }
+
     /// The client's connection, if it is to this server.
     #[must_use]
     pub const fn connection(&self) -> Option<ConnectionId> {
         match self.owner {
-            Some(SessionOwner::Connection(connection)) => Some(connection),
+            Some(SessionOwner::Connection(connection) | SessionOwner::Kept(connection)) => Some(connection),
             Some(SessionOwner::Learner(_)) | None => None,
         }
     }
@@ -93,7 +106,15 @@ impl Sessions {
         let buckets = &mut self.buckets;
         let session = self.by_id.get_or_insert_with(id, || {
             buckets.entry(bucket).or_default().push(id);
-            Box::new(Session { timeout_ms, owner: None, closing: false, heartbeat: Arc::default(), id, bucket })
+            Box::new(Session {
+                timeout_ms,
+                owner: None,
+                closing: false,
+                needs_claim: false,
+                heartbeat: Arc::default(),
+                id,
+                bucket,
+            })
         });
         session.timeout_ms = timeout_ms;
         session.heartbeat.touch(now.steady_ms);
@@ -104,20 +125,6 @@ impl Sessions {
             buckets.entry(bucket).or_default().push(id);
         }
         session
-    }
-
-    /// Tracks a session whose connection to this server is open already.
-    pub fn resume(
-        &mut self,
-        now: Now,
-        id: SessionId,
-        timeout_ms: i32,
-        connection: ConnectionId,
-        heartbeat: Arc<Heartbeat>,
-    ) {
-        heartbeat.touch(now.steady_ms);
-        let session = self.track(now, id, timeout_ms);
-        (session.owner, session.heartbeat) = (Some(SessionOwner::Connection(connection)), heartbeat);
     }
 
     /// The session, if it is tracked.

@@ -39,9 +39,10 @@ pub(super) fn is_log_damage(disk: &dyn Disk, error: &LogError) -> bool {
         | LogFault::Altered
         | LogFault::Incomplete
         | LogFault::Hole
+        | LogFault::Order { .. }
         | LogFault::Gap { .. } => true,
-        // These records have the right checksum, so they were written that way.
-        LogFault::Record(_) | LogFault::Order { .. } => false,
+        // The checksum is right, so a newer server may have written it.
+        LogFault::Record(_) => false,
     }
 }
 

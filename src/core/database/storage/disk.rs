@@ -54,6 +54,22 @@ pub trait Disk {
     /// See [`names`](Self::names); also the errors from `fill`. The temporary file is then removed.
     fn replace(&self, dir: Dir, name: &str, fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>) -> io::Result<u64>;
 
+    /// Writes over the beginning of a file, which is created if necessary. Nothing has to be flushed.
+    ///
+    /// # Errors
+    /// See [`names`](Self::names).
+    fn overwrite(&self, dir: Dir, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.replace(dir, name, &mut |out| out.write_all(bytes)).map(drop)
+    }
+
+    /// A number that stays the same when the file is overwritten, and differs for a copy of it; 0 if the disk has none.
+    ///
+    /// # Errors
+    /// See [`names`](Self::names).
+    fn identity(&self, dir: Dir, name: &str) -> io::Result<u64> {
+        self.size(dir, name).map(|_| 0)
+    }
+
     /// Removes a file. A crash can bring it back until [`sync_dir`](Self::sync_dir) returns.
     ///
     /// # Errors

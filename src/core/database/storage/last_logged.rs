@@ -14,6 +14,7 @@ use std::io;
 
 use super::disk::{Dir, Disk, read_if_exists};
 use super::epochs::{EpochError, EpochFile, read_epoch};
+use super::flushed_zxid::FLUSHED_FILE;
 use crate::wire::ids::{Epoch, Zxid};
 
 /// The name of the files.
@@ -117,13 +118,13 @@ pub(super) fn write_incomplete(disk: &dyn Disk, last: &LastLogged) -> io::Result
     write(disk, &LastLogged { epoch: INCOMPLETE_DATABASE, ..last.clone() })
 }
 
-/// Removes the files. The caller knows that the database in the directories is complete, or is about to be.
+/// Removes the files, and `flushedZxid`. The caller knows that the database in the directories is complete, or is about to be.
 ///
 /// # Errors
 /// Disk errors.
 pub fn remove_last_logged(disk: &dyn Disk) -> io::Result<()> {
-    for dir in DIRS {
-        match disk.remove(dir, LAST_LOGGED_FILE) {
+    for (dir, name) in [(Dir::Logs, FLUSHED_FILE)].into_iter().chain(DIRS.map(|dir| (dir, LAST_LOGGED_FILE))) {
+        match disk.remove(dir, name) {
             Ok(()) => disk.sync_dir(dir)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
@@ -144,7 +145,7 @@ fn write(disk: &dyn Disk, last: &LastLogged) -> io::Result<()> {
 }
 
 /// Returns 0 if the server was never in an ensemble. A file without a number is reported elsewhere.
-fn accepted_epoch(disk: &dyn Disk) -> io::Result<Epoch> {
+pub(super) fn accepted_epoch(disk: &dyn Disk) -> io::Result<Epoch> {
     match read_epoch(disk, EpochFile::Accepted) {
         Ok(epoch) => Ok(epoch.unwrap_or(0)),
         Err(EpochError::Io { source, .. }) => Err(source),

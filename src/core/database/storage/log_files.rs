@@ -9,6 +9,7 @@ use std::slice;
 
 use super::damage::{altered_txn, is_intact_record};
 use super::disk::{Dir, Disk};
+use super::repeats::EarlierRecords;
 use super::txn_log::{HEADER_LENGTH, LogError, LogFault, LogReader, LogStep, Rest};
 use crate::wire::ids::Zxid;
 use crate::wire::proto::OpCode;
@@ -129,7 +130,10 @@ pub enum TailKind {
 /// Iterates over all txns after a zxid, through all files.
 pub struct LogWalk<'d> {
     disk: &'d dyn Disk,
+    all_files: &'d [LogFile],
+    /// The files after the current one.
     files: slice::Iter<'d, LogFile>,
+    earlier: Option<EarlierRecords>,
     reader: Option<LogReader<Box<dyn Read + Send>>>,
     file: String,
     /// The zxid in the name of that file.
@@ -152,7 +156,9 @@ impl<'d> LogWalk<'d> {
     pub fn new(disk: &'d dyn Disk, files: &'d [LogFile], done: Zxid, body_bytes_max: usize) -> Self {
         Self {
             disk,
+            all_files: files,
             files: files.iter(),
+            earlier: None,
             reader: None,
             file: String::new(),
             first: Zxid::ZERO,
@@ -258,13 +264,22 @@ impl<'d> LogWalk<'d> {
         let Some(reader) = &self.reader else { return Ok(None) };
         let zxid = reader.zxid()?;
         let is_again = self.highest == Some(zxid) && is_failure(reader.body());
-        if let Some(previous) = self.highest.filter(|previous| zxid <= *previous && !is_again) {
+        let previous = self.highest.filter(|previous| zxid <= *previous && !is_again);
+        let opened = &self.all_files[..self.all_files.len() - self.files.len()];
+        if previous.is_some() && self.earlier.is_none() {
+            let earlier = EarlierRecords::read(self.disk, opened, reader.offset(), self.body_bytes_max);
+            self.earlier = Some(earlier.map_err(|error| reader.fault(error.into()))?);
+        }
+        // What comes before the first file is in the snapshot, and its log may be purged.
+        let is_repeat = self.earlier.as_mut().is_some_and(|earlier| earlier.repeats(reader.body()))
+            || opened.first().is_some_and(|first| zxid < first.zxid);
+        if let Some(previous) = previous.filter(|_| !is_repeat) {
             return Err(reader.fault(LogFault::Order { previous, found: zxid }));
         }
         if zxid > self.done && !follows(self.done, zxid) {
             return Err(reader.fault(LogFault::Gap { previous: self.done, found: zxid }));
         }
-        self.highest = Some(zxid);
+        self.highest = self.highest.max(Some(zxid));
         Ok(Some(zxid))
     }
 

@@ -12,6 +12,7 @@ use super::compression::Compression;
 use super::damage::is_altered_snapshot;
 use super::disk::{Dir, Disk};
 use super::durable::Durable;
+use super::flushed_zxid::{Flushed, read_flushed};
 use super::last_logged::{LAST_LOGGED_FILE, LastLogged, read_last_logged, remove_last_logged, write_incomplete};
 use super::log_files::{LogFile, LogWalk, Tail, TailKind, files_to_replay, list_logs};
 use super::snapshot::{SnapshotError, Trailer, read_snapshot};
@@ -116,6 +117,8 @@ pub enum RecoveryNote {
     TxnsMissing(MissingTxns),
     /// Logged txns are missing, and there is an `initialize` marker.
     LossAccepted(MissingTxns),
+    /// A standalone server starts without the last txns that it has logged, as Apache would.
+    EndMissing(MissingTxns),
     /// [`LAST_LOGGED_FILE`] cannot be parsed.
     LastLoggedDamaged,
     /// See [`DatabaseOrigin::TrustedLogs`].
@@ -169,6 +172,11 @@ impl fmt::Display for RecoveryNote {
             RecoveryNote::LossAccepted(missing) => {
                 write!(f, "{missing}: continuing without the missing transactions, because there is a file named initialize")
             }
+            RecoveryNote::EndMissing(missing) => write!(
+                f,
+                "{missing}: continuing without the missing transactions. That is expected in a copy of a running server's \
+                 directory; otherwise the disk has lost acknowledged writes"
+            ),
             RecoveryNote::LastLoggedDamaged => write!(
                 f,
                 "{LAST_LOGGED_FILE} cannot be parsed, so the server cannot tell whether transactions are missing; rewriting the file"
@@ -317,7 +325,7 @@ pub fn recover(
     Ok(Recovered { last_zxid, durable: Durable::after_flush(last_zxid), origin, replayed, notes })
 }
 
-/// Compares the end of the database with [`LAST_LOGGED_FILE`]. Returns whether txns are missing, so that this server
+/// Compares the end of the database with what the server has recorded. Returns whether txns are missing, so that this server
 /// must wait for the database of a leader.
 fn has_lost_txns(
     disk: &dyn Disk,
@@ -330,16 +338,24 @@ fn has_lost_txns(
     if recorded.damaged {
         notes.push(RecoveryNote::LastLoggedDamaged);
     }
-    let Some(last) = recorded.last.filter(|last| last.zxid > found) else { return Ok(false) };
+    let logged = recorded.last.filter(|last| last.zxid > found);
+    let (flushed, is_copy) = match read_flushed(disk)? {
+        Flushed::UpTo(last) if last.zxid > found => (Some(last), false),
+        other => (None, other == Flushed::Copied),
+    };
+    // Files are missing, unless they were created while the directory was being copied.
+    let lacks_files = logged.is_some() && !is_copy || list_logs(disk)?.is_empty();
+    // Of two records from the same epoch, this takes the one that names the directory.
+    let Some(last) = flushed.into_iter().chain(logged).max_by_key(|last| last.epoch) else { return Ok(false) };
     // If an Apache server has truncated the log, it has also written a snapshot.
     if found > Zxid::ZERO && last.is_outdated(disk)? {
         remove_last_logged(disk)?;
         return Ok(false);
     }
     let missing = MissingTxns { last, found: found.max(Zxid::ZERO) };
-    if marker {
+    if marker || !options.is_ensemble_member && !lacks_files {
         remove_last_logged(disk)?;
-        notes.push(RecoveryNote::LossAccepted(missing));
+        notes.push(if marker { RecoveryNote::LossAccepted(missing) } else { RecoveryNote::EndMissing(missing) });
         return Ok(false);
     }
     if !options.is_ensemble_member {

@@ -3,13 +3,16 @@
 use super::*;
 use crate::database::storage::MemoryDisk;
 use crate::database::storage::compression::Compression;
+use crate::database::storage::flushed_zxid::write_flushed;
 use crate::database::storage::last_logged::{LAST_LOGGED_FILE, write_last_logged};
+use crate::database::storage::log_range::read_txns_between;
 use crate::database::storage::repair::{RepairCause, RepairHistory, recover_or_repair};
 use crate::database::storage::scrub::find_damage;
 use crate::database::storage::snapshot_body::{put_count, put_terminator, put_znode};
 use crate::database::storage::snapshot_files::write_snapshot;
 use crate::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot};
 use crate::database::storage::txn_log::{RECORD_OVERHEAD, put_header, put_record};
+use crate::database::storage::txns_after::{KnownHistory, TxnsAfter, find_txns_after};
 use crate::database::tree::StoredStat;
 use crate::wire::ids::SessionId;
 use crate::wire::proto::{AclBytes, ErrorCode, OpCode};
@@ -333,16 +336,66 @@ fn no_good_snapshot_is_refused_even_without_logs() {
 }
 
 #[test]
-fn wrong_order_and_gaps_are_refused() {
-    for (zxids, order) in [(&[1, 2, 2][..], true), (&[1, 3], false), (&[2], false)] {
+fn gaps_are_refused() {
+    for zxids in [&[1, 3][..], &[2], &[1, 2, 1, 4]] {
         let disk = MemoryDisk::new();
         snapshot(&disk, 0);
         log(&disk, zxids);
-        match default_run(&disk).1 {
-            Err(RecoveryError::Log(LogError { fault: LogFault::Order { .. }, .. })) => assert!(order, "{zxids:?}"),
-            Err(RecoveryError::Log(LogError { fault: LogFault::Gap { .. }, .. })) => assert!(!order, "{zxids:?}"),
-            other => panic!("{zxids:?}: {other:?}"),
-        }
+        let result = default_run(&disk).1;
+        assert!(matches!(result, Err(RecoveryError::Log(LogError { fault: LogFault::Gap { .. }, .. }))), "{zxids:?}");
+    }
+}
+
+#[test]
+fn repeated_records_are_skipped_by_every_reader() {
+    let logs: [&[&[i64]]; 4] = [
+        &[&[1, 2, 2, 3, 4, 5, 5]],
+        &[&[1, 2, 3, 1, 2, 4, 2, 5]],
+        &[&[1, 2, 3], &[2, 3, 4, 5]],
+        &[&[1, 2], &[3, 2, 3, 4, 5]],
+    ];
+    for (files, from) in logs.into_iter().flat_map(|files| (1..5).map(move |from| (files, from))) {
+        let (disk, max) = (MemoryDisk::new(), member().body_bytes_max);
+        snapshot(&disk, from);
+        files.iter().for_each(|zxids| drop(log(&disk, zxids)));
+        let expected: Vec<_> = (from + 1..=5).collect();
+        assert_eq!(default_run(&disk).0.applied, expected, "{files:?}");
+        assert_eq!(find_damage(&disk, Zxid(5), max).expect("memory"), None, "{files:?}");
+        let diff = read_txns_between(&disk, Zxid(from), Zxid(6), u64::MAX, max).expect("no damage").expect("no gap");
+        assert_eq!(diff.iter().map(|(zxid, _)| zxid.0).collect::<Vec<_>>(), expected, "{files:?}");
+        let history = KnownHistory { upto: Zxid(5), ..KnownHistory::default() };
+        let Ok(TxnsAfter::Found(part)) = find_txns_after(&disk, Zxid(from), &history, None, u64::MAX, max) else {
+            panic!("no backup of {files:?} after {from}")
+        };
+        let bytes: u64 = part.pieces.iter().map(|piece| piece.end - piece.start).sum();
+        assert_eq!(bytes as usize, expected.len() * record(1).len(), "{files:?}");
+    }
+}
+
+#[test]
+fn another_txn_under_an_earlier_zxid_is_damage() {
+    let disk = MemoryDisk::new();
+    snapshot(&disk, 0);
+    let name = log(&disk, &[1, 2, 1]);
+    let other = record_of(2, OpCode::CREATE_SESSION, Txn::CreateSession(4711));
+    disk.edit(Dir::Logs, &name, |bytes| bytes.extend(other)).expect("a log");
+    assert!(matches!(default_run(&disk).1, Err(RecoveryError::Log(LogError { fault: LogFault::Order { .. }, .. }))));
+    assert!(recover_or_repair(&disk, &member(), true, &mut Told::default()).expect("a member starts").1.is_some());
+}
+
+#[test]
+fn a_zeroed_end_of_the_log_is_noticed_wherever_it_begins() {
+    let intact = MemoryDisk::new();
+    snapshot(&intact, 0);
+    let name = log(&intact, &[1, 2, 3]);
+    write_flushed(&intact, Zxid(3)).expect("memory");
+    assert_eq!(run(&intact, member()).1.expect("intact").last_zxid, Zxid(3));
+    for at in HEADER_LENGTH..HEADER_LENGTH + 3 * record(1).len() {
+        let disk = intact.clone();
+        disk.edit(Dir::Logs, &name, |bytes| bytes[at..].fill(0)).expect("a log");
+        let alone = default_run(&disk.clone()).1.expect("a standalone server has nobody to wait for");
+        assert!(matches!(alone.notes[0], RecoveryNote::EndMissing(_)), "{at}");
+        assert_eq!(run(&disk, member()).1.expect("starts").origin, DatabaseOrigin::Lost, "{at}");
     }
 }
 

@@ -50,6 +50,7 @@ impl Remains {
         for file in files_from(&list_logs(disk)?, from) {
             each_intact_txn(disk, file, body_bytes_max, |LogEntry { header, txn, .. }| {
                 if header.zxid > from {
+                    from = header.zxid;
                     remains.note_txn(header, txn);
                 }
                 // Below a snapshot, the log may have txns that were never committed.

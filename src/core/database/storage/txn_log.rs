@@ -90,7 +90,7 @@ pub enum LogFault {
     /// The checksum of the body is right, but the body is not a txn.
     #[error("the txn cannot be read: {0}")]
     Record(JuteError),
-    /// The zxid is not higher than those before it.
+    /// The zxid is not higher than those before it, and the record does not repeat one of them.
     #[error("txn {found} follows txn {previous}, but zxids must increase")]
     Order {
         /// The highest zxid before.

@@ -166,12 +166,9 @@ impl LogSearch<'_> {
                 Err(error) => return Err(error),
             }
             let zxid = reader.zxid()?;
-            if zxid <= self.after {
-                self.previous = Some(zxid);
-                continue;
-            }
-            // Apache 3.9 can log a failed txn with the zxid of the txn before.
-            if self.previous.is_some_and(|previous| zxid <= previous) {
+            // Apache can log txns twice, and a failed txn with the zxid of the txn before.
+            if zxid <= self.after || Some(zxid) <= self.previous {
+                self.previous = self.previous.max(Some(zxid));
                 continue;
             }
             let link = if self.part.is_none() { self.first_link(zxid) } else { self.next_link(zxid) };

@@ -240,14 +240,6 @@ impl WatchTable {
         true
     }
 
-    /// Removes a one-shot watch that has fired.
-    pub fn use_up(&mut self, kind: WatchKind, path: &str, watcher: WatcherId) {
-        if let Some(id) = self.path_id(path) {
-            self.remove_modes(id, kind, watcher, WatchModes::ONE_SHOT);
-            self.remove_if_unwatched(id);
-        }
-    }
-
     /// The paths that are watched in either table.
     pub fn paths(&self) -> impl Iterator<Item = &str> {
         let watched = self.paths.iter().filter(|watched| !watched.data.is_none() || !watched.child.is_none());

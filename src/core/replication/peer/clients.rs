@@ -6,7 +6,7 @@ use std::task::Waker;
 
 use bytes::Bytes;
 
-use super::core::{Core, ResumedSession, drop_request};
+use super::core::{Core, HeldSession, Upstream, drop_request};
 use super::local_sessions::LocalSessions;
 use crate::database::pipeline::{
     ClientConnection, Origin, SessionRequest, SyncRequest, WriteRequest, makes_ephemeral, multi_result_ops,
@@ -26,6 +26,8 @@ const SILENCE_MS: u64 = 10_000;
 /// The clients of a learner.
 #[derive(Debug)]
 pub(super) struct Clients {
+    upstream: Upstream,
+    probe_at_ms: u64,
     known: BTreeMap<SessionId, GlobalSession>,
     /// Disconnected sessions whose last activity has not been reported to the leader yet, with their timeouts, ms.
     departed: Vec<(SessionId, i32)>,
@@ -59,6 +61,8 @@ enum ClientPlace {
     Here(Arc<ClientConnection>, Option<bool>),
     /// At an observer that learns from this server.
     AtObserver(LinkId),
+    /// There is no client: see [`Clients::probe`].
+    Nowhere,
 }
 
 impl GlobalSession {
@@ -76,8 +80,10 @@ impl GlobalSession {
 
 impl Clients {
     /// No clients yet.
-    pub(super) fn new(core: &mut Core) -> Self {
+    pub(super) fn new(core: &mut Core, upstream: Upstream) -> Self {
         Self {
+            upstream,
+            probe_at_ms: 0,
             known: BTreeMap::new(),
             departed: Vec::new(),
             local: core.take_local_sessions(),
@@ -95,17 +101,32 @@ impl Clients {
         self.local.take()
     }
 
-    /// Takes over the connections that were held.
-    pub(super) fn resume(&mut self, now: Now, sessions: Vec<ResumedSession>) {
-        for resumed in sessions {
-            match self.local.as_mut().filter(|_| !resumed.is_global) {
-                Some(local) => local.resume(now, resumed),
-                None => {
-                    let ResumedSession { session, connection, timeout_ms, heartbeat, .. } = resumed;
-                    let known = GlobalSession { connection: connection.id, timeout_ms, heartbeat, told_ms: 0 };
-                    self.known.insert(session, known);
-                }
-            }
+    pub(super) const fn upstream(&self) -> Upstream {
+        self.upstream
+    }
+
+    /// Takes over the held connections, if no earlier link can still deliver their writes. That renews no session: the leader is
+    /// told only of activity that it may have missed, and of timeouts that it does not know.
+    pub(super) fn take_held(&mut self, core: &mut Core, wake: &mut Vec<Waker>) {
+        let held = &core.clients.held;
+        let (is_new_epoch, reported_ms) = (held.epoch != core.role_status.epoch, held.reported_ms);
+        let is_fenced = is_new_epoch || [held.upstream, self.upstream] == [Upstream::Leader; 2];
+        core.cut_held_if(|_| !is_fenced, wake);
+        for HeldSession { session, connection, timeout_ms, logged_timeout_ms, heartbeat } in core.held_sessions() {
+            let told_ms =
+                if is_new_epoch && timeout_ms > logged_timeout_ms { 0 } else { reported_ms.saturating_sub(1) };
+            self.known.insert(session, GlobalSession { connection, timeout_ms, heartbeat, told_ms });
+        }
+    }
+
+    /// Finds out whether an older leader has received everything so far: its own packets do not show that. It responds to a
+    /// question about a session that does not exist.
+    pub(super) fn probe(&mut self, core: &mut Core, now: Now) {
+        if self.known.is_empty() || !core.ensemble().keeps_connections {
+            self.upstream = Upstream::Older { reached_ms: now.steady_ms };
+        } else if now.steady_ms >= self.probe_at_ms {
+            self.probe_at_ms = now.steady_ms + core.config.tick_ms / 4;
+            self.ask(core, now, (SessionId::NONE, 0), ClientPlace::Nowhere);
         }
     }
 
@@ -236,6 +257,10 @@ impl Clients {
         }
         let (connection, read_only) = match place {
             ClientPlace::Here(connection, read_only) => (connection, read_only),
+            ClientPlace::Nowhere => {
+                self.upstream = Upstream::Older { reached_ms: asked_ms };
+                return None;
+            }
             ClientPlace::AtObserver(link) => {
                 // The client connected here briefly after it had connected there.
                 let old = if valid { self.known.remove(&session) } else { None };
@@ -251,6 +276,7 @@ impl Clients {
             let heartbeat = self.admit(now, session, connection.id, timeout_ms);
             core.grant_lease((session, timeout_ms), &heartbeat, asked_ms);
             core.open_connection(&connection, (session, timeout_ms), heartbeat, read_only, wake);
+            claim(core, session, &connection);
         } else {
             core.clients.connections.remove(connection.id);
             wake.extend(connection.refuse(read_only));
@@ -278,6 +304,7 @@ impl Clients {
             core.clients.forwarded.answer(error, origin, &core.database.read(), now, wake);
             return;
         }
+        claim(core, session, &request.connection);
         core.outbox.forward_to_leader(&request);
         if op == OpCode::SYNC
             && let Ok((_, Request::Sync(path))) = Request::decode(op, &request.body)
@@ -356,6 +383,15 @@ impl Clients {
 /// The leader's last proposal that has arrived here, or the beginning of its epoch.
 fn last_proposal(core: &Core) -> Zxid {
     core.log.last.max(Zxid::new(core.role_status.epoch, 0))
+}
+
+/// Has the leader log that the client has reconnected, unless it was asked to before (rule C2 of docs/replication.md).
+fn claim(core: &mut Core, session: SessionId, connection: &Arc<ClientConnection>) {
+    if connection.take_claim() {
+        let (cxid, last) = (core.claim_cxid(), last_proposal(core));
+        core.outbox.send_to_leader(&Packet::Request(LearnerRequest::failing(session, cxid)));
+        core.clients.forwarded.push(session, cxid, last, Origin::Claim(Arc::clone(connection)));
+    }
 }
 
 /// Asks the leader to create a session.

@@ -10,7 +10,6 @@
 mod dialling;
 mod digest_doubt;
 mod observers;
-mod resumption;
 mod serving;
 mod synchronisation;
 
@@ -33,6 +32,7 @@ use crate::replication::zab::{
     Election, Ensemble, EpochHistory, HistoryState, LeaderMessage, LearnerInfo, LoggedTxn, Packet, StateSummary,
 };
 use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
+use crate::wire::txn::TxnHeader;
 
 /// How long a server takes no part in elections if another one has its `myid`, ms: both would vote, and there could be two
 /// leaders.
@@ -58,8 +58,15 @@ pub(super) struct Learner {
     inbox: VecDeque<LeaderMessage>,
     /// The size of the txns that have arrived before UPTODATE, bytes.
     early_bytes: usize,
-    /// Whether this server has connected again to ask for a snapshot, because what the leader sent does not fit its log.
-    has_asked_for_snapshot: bool,
+    /// What this server has connected again to ask for, because it could not accept what the leader sent.
+    asked: Option<SyncWish>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum SyncWish {
+    /// A DIFF after this zxid, which has to begin with this server's own last txn (rule D3 of docs/replication.md).
+    Overlap(TxnHeader, Zxid),
+    Snapshot,
 }
 
 /// The phases of a learner. Each owns what exists only in it.
@@ -131,7 +138,7 @@ impl Learner {
             heard_ms: now.steady_ms,
             inbox: VecDeque::new(),
             early_bytes: 0,
-            has_asked_for_snapshot: false,
+            asked: None,
         }
     }
 
@@ -250,13 +257,17 @@ impl Learner {
 
     /// Connects to this leader again, and asks for a snapshot.
     fn ask_for_snapshot(&mut self, core: &mut Core, now: Now, reason: &str) -> Outcome {
-        if self.has_asked_for_snapshot {
+        if self.asked == Some(SyncWish::Snapshot) {
             let reason = format!("synchronisation failed even after asking for a snapshot: {reason}");
             return Err(Leave::avoiding(self.leader, core.avoid_ms(), &reason));
         }
         warn!(leader = self.leader.0, reason, "asking the leader for a snapshot");
+        self.ask_for(core, now, SyncWish::Snapshot)
+    }
+
+    fn ask_for(&mut self, core: &mut Core, now: Now, wish: SyncWish) -> Outcome {
         core.outbox.close_leader();
-        self.has_asked_for_snapshot = true;
+        self.asked = Some(wish);
         self.inbox.clear();
         self.phase = LearnerPhase::Connecting;
         self.link = self.dialling.again(core, now);
@@ -341,7 +352,7 @@ impl Learner {
                 DUPLICATE_MYID_PAUSE_MS,
             )),
             (LearnerPhase::AwaitingSync(_), Packet::Diff(_) | Packet::Trunc(_))
-                if self.has_asked_for_snapshot
+                if self.asked == Some(SyncWish::Snapshot)
                     || core.is_repairing()
                     || core.provenance.state != HistoryState::Known && core.last_zxid() > Zxid::ZERO =>
             {
@@ -351,19 +362,36 @@ impl Learner {
                     "the leader did not send the snapshot that this server needs",
                 ))
             }
-            (LearnerPhase::AwaitingSync(epoch), Packet::Diff(_)) => {
-                if core.doubts_last_txn(epoch.history.as_ref()) {
-                    return self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN);
+            (LearnerPhase::AwaitingSync(_), Packet::Diff(_)) if self.asked.is_some() => Ok(()),
+            (LearnerPhase::AwaitingSync(epoch), Packet::Diff(_)) if core.doubts_last_txn(epoch.history.as_ref()) => {
+                match core.last_txn() {
+                    Some((last, before)) => self.ask_for(core, now, SyncWish::Overlap(last, before)),
+                    None => self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN),
                 }
-                let synchronisation = Synchronisation::begin(std::mem::take(epoch), core.last_zxid().max(Zxid::ZERO));
-                synchronisation.record_leader(core);
-                self.phase = LearnerPhase::Synchronising(synchronisation);
+            }
+            (LearnerPhase::AwaitingSync(epoch), Packet::Diff(_)) => {
+                self.phase = LearnerPhase::Synchronising(Synchronisation::continue_log(core, std::mem::take(epoch)));
                 Ok(())
             }
             (LearnerPhase::AwaitingSync(epoch), Packet::Snap(zxid)) => {
                 core.unload_large_tree(wake);
                 self.phase = LearnerPhase::Synchronising(Synchronisation::begin(std::mem::take(epoch), zxid));
                 Ok(())
+            }
+            (LearnerPhase::AwaitingSync(epoch), packet) if let Some(SyncWish::Overlap(last, _)) = self.asked => {
+                let (Packet::Proposal { txn, .. } | Packet::Inform { txn, .. }) = packet else {
+                    return self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN);
+                };
+                let is_zkd = epoch.history.is_some();
+                match TxnHeader::decode(&txn) {
+                    Ok((_, first)) if first == last => {
+                        self.phase =
+                            LearnerPhase::Synchronising(Synchronisation::continue_log(core, std::mem::take(epoch)));
+                        Ok(())
+                    }
+                    Ok((_, first)) if first.zxid == last.zxid => self.diverged(core, is_zkd),
+                    Ok(_) | Err(_) => self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN),
+                }
             }
             (LearnerPhase::AwaitingSync(_), Packet::Trunc(zxid)) => self.truncate(core, now, zxid, wake),
             (phase, packet) => Err(Leave::because(format!(
@@ -393,8 +421,11 @@ impl Learner {
     /// before, that may have been for another server.
     fn acknowledge_epoch(&mut self, core: &mut Core, epoch: LeaderEpoch, is_new_promise: bool) {
         assert!(core.epochs.accepted == epoch.number, "epoch {} is acknowledged before it is on disk", epoch.number);
-        let history =
-            if self.has_asked_for_snapshot { StateSummary::SNAPSHOT_REQUEST } else { core.own_history().reported() };
+        let history = match self.asked {
+            None => core.own_history().reported(),
+            Some(SyncWish::Overlap(_, before)) => StateSummary::new(-1, before),
+            Some(SyncWish::Snapshot) => StateSummary::SNAPSHOT_REQUEST,
+        };
         let joined = Epoch::try_from(history.epoch).ok().filter(|_| is_new_promise).unwrap_or(-1);
         core.outbox.send_to_leader(&Packet::AckEpoch { zxid: history.zxid, epoch: joined });
         self.phase = LearnerPhase::AwaitingSync(epoch);

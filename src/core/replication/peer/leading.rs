@@ -18,7 +18,7 @@ mod hand_over;
 mod health;
 mod support;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::Waker;
 
@@ -29,16 +29,15 @@ use self::duplicate_myid::Duplicates;
 use self::establishment::{Discovery, Establishment, NewEpoch};
 use self::health::DiskStall;
 use self::support::GivingWay;
-use super::core::{Core, Fenced, refuse_all};
-use super::learner_handler::{
-    LearnerHandler, LearnerHandlers, LearnerStage, last_writes, learner_statuses, send_cards,
-};
+use super::core::{Core, refuse_all};
+use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage, learner_statuses, send_cards};
 use super::learner_sync::{LearnersEpoch, Rejected, log_read, synchronise_waiting};
 use super::leave::{Leave, Outcome};
 use super::role_status::{Mode, RoleStatus};
 use super::write_coordinator::WriteCoordinator;
 use super::{LearnerPort, Output};
 use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
+use crate::database::session::SessionOwner;
 use crate::metrics::{BasicSummary, Counter};
 use crate::replication::zab::{Acks, HistoryState, LoggedTxn, MemberCard, MoveMessage, Packet};
 use crate::wire::ids::{Epoch, LinkId, Now, SessionId, Sid, Zxid};
@@ -49,6 +48,8 @@ use crate::wire::proto::OpCode;
 pub(super) struct Leader {
     phase: LeaderPhase,
     learners: LearnerHandlers,
+    /// The first link of each learner. It stands for the learner as the owner of sessions, which it keeps when it reconnects.
+    first_links: BTreeMap<Sid, LinkId>,
     /// Learners whose `myid` is that of a server that is connected already.
     duplicates: Duplicates,
     /// Up to which txn each voter has synced its log.
@@ -109,6 +110,7 @@ impl Leader {
         let mut leader = Self {
             phase: LeaderPhase::Discovery(Discovery::begin(core, now, timeout_ms)),
             learners: LearnerHandlers::new(),
+            first_links: BTreeMap::new(),
             duplicates: Duplicates::new(),
             acks: Acks::default(),
             confirmation: Confirmation::default(),
@@ -229,8 +231,8 @@ impl Leader {
             core.cut_held_if(|_| true, wake);
             return Ok(());
         }
-        let (sessions, writes) = core.resume_clients(now, (Fenced::All, broadcast.epoch.joined_ms), wake);
-        broadcast.coordinator.resume(now, sessions);
+        broadcast.coordinator.take_held(core, now);
+        let writes = core.resume_clients(now, wake);
         self.writes(core, now, writes, wake)
     }
 
@@ -347,16 +349,19 @@ impl Leader {
         let takes_writes = self.takes_writes();
         match packet {
             Packet::Request(_) if core.stopping || !takes_writes => {}
-            Packet::Request(request) if request.op == OpCode::SYNC => self.sync(core, link),
             Packet::Request(request) => {
                 let reconfigures = request.op == OpCode::RECONFIG;
                 let followers = if reconfigures { self.followers(core, now) } else { BTreeSet::new() };
+                let owner = self.owner(link);
                 if let Some(coordinator) = self.coordinator_mut() {
-                    coordinator.learner_request(core, now, link, &request, &followers)?;
+                    coordinator.learner_request(core, now, (owner, &request), &followers, wake)?;
+                }
+                if request.op == OpCode::SYNC {
+                    self.sync(core, link);
                 }
             }
             Packet::Heartbeat(_) => self.send_confirmed(core, link, packet),
-            Packet::LastWrites(asked) => core.outbox.send_to_learner(link, &last_writes(core, &asked)),
+            Packet::LastWrites => core.outbox.send_to_learner(link, &packet),
             Packet::DataLimits(limits) => self.share_data_limits(core, link, &limits),
             Packet::Cards(cards) => self.share_cards(core, link, &cards),
             Packet::Move(MoveMessage::Request(request)) => self.move_asked(core, now, request, Some(link))?,
@@ -370,15 +375,21 @@ impl Leader {
             // The session may have been created by a request that was deferred, and that this leader has dropped.
             Packet::Revalidate { .. } if self.is_handing_over() => {}
             Packet::Revalidate { session, timeout_ms } => {
+                let owner = self.owner(link);
                 let Some(coordinator) = self.coordinator_mut() else { return Ok(()) };
                 core.config.metrics.count(Counter::revalidate_count, 1);
-                let valid = coordinator.revalidate(core, now, link, (session, timeout_ms), wake);
+                let valid = coordinator.revalidate(core, now, owner, (session, timeout_ms), wake);
                 self.send_confirmed(core, link, Packet::Revalidated { session, valid });
             }
             // Unknown kinds are ignored once the handshake is over (zab.md 1).
             other => debug!(?link, ?other, "ignored"),
         }
         Ok(())
+    }
+
+    fn owner(&mut self, link: LinkId) -> SessionOwner {
+        let sid = self.learners.get(&link).and_then(|learner| learner.sid);
+        SessionOwner::Learner(sid.map_or(link, |sid| *self.first_links.entry(sid).or_insert(link)))
     }
 
     /// A learner has told the limits on the tree's size that it knows. It is the authority only for its own.

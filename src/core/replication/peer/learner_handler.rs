@@ -7,7 +7,7 @@ use super::learner_sync::SyncMethod;
 use super::outbox::Outbox;
 use super::role_status::LearnerStatus;
 use crate::replication::zab::{LearnerInfo, Membership, Packet};
-use crate::wire::ids::{Epoch, LinkId, Now, SessionId, Sid, Zxid};
+use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
 
 /// How far a learner has come (zab.md 3, 4, 6).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -192,13 +192,6 @@ pub(super) fn too_new(info: LearnerInfo, core: &Core) -> Option<String> {
     let config_version = core.membership().newest().version();
     let is_newer = info.config_version > config_version;
     is_newer.then(|| format!("its configuration {:x} is newer than {config_version:x}", info.config_version))
-}
-
-/// The response to LASTWRITES.
-pub(super) fn last_writes(core: &Core, asked: &[(SessionId, Zxid)]) -> Packet {
-    let database = core.database.read();
-    let known = asked.iter().filter_map(|(session, _)| Some((*session, database.last_writes().of(*session)?)));
-    Packet::LastWrites(known.collect())
 }
 
 /// Sends CARDS to the learners that understand it.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::task::Waker;
 
-use super::core::{Core, ResumedSession};
+use super::core::Core;
 use crate::database::pipeline::{ClientConnection, SessionRequest};
 use crate::database::session::{Session, SessionOwner, Sessions, password};
 use crate::wire::ids::{ConnectionId, Now, SessionId};
@@ -91,11 +91,6 @@ impl LocalSessions {
         let read_only = request.read_only.map(|_| self.read_only);
         core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only, wake);
         core.clients.connections.insert(Arc::clone(connection));
-    }
-
-    /// Takes over a connection that was held. Its session is here already, unless an election has lost its upgrade.
-    pub(super) fn resume(&mut self, now: Now, resumed: ResumedSession) {
-        self.sessions.resume(now, resumed.session, resumed.timeout_ms, resumed.connection.id, resumed.heartbeat);
     }
 
     /// Whether this connection belongs to this local session.

@@ -4,6 +4,7 @@ use std::task::Waker;
 
 use super::Output;
 use super::clients::Clients;
+use super::core::Upstream;
 use super::following::Learner;
 use super::leading::Leader;
 use super::leave::{AfterRole, HandOver, Leave, Outcome};
@@ -37,7 +38,7 @@ impl QuorumPeer {
                 AfterRole::HandOver(named) => hand_over = Some(named),
             }
         }
-        let mut local = None;
+        let (mut local, mut upstream) = (None, Upstream::Leader);
         match &mut self.role {
             Role::Leading(leader) => {
                 self.core.outbox.after_log(Output::Listen(None));
@@ -45,6 +46,7 @@ impl QuorumPeer {
             }
             Role::Following(learner) => {
                 learner.leave(&mut self.core);
+                upstream = learner.clients().map_or(upstream, Clients::upstream);
                 local = learner.clients_mut().and_then(Clients::take_local);
                 if self.core.observes() && hand_over.is_none() {
                     let chance_ms = self.core.random.u64(0..self.core.ensemble().observer_delay_ms.max(1));
@@ -58,7 +60,7 @@ impl QuorumPeer {
         self.core.ended_roles += 1;
         self.role = Role::WindingUp { not_before_ms, hand_over };
         self.core.log.history.release_all();
-        self.core.hold_clients(now, local, wake);
+        self.core.hold_clients(now, local, upstream, wake);
         self.report_looking();
     }
 

@@ -17,7 +17,7 @@ use super::{Input, OracleAnswer, Output, RecoveredState, StateMachine};
 use crate::database::pipeline::{ClientConnection, DatabaseBuilder, SessionRequest, WriteRequest};
 use crate::database::session::Sessions;
 use crate::replication::zab::Election;
-use crate::wire::ids::{Now, Zxid};
+use crate::wire::ids::{Now, SessionId, Zxid};
 
 /// One server: standalone, or a member of an ensemble.
 #[derive(Debug)]
@@ -302,6 +302,9 @@ impl QuorumPeer {
     ) -> Outcome {
         let core = &mut self.core;
         connection.set_accepts_read_only(request.read_only == Some(true));
+        if request.session != SessionId::NONE && self.election.is_some() {
+            connection.require_claim();
+        }
         core.cut_held(request.session, wake);
         match &mut self.role {
             Role::Standalone(standalone) => standalone.coordinator.connect(core, now, connection, request, wake)?,

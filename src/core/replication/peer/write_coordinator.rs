@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
 
 use super::Output;
-use super::core::{Core, ResumedSession, drop_request};
+use super::core::{Core, HeldSession, drop_request, is_claim};
 use super::leave::{Leave, Outcome};
 use super::local_sessions::LocalSessions;
 use crate::database::pipeline::{
@@ -17,7 +17,7 @@ use crate::database::session::{EndedSessions, Session, SessionOwner, Sessions, p
 use crate::database::tree::Tree;
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
 use crate::replication::zab::{LearnerRequest, ReconfigLimits, next_members};
-use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId, Sid, Zxid};
+use crate::wire::ids::{ConnectionId, Now, SessionId, Sid, Zxid};
 use crate::wire::jute::int;
 use crate::wire::proto::{ErrorCode, OpCode, OpKind, Request};
 
@@ -156,7 +156,8 @@ impl WriteCoordinator {
         core.grant_lease((session, timeout_ms), &tracked.heartbeat, leased_from_ms);
         core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only, wake);
         core.clients.connections.insert(Arc::clone(connection));
-        Ok(())
+        let database = Arc::clone(&core.database);
+        self.claim_here(core, now, database.read().tree(), session, connection)
     }
 
     fn create_session(
@@ -179,17 +180,37 @@ impl WriteCoordinator {
         propose(core, prepared, origin)
     }
 
-    /// Takes over the connections that were held.
-    pub(super) fn resume(&mut self, now: Now, sessions: Vec<ResumedSession>) {
-        for resumed in sessions {
-            match self.local.as_mut().filter(|_| !resumed.is_global) {
-                Some(local) => local.resume(now, resumed),
-                None => {
-                    let ResumedSession { session, connection, timeout_ms, heartbeat, .. } = resumed;
-                    self.sessions.resume(now, session, timeout_ms, connection.id, heartbeat);
-                }
-            }
+    /// Takes over the held connections. Like all sessions, theirs get a full timeout from the new leader.
+    pub(super) fn take_held(&mut self, core: &Core, now: Now) {
+        for HeldSession { session, connection, timeout_ms, logged_timeout_ms, heartbeat } in core.held_sessions() {
+            heartbeat.touch(now.steady_ms);
+            let tracked = self.sessions.track(now, session, timeout_ms.max(logged_timeout_ms));
+            (tracked.owner, tracked.heartbeat) = (Some(SessionOwner::Kept(connection)), heartbeat);
         }
+    }
+
+    /// Logs that a session's client has reconnected (rule C2 of docs/replication.md).
+    fn claim(&mut self, core: &mut Core, now: Now, tree: &Tree, session: SessionId, origin: Origin) -> Outcome {
+        let prepared = self.prepare.refuse(now, tree, session, core.claim_cxid(), ErrorCode::BAD_ARGUMENTS);
+        propose(core, prepared, origin)
+    }
+
+    /// Makes the claim of one of this server's connections, if it needs one.
+    fn claim_here(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        tree: &Tree,
+        session: SessionId,
+        connection: &Arc<ClientConnection>,
+    ) -> Outcome {
+        if !connection.take_claim()
+            || !self.sessions.get_mut(session).is_some_and(|tracked| tracked.accept_from(connection.id))
+        {
+            return Ok(());
+        }
+        self.claim(core, now, tree, session, Origin::Claim(Arc::clone(connection)))
+            .inspect_err(|_| connection.require_claim())
     }
 
     /// Writes of this server's clients. `followers` have the leader's history, which matters for a reconfiguration. Syncs wait
@@ -212,6 +233,10 @@ impl WriteCoordinator {
             if core.stopping {
                 drop_request(&request.connection, wake);
                 continue;
+            }
+            if let Err(leave) = self.claim_here(core, now, database.tree(), request.session, &request.connection) {
+                core.clients.held.unsent.extend([request].into_iter().chain(requests));
+                return Err(leave);
             }
             if request.op == OpCode::SYNC {
                 sync(core, request, round, now, &database, wake);
@@ -265,7 +290,7 @@ impl WriteCoordinator {
         }
         match self.sessions.get_mut(session) {
             Some(tracked) if !tracked.closing => {
-                if tracked.connection() != Some(connection.id) && op != OpCode::CLOSE_SESSION {
+                if !tracked.accept_from(connection.id) && op != OpCode::CLOSE_SESSION {
                     return None;
                 }
                 tracked.closing = op == OpCode::CLOSE_SESSION;
@@ -294,20 +319,28 @@ impl WriteCoordinator {
         propose(core, prepared, Origin::NoClientRecorded)
     }
 
-    /// A write of a learner's client.
+    /// A write or a sync of a client of the learner `here`. The caller answers a sync.
     pub(super) fn learner_request(
         &mut self,
         core: &mut Core,
         now: Now,
-        link: LinkId,
-        request: &LearnerRequest,
+        (here, request): (SessionOwner, &LearnerRequest),
         followers: &BTreeSet<Sid>,
+        wake: &mut Vec<Waker>,
     ) -> Outcome {
         let LearnerRequest { session, cxid, op, body, identities } = request;
-        let (session, cxid, op, here) = (*session, *cxid, *op, SessionOwner::Learner(link));
+        let (session, cxid, op) = (*session, *cxid, *op);
         let database = Arc::clone(&core.database);
         let database = database.read();
         let tree = database.tree();
+        // Apache servers and earlier releases send no claims.
+        let owned = self.sessions.get_mut(session).filter(|tracked| tracked.owner == Some(here));
+        if owned.is_some_and(|tracked| std::mem::take(&mut tracked.needs_claim)) && !is_claim(request) {
+            self.claim(core, now, tree, session, Origin::NoClientRecorded)?;
+        }
+        if op == OpCode::SYNC {
+            return Ok(());
+        }
         let identities = identities.as_deref().unwrap_or_default();
         let requester = Requester { session, cxid, identities, is_local: false };
         // With local sessions, only the server that has created a session may know it.
@@ -318,10 +351,15 @@ impl WriteCoordinator {
             self.prepare.create_session(now, tree, session, timeout_ms)
         } else {
             match self.sessions.get_mut(session) {
+                _ if op == OpCode::ERROR => self.prepare.refuse(now, tree, session, cxid, ErrorCode::SESSION_MOVED),
                 _ if op.kind() != OpKind::Write => {
                     self.prepare.refuse(now, tree, session, cxid, ErrorCode::UNIMPLEMENTED)
                 }
                 Some(tracked) if !tracked.closing => {
+                    if let Some(SessionOwner::Kept(connection)) = tracked.owner {
+                        core.clients.cut_connection(Some(connection), wake);
+                        tracked.owner = None;
+                    }
                     // A client may end its session at any server where it was (client-protocol.md 3.4).
                     if *tracked.owner.get_or_insert(here) == here || op == OpCode::CLOSE_SESSION {
                         tracked.closing = op == OpCode::CLOSE_SESSION;
@@ -386,7 +424,7 @@ impl WriteCoordinator {
         &mut self,
         core: &mut Core,
         now: Now,
-        link: LinkId,
+        owner: SessionOwner,
         (session, timeout_ms): (SessionId, i32),
         wake: &mut Vec<Waker>,
     ) -> bool {
@@ -395,7 +433,7 @@ impl WriteCoordinator {
         }
         let tracked = self.sessions.track(now, session, timeout_ms);
         core.clients.cut_connection(tracked.connection(), wake);
-        tracked.owner = Some(SessionOwner::Learner(link));
+        (tracked.owner, tracked.needs_claim) = (Some(owner), true);
         true
     }
 

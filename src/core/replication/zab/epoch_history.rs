@@ -93,12 +93,6 @@ impl EpochHistory {
         self.start_of(epoch).map_or(0, |start| start.mark)
     }
 
-    /// Whether a zkd server has marked this epoch.
-    #[must_use]
-    pub fn is_marked(&self, epoch: Epoch) -> bool {
-        self.mark_of(epoch) != 0
-    }
-
     /// Whether a standalone server has written the last txns of this epoch. No leader has epoch 0.
     #[must_use]
     pub fn is_standalone(&self, epoch: Epoch) -> bool {

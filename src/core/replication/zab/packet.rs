@@ -170,8 +170,9 @@ pub enum Packet {
     /// Between zkd servers. A learner sends the time on its clock, ms, after it has reported its sessions. The leader sends it
     /// back once a quorum has confirmed that it still leads.
     Heartbeat(u64),
-    /// Between zkd servers: for each session, a zxid after which it has no write. A learner asks with any zxids.
-    LastWrites(Vec<(SessionId, Zxid)>),
+    /// After a snapshot, a learner of 0.2.0 asks for the last writes of its sessions. The empty response makes it close their
+    /// connections.
+    LastWrites,
     /// Between zkd servers: for each server, the size of the tree that it can hold, bytes. A leader sends it only to learners that
     /// have sent it.
     DataLimits(Vec<(Sid, u64)>),
@@ -199,6 +200,27 @@ pub struct LearnerRequest {
     pub body: Bytes,
     /// The client's auth identities; null for a session that begins.
     pub identities: Option<Vec<Identity>>,
+}
+
+impl LearnerRequest {
+    /// A request that every leader turns into an error txn: to delete the root.
+    #[must_use]
+    pub const fn failing(session: SessionId, cxid: i32) -> Self {
+        let body = Bytes::from_static(b"\0\0\0\x01/\xff\xff\xff\xff");
+        Self { session, cxid, op: OpCode::DELETE, body, identities: Some(Vec::new()) }
+    }
+
+    /// A sync that belongs to no client.
+    #[must_use]
+    pub const fn barrier() -> Self {
+        Self {
+            session: SessionId::NONE,
+            cxid: 0,
+            op: OpCode::SYNC,
+            body: Bytes::from_static(b"\0\0\0\x01/"),
+            identities: None,
+        }
+    }
 }
 
 /// What a learner says of itself: FOLLOWERINFO or OBSERVERINFO.
@@ -354,10 +376,7 @@ impl Packet {
             Self::Move(message) => put(out, MOVE, Zxid(-1), Some(&message.encode())),
             Self::DuplicateMyid => put(out, DUPLICATE_MYID, Zxid(-1), None),
             Self::Heartbeat(ms) => put(out, HEARTBEAT, Zxid(-1), Some(&ms.to_be_bytes())),
-            Self::LastWrites(sessions) => {
-                let numbers = sessions.iter().flat_map(|(session, zxid)| [session.0, zxid.0]);
-                put(out, LAST_WRITES, Zxid(-1), Some(&numbers.flat_map(i64::to_be_bytes).collect::<Vec<_>>()));
-            }
+            Self::LastWrites => put(out, LAST_WRITES, Zxid(-1), Some(&[])),
             Self::DataLimits(limits) => {
                 let numbers = limits.iter().flat_map(|(sid, bytes)| [sid.0.into(), *bytes]);
                 put(out, DATA_LIMITS, Zxid(-1), Some(&numbers.flat_map(u64::to_be_bytes).collect::<Vec<_>>()));
@@ -526,7 +545,7 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         (MOVE, _) => MoveMessage::decode(data).map_or(Packet::Unknown(MOVE), Packet::Move),
         (DUPLICATE_MYID, _) => Packet::DuplicateMyid,
         (HEARTBEAT, _) => Packet::Heartbeat(long(data)?.1.cast_unsigned()),
-        (LAST_WRITES, _) => Packet::LastWrites(pairs(data, |data| long(data).map(|(rest, zxid)| (rest, Zxid(zxid))))?),
+        (LAST_WRITES, _) => Packet::LastWrites,
         (DATA_LIMITS, _) => {
             let limit = |(id, bytes): (SessionId, i64)| Some((Sid(id.0.try_into().ok()?), bytes.cast_unsigned()));
             Packet::DataLimits(pairs(data, long)?.into_iter().filter_map(limit).collect())

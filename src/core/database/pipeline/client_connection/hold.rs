@@ -8,7 +8,6 @@ use std::task::Waker;
 use super::{ClientConnection, ConnectionState, answer_waiting};
 use crate::database::pipeline::Database;
 use crate::database::session::Heartbeat;
-use crate::wire::ids::Zxid;
 
 impl ConnectionState {
     /// Withholds everything that is added to the output from now on.
@@ -34,20 +33,6 @@ impl ConnectionState {
     pub fn lease_end_ms(&self, confirmed_ms: u64) -> u64 {
         self.heartbeat.as_ref().map_or(u64::MAX, |heartbeat| heartbeat.lease_end_ms(confirmed_ms, self.timeout_ms))
     }
-
-    /// Notes that the session's writes up to `zxid` come before this connection's next requests.
-    pub fn account_for(&self, zxid: Zxid) {
-        if let Some(heartbeat) = &self.heartbeat {
-            heartbeat.account_for(zxid);
-        }
-    }
-
-    /// Whether the session may have a write that this connection has not answered. Then the client has moved to another
-    /// connection, or the write was inside a snapshot.
-    #[must_use]
-    pub fn has_unknown_write(&self, database: &Database) -> bool {
-        database.last_writes().of(self.session) > self.heartbeat.as_ref().map(|heartbeat| heartbeat.accounted())
-    }
 }
 
 impl ClientConnection {
@@ -60,6 +45,16 @@ impl ClientConnection {
     /// Notes what the client's connect request says about read-only servers.
     pub fn set_accepts_read_only(&self, accepts: bool) {
         self.accepts_read_only.store(accepts, Relaxed);
+    }
+
+    /// A claim is due, at the latest before the next write or sync (rule C2 of docs/replication.md).
+    pub fn require_claim(&self) {
+        self.needs_claim.store(true, Relaxed);
+    }
+
+    /// Whether the caller has to make a claim now.
+    pub fn take_claim(&self) -> bool {
+        self.needs_claim.load(Relaxed) && self.needs_claim.swap(false, Relaxed)
     }
 
     /// Sends what was withheld, and answers the reads that have waited for nothing else.

@@ -1,5 +1,6 @@
 //! The connections of this server's clients, in whichever role it serves them.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
@@ -7,15 +8,24 @@ use std::task::Waker;
 use super::Core;
 use super::held::HeldClients;
 use crate::database::pipeline::{ClientConnection, ForwardedRequests, InFlightItem, Origin, WriteRequest};
-use crate::database::session::Heartbeat;
+use crate::database::session::{Heartbeat, NO_LEASES};
 use crate::replication::peer::leave::Outcome;
 use crate::replication::peer::role_status::Mode;
+use crate::replication::zab::LearnerRequest;
 use crate::wire::id_table::IdTable;
 use crate::wire::ids::{ConnectionId, Now, SessionId};
-use crate::wire::proto::ErrorCode;
+use crate::wire::proto::{ErrorCode, OpCode};
 
 /// A confirmation is overdue after this many heartbeat intervals. Through an observer master it takes two.
 const OVERDUE_HEARTBEATS: u64 = 3;
+
+/// The cxids of claims. Clients count upwards from 1, and use a few small negative numbers.
+const CLAIM_CXIDS: Range<i32> = i32::MIN / 2..-1024;
+
+/// Whether a learner's request is a claim.
+pub(crate) fn is_claim(request: &LearnerRequest) -> bool {
+    request.op == OpCode::DELETE && CLAIM_CXIDS.contains(&request.cxid)
+}
 
 /// The clients that are connected to this server.
 #[derive(Debug)]
@@ -73,6 +83,12 @@ impl Core {
         session
     }
 
+    /// The cxid for a claim: a write that always fails, and shows in the log that a client has reconnected (rule C2 of
+    /// docs/replication.md).
+    pub(crate) fn claim_cxid(&mut self) -> i32 {
+        self.random.i32(CLAIM_CXIDS)
+    }
+
     /// Begins the lease of a global session, whose timeout starts at `from_ms` or later.
     pub(crate) fn grant_lease(&self, (session, timeout_ms): (SessionId, i32), heartbeat: &Heartbeat, from_ms: u64) {
         heartbeat.grant_lease(from_ms, self.database.read().sessions().get(&session).copied().unwrap_or(timeout_ms));
@@ -106,6 +122,13 @@ impl Core {
         read_only: Option<bool>,
         wake: &mut Vec<Waker>,
     ) {
+        // A deposed leader must not tell a client that its session is alive. The connect request was its last activity.
+        let confirmed_ms = self.database.read().confirmed_ms();
+        if confirmed_ms != NO_LEASES
+            && heartbeat.lease_end_ms(confirmed_ms, timeout_ms) <= heartbeat.heard_ms() + self.heartbeat_ms()
+        {
+            return wake.extend(connection.lock().cut());
+        }
         // On a learner, the writes of its clients are in `forwarded` until they come back from the leader.
         let learns = matches!(self.role_status.mode, Mode::Follower | Mode::Observer);
         // On a full disk, writes may stay in flight for long, and no client has received a response to them. So reads do not wait
@@ -115,7 +138,7 @@ impl Core {
         } else {
             !self.disk_full && self.log.in_flight.has_request_of(session)
         };
-        heartbeat.account_for(self.last_zxid());
+        self.clients.forwarded.arrived(session);
         wake.extend(connection.open(session, timeout_ms, heartbeat, read_only, behind));
         let origin = Origin::Reconnected(Arc::clone(connection));
         match (behind, learns) {

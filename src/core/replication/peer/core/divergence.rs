@@ -16,7 +16,7 @@ use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
 use crate::replication::zab::{EnsembleRecord, EpochHistory, HistoryState, OwnHistory, StateSummary};
 use crate::wire::ids::{Sid, Zxid};
-use crate::wire::txn::{LogEntry, Txn};
+use crate::wire::txn::{LogEntry, Txn, TxnHeader};
 
 /// How many of the newest txns are looked for in a snapshot that is to replace this server's database.
 const CHANGES_COMPARED: usize = 20;
@@ -148,7 +148,7 @@ impl Core {
         self.has_history() && upto < self.provenance.known_committed
     }
 
-    /// D3: whether nothing proves that this server's history and the leader's have one origin, so that only their trees can tell.
+    /// D3: whether nothing proves that this server's history and the leader's have one origin, so that only their data can tell.
     /// An Apache leader has no such proof to offer, so a server that has followed a leader with its data before trusts it.
     pub(crate) fn doubts_origin(&self, epochs: Option<&EpochHistory>) -> bool {
         let own = &self.provenance.record.epochs;
@@ -159,16 +159,21 @@ impl Core {
             }
     }
 
-    /// D3: whether a DIFF could continue this server's log with the txns of another history, because the epoch of its last txn may
-    /// have had two writers. Every standalone server writes in epoch 0, and a database to which no client has written drops its
-    /// marks when it yields to another history. Any other epoch is in doubt if only one of the two servers has a mark for it.
-    /// Members that are restored to different points in time get the same zxid.
+    /// D3: whether a DIFF could continue this server's log with the txns of another history. Members that are restored to different
+    /// points in time have marks in common, and get the same zxid.
     pub(crate) fn doubts_last_txn(&self, epochs: Option<&EpochHistory>) -> bool {
         let (last, own) = (self.last_zxid(), &self.provenance.record.epochs);
-        let is_marked = epochs.is_some_and(|leader| leader.is_marked(last.epoch()));
-        let has_no_single_writer = || epochs.is_some() && (last.epoch() == 0 || self.is_untouched());
-        self.doubts_origin(epochs) && (is_marked != own.is_marked(last.epoch()) || has_no_single_writer())
+        self.doubts_origin(epochs)
             || last.counter() == 0 && epochs.is_some_and(|leader| leader.begins_elsewhere(last.epoch(), own))
+    }
+
+    /// D3: the last txn and the zxid before it, if they are in memory. A leader that has the same txn has the same history.
+    pub(crate) fn last_txn(&self) -> Option<(TxnHeader, Zxid)> {
+        let applied = self.log.history.back_from(self.log.last).map(|(zxid, txn)| (*zxid, txn));
+        let mut txns = self.log.in_flight.txns().rev().chain(applied);
+        let (zxid, txn) = txns.next().filter(|(zxid, _)| *zxid == self.last_zxid())?;
+        let before = if zxid.counter() > 1 { Zxid(zxid.0 - 1) } else { txns.next()?.0 };
+        Some((TxnHeader::decode(txn).ok()?.1, before))
     }
 
     /// D2 and D3: whether a leader's snapshot is of another history than this server's database.

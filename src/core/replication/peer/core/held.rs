@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! serving ── the role ends ──► held ── a leader's history is committed here ──► resumed
-//!                                └── too long, or the outcome of a write is unknown ──► closed
+//!                                └── too long, or in any doubt ──► closed
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,8 +13,8 @@ use super::{Core, drop_request};
 use crate::database::pipeline::{ClientConnection, ConnectionPhase, Origin, WriteRequest};
 use crate::database::session::Heartbeat;
 use crate::replication::peer::local_sessions::LocalSessions;
-use crate::wire::ids::{Epoch, Now, SessionId};
-use crate::wire::proto::ErrorCode;
+use crate::wire::ids::{ConnectionId, Epoch, Now, SessionId};
+use crate::wire::proto::{ErrorCode, OpCode};
 
 /// A connection is held for at most this fraction of its session's timeout. A client pings after a third of it, and has the last
 /// third to reach another server.
@@ -26,43 +26,43 @@ pub(crate) struct HeldClients {
     connections: BTreeMap<SessionId, Arc<ClientConnection>>,
     /// When each connection is closed, ms.
     deadlines: BTreeSet<(u64, SessionId)>,
-    /// The sessions that were not global when the role ended. If an election loses their upgrade, they are local ones again.
-    were_local: BTreeSet<SessionId>,
     /// Writes that no leader has seen, oldest first.
     pub(crate) unsent: Vec<WriteRequest>,
     /// The local sessions of the last role.
     pub(crate) local: Option<LocalSessions>,
-    /// The epoch that this server served in last.
+    /// Where the clients were served last.
     pub(crate) epoch: Epoch,
+    pub(crate) upstream: Upstream,
+    /// That leader has heard of their activity before this time, ms.
+    pub(crate) reported_ms: u64,
 }
 
-/// A connection that goes on in a new role.
+/// Where the writes of this server's clients go.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Upstream {
+    /// To a leader that grants leases, which may be this server. It ignores a learner's link once it has admitted the next one.
+    #[default]
+    Leader,
+    /// Through an observer master to such a leader.
+    ObserverMaster,
+    /// To an Apache server or zkd 0.1. It has responded to something that was sent at this time, ms.
+    Older { reached_ms: u64 },
+}
+
+/// A global session whose connection is held.
 #[derive(Debug)]
-pub(crate) struct ResumedSession {
+pub(crate) struct HeldSession {
     pub(crate) session: SessionId,
-    pub(crate) connection: Arc<ClientConnection>,
+    pub(crate) connection: ConnectionId,
     pub(crate) timeout_ms: i32,
+    /// The timeout that a new leader knows.
+    pub(crate) logged_timeout_ms: i32,
     pub(crate) heartbeat: Arc<Heartbeat>,
-    pub(crate) is_global: bool,
-}
-
-/// Which of the interrupted writes that the history lacks can no longer take effect.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Fenced {
-    All,
-    GlobalSessions,
-    None,
 }
 
 impl HeldClients {
     pub(crate) fn is_empty(&self) -> bool {
         self.connections.is_empty()
-    }
-
-    /// The sessions with their timeouts, ms.
-    pub(crate) fn sessions(&self) -> Vec<(SessionId, i32)> {
-        let open = self.connections.iter().map(|(session, connection)| (*session, connection.lock()));
-        open.filter(|(_, state)| state.is_held()).map(|(session, state)| (session, state.timeout_ms())).collect()
     }
 
     fn has(&self, session: SessionId, connection: &ClientConnection) -> bool {
@@ -77,8 +77,14 @@ impl HeldClients {
 
 impl Core {
     /// A role has ended. `local` are its local sessions.
-    pub(crate) fn hold_clients(&mut self, now: Now, local: Option<LocalSessions>, wake: &mut Vec<Waker>) {
-        let applied = self.apply(now, self.log.committed, &[], wake);
+    pub(crate) fn hold_clients(
+        &mut self,
+        now: Now,
+        local: Option<LocalSessions>,
+        upstream: Upstream,
+        wake: &mut Vec<Waker>,
+    ) {
+        let _role_has_ended = self.apply(now, self.log.committed, &[], wake);
         self.log.in_flight.hand_clients_to(&mut self.clients.forwarded);
         let may_serve_soon = !self.stopping && !self.disk_full;
         let keeps = may_serve_soon && self.config.ensemble.as_ref().is_some_and(|config| config.keeps_connections);
@@ -87,11 +93,8 @@ impl Core {
         }
         // If clients of an earlier role are still held, the others have only just connected.
         if keeps && self.role_status.epoch > 0 && self.clients.held.is_empty() {
-            self.hold_open_connections(now, &applied.ended, wake);
+            self.hold_open_connections(now, upstream);
             self.clients.forwarded.interrupt();
-        }
-        if self.role_status.epoch > 0 {
-            self.clients.held.epoch = self.role_status.epoch;
         }
         self.clients.forwarded.abandon();
         self.cut_unheld(wake);
@@ -99,31 +102,33 @@ impl Core {
         self.drop_requests_if_none_held(wake);
     }
 
-    fn hold_open_connections(&mut self, now: Now, ended: &[SessionId], wake: &mut Vec<Waker>) {
-        let hold_max_ms = self.ticks_ms(self.ensemble().sync_limit);
-        let ended: BTreeSet<_> = ended.iter().collect();
-        let database = self.database.read();
-        let mut closed = Vec::new();
-        self.clients.held.were_local.clear();
+    fn hold_open_connections(&mut self, now: Now, upstream: Upstream) {
+        let until_ms_max = now.steady_ms + self.ticks_ms(self.ensemble().sync_limit);
+        let (database, held) = (self.database.read(), &mut self.clients.held);
+        let (from_ms, reported_ms) = match upstream {
+            Upstream::Older { reached_ms } => (reached_ms, reached_ms),
+            Upstream::Leader | Upstream::ObserverMaster => (now.steady_ms, database.confirmed_ms().min(now.steady_ms)),
+        };
+        (held.epoch, held.upstream, held.reported_ms) = (self.role_status.epoch, upstream, reported_ms);
+        let mut closing = Vec::new();
         for connection in self.clients.connections.iter() {
             let mut state = connection.lock();
             let session = state.session();
-            if state.phase() == ConnectionPhase::Closing || ended.contains(&session) {
-                wake.extend(state.close());
-                closed.push(connection.id);
-            } else if state.phase() == ConnectionPhase::Open && !state.has_unknown_write(&database) {
-                let hold_ms = (u64::try_from(state.timeout_ms()).unwrap_or(0) / TIMEOUT_DIVISOR).min(hold_max_ms);
-                let until_ms = (now.steady_ms + hold_ms).min(state.lease_end_ms(database.confirmed_ms()));
-                state.account_for(database.last_zxid());
+            let is_local = || held.local.as_ref().is_some_and(|local| local.is_here(session, connection.id));
+            if state.phase() == ConnectionPhase::Closing {
+                closing.push(connection.id);
+            } else if state.phase() == ConnectionPhase::Open
+                && (database.sessions().contains_key(&session) || is_local())
+            {
+                let until_ms = from_ms + u64::try_from(state.timeout_ms()).unwrap_or(0) / TIMEOUT_DIVISOR;
+                held.deadlines
+                    .insert((until_ms.min(until_ms_max).min(state.lease_end_ms(database.confirmed_ms())), session));
+                held.connections.insert(session, Arc::clone(connection));
                 state.hold();
-                self.clients.held.connections.insert(session, Arc::clone(connection));
-                self.clients.held.deadlines.insert((until_ms, session));
-                if session.issuer() == self.config.sid && !database.sessions().contains_key(&session) {
-                    self.clients.held.were_local.insert(session);
-                }
             }
         }
-        for connection in closed {
+        // These still send their last responses.
+        for connection in closing {
             self.clients.connections.remove(connection);
         }
     }
@@ -163,14 +168,9 @@ impl Core {
 
     /// Closes the connections that were held for too long.
     pub(crate) fn expire_held(&mut self, now: Now, wake: &mut Vec<Waker>) {
-        let before = self.clients.held.connections.len();
         while let Some(&(_, session)) = self.clients.held.deadlines.first().filter(|(at, _)| *at <= now.steady_ms) {
             self.clients.held.deadlines.pop_first();
             self.cut_held(session, wake);
-        }
-        let connections = before - self.clients.held.connections.len();
-        if connections > 0 {
-            debug!(connections, "closing client connections that have waited too long for a leader");
         }
     }
 
@@ -193,75 +193,55 @@ impl Core {
         }
     }
 
-    /// Serves the held clients again. The database must have every txn that can answer an interrupted write, except for writes
-    /// that are not `fenced`. The leader must have heard of their sessions at or after `leased_from_ms`.
-    ///
-    /// Returns the sessions for the role to take over, and the writes that it has to order.
-    pub(crate) fn resume_clients(
-        &mut self,
-        now: Now,
-        (fenced, leased_from_ms): (Fenced, u64),
-        wake: &mut Vec<Waker>,
-    ) -> (Vec<ResumedSession>, Vec<WriteRequest>) {
+    /// The sessions that a new role has to take over.
+    pub(crate) fn held_sessions(&self) -> Vec<HeldSession> {
+        let database = self.database.read();
+        let held = self.clients.held.connections.iter().filter_map(|(&session, connection)| {
+            let (state, logged_timeout_ms) = (connection.lock(), *database.sessions().get(&session)?);
+            let heartbeat = Arc::clone(state.heartbeat().filter(|_| state.phase() == ConnectionPhase::Open)?);
+            Some(HeldSession {
+                session,
+                connection: connection.id,
+                timeout_ms: state.timeout_ms(),
+                logged_timeout_ms,
+                heartbeat,
+            })
+        });
+        held.collect()
+    }
+
+    /// Serves the held clients again. The database must have every txn that an interrupted write can ever cause. Returns the
+    /// writes that the role has to order.
+    pub(crate) fn resume_clients(&mut self, now: Now, wake: &mut Vec<Waker>) -> Vec<WriteRequest> {
         self.expire_held(now, wake);
-        self.cut_doubtful(fenced, wake);
-        let database = Arc::clone(&self.database);
-        let database = database.read();
-        let mut sessions = Vec::new();
-        for (&session, connection) in &self.clients.held.connections {
-            let state = connection.lock();
-            state.account_for(database.last_zxid());
-            if let Some(heartbeat) = state.heartbeat().filter(|_| state.phase() == ConnectionPhase::Open).cloned() {
-                let logged_timeout_ms = database.sessions().get(&session);
-                match logged_timeout_ms {
-                    Some(logged_timeout_ms) => heartbeat.grant_lease(leased_from_ms, *logged_timeout_ms),
-                    None => heartbeat.drop_lease(),
-                }
-                let (timeout_ms, is_global) = (state.timeout_ms(), logged_timeout_ms.is_some());
-                let connection = Arc::clone(connection);
-                sessions.push(ResumedSession { session, connection, timeout_ms, heartbeat, is_global });
-            }
-            drop(state);
-            connection.release(&database, now.steady_ms, wake);
-        }
+        let (database, clients) = (self.database.read(), &mut self.clients);
         let mut writes = Vec::new();
-        for origin in self.clients.forwarded.take_interrupted() {
+        for origin in clients.forwarded.take_interrupted() {
             match origin {
                 Origin::Request { request, .. } => writes.push(request),
+                Origin::Claim(connection) => connection.require_claim(),
                 Origin::Reconnected(_) => origin.answer(ErrorCode::OK, &database, now, wake),
                 Origin::NoClientRecorded | Origin::Connect { .. } => {}
             }
         }
-        self.clients.forwarded.answer_first(&database, now, wake);
-        writes.append(&mut self.clients.held.unsent);
+        writes.append(&mut clients.held.unsent);
+        if let Upstream::Older { .. } = clients.held.upstream {
+            // Such a leader logs no claims, so the history cannot show that these writes are still wanted.
+            let doubtful = writes.iter().filter(|write| write.op != OpCode::SYNC);
+            wake.extend(doubtful.filter_map(|write| write.connection.lock().cut()));
+        }
+        clients.held.deadlines.clear();
+        let connections = clients.held.connections.len();
+        for (session, connection) in std::mem::take(&mut clients.held.connections) {
+            if clients.forwarded.has_moved(session) {
+                wake.extend(connection.lock().cut());
+            }
+            connection.release(&database, now.steady_ms, wake);
+        }
+        clients.forwarded.answer_first(&database, now, wake);
         let is_gone = |write: &mut WriteRequest| write.connection.lock().phase() != ConnectionPhase::Open;
         writes.extract_if(.., is_gone).for_each(|write| drop_request(&write.connection, wake));
-        self.clients.held.connections.clear();
-        self.clients.held.deadlines.clear();
-        info!(connections = sessions.len(), writes = writes.len(), "clients that stayed connected are served again");
-        (sessions, writes)
-    }
-
-    /// Closes the held connections whose session is gone, or that have a write with an unknown outcome.
-    fn cut_doubtful(&mut self, fenced: Fenced, wake: &mut Vec<Waker>) {
-        let database = Arc::clone(&self.database);
-        let database = database.read();
-        let is_global = |session| database.sessions().contains_key(&session);
-        // Nothing shows whether a snapshot contains a write of a local session.
-        let is_local_fenced = fenced == Fenced::All && !self.clients.forwarded.has_skipped_txns();
-        let is_fenced = |session| if is_global(session) { fenced != Fenced::None } else { is_local_fenced };
-        let writers = self.clients.forwarded.unanswered_writes().filter_map(Origin::connection);
-        let unknown: BTreeSet<_> =
-            writers.filter(|connection| !is_fenced(connection.lock().session())).map(|writer| writer.id).collect();
-        let doubtful = self.clients.held.connections.iter().filter(|(session, connection)| {
-            let state = connection.lock();
-            let may_be_local = self.ensemble().local_sessions && self.clients.held.were_local.contains(session);
-            let has_ended = state.phase() == ConnectionPhase::Open && !is_global(**session) && !may_be_local;
-            has_ended || unknown.contains(&connection.id) || state.has_unknown_write(&database)
-        });
-        for session in doubtful.map(|(session, _)| *session).collect::<Vec<_>>() {
-            info!(%session, "closing a client's connection: its session has ended or moved, or a write's outcome is unknown");
-            self.cut_held(session, wake);
-        }
+        info!(connections, writes = writes.len(), "clients that stayed connected are served again");
+        writes
     }
 }

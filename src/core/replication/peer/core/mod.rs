@@ -17,9 +17,9 @@ mod unloading;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) use self::clients::{drop_request, refuse_all};
+pub(super) use self::clients::{drop_request, is_claim, refuse_all};
 pub use self::data_limit::VoterTooSmall;
-pub(super) use self::held::{Fenced, ResumedSession};
+pub(super) use self::held::{HeldSession, Upstream};
 pub(super) use self::log::age_ms;
 pub use self::oracle::OracleAnswer;
 pub use self::repair::RepairState;

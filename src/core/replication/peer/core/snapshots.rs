@@ -7,7 +7,7 @@ use std::task::Waker;
 use super::Core;
 use super::divergence::TopZnodes;
 use super::snapshot_schedule::SnapshotSchedule;
-use crate::database::pipeline::{Database, DatabaseBuilder, InFlight};
+use crate::database::pipeline::{Database, DatabaseBuilder, ForwardedRequests, InFlight};
 use crate::database::storage::Durable;
 use crate::replication::peer::role_status::Mode;
 use crate::replication::peer::{Output, ReloadedDatabase, SnapshotStart};
@@ -181,6 +181,8 @@ impl Core {
         let logged_before = before.max(self.log.last);
         if self.provenance.state == HistoryState::Replaceable {
             self.provenance.known_committed = Zxid::ZERO;
+            // After a crash, the txns of the old history must not be replayed on the new snapshot.
+            self.outbox.after_log(Output::DiscardAbove(Zxid::ZERO));
         }
         self.install(now, load, Vec::new(), wake);
         if !self.keeps_log() {
@@ -199,19 +201,15 @@ impl Core {
 
     /// Replaces the database, and drops the txns that it has not applied.
     fn install(&mut self, now: Now, load: DatabaseBuilder, history: Vec<LoggedTxn>, wake: &mut Vec<Waker>) {
-        // Held clients can go on only if the new database has everything that their output shows.
-        let shown = self.database.read().last_zxid();
-        if shown > self.log.committed.min(load.last_zxid()) || self.provenance.state != HistoryState::Known {
-            self.cut_held_if(|_| true, wake);
-        }
-        self.clients.forwarded.skip_txns();
+        self.cut_held_if(|_| true, wake);
+        self.clients.forwarded = ForwardedRequests::default();
         self.log.in_flight = InFlight::default();
         self.log.last = load.last_zxid();
         self.log.history.clear();
         history.into_iter().for_each(|(zxid, body)| self.log.history.push(zxid, body));
         (self.snapshots.file, self.snapshots.unloaded) = (None, None);
         self.snapshots.transfers.clear();
-        self.database.write().install(load, wake);
+        self.database.write().install(load);
         self.snapshots.schedule.resize(self.database.read().tree().snapshot_bytes());
         self.reload_members(now);
     }

@@ -15,7 +15,7 @@ const REPEAT_MS: u64 = 5000;
 #[derive(Debug)]
 pub(super) struct DigestDoubt {
     /// Whether this server is connected to the leader itself, and that is a zkd server.
-    pub(super) can_ask: bool,
+    can_ask: bool,
     /// The number of mismatches, and the last txn, when they were last checked.
     mismatches: u64,
     checked: Zxid,

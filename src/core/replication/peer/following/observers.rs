@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::super::core::Core;
 use super::super::learner_handler::{
-    LearnerHandler, LearnerHandlers, LearnerStage, earlier_connection, last_writes, learner_statuses, send_cards,
-    sid_of, too_new,
+    LearnerHandler, LearnerHandlers, LearnerStage, earlier_connection, learner_statuses, send_cards, sid_of, too_new,
 };
 use super::super::learner_sync::{LearnersEpoch, Rejected, log_read, sample_syncs, synchronise_waiting};
 use super::super::role_status::RoleStatus;
@@ -16,7 +15,6 @@ use super::super::{LearnerPort, Output};
 use crate::metrics::Counter;
 use crate::replication::zab::{LearnerInfo, LearnerRequest, LoggedTxn, MoveMessage, PROTOCOL_VERSION, Packet};
 use crate::wire::ids::{LinkId, Now, SessionId, Sid, Zxid};
-use crate::wire::jute::JuteWrite;
 use crate::wire::proto::OpCode;
 
 /// The observers that learn from this server.
@@ -247,7 +245,7 @@ impl Observers {
             Packet::Request(_) if core.stopping => {}
             Packet::Request(request) => self.forward(core, link, request),
             Packet::Heartbeat(_) if self.has_heartbeats => self.heartbeats.push_back((now.steady_ms, link, packet)),
-            Packet::LastWrites(asked) => core.outbox.send_to_learner(link, &last_writes(core, &asked)),
+            Packet::LastWrites => core.outbox.send_to_learner(link, &packet),
             Packet::Cards(_) if self.has_heartbeats => {
                 self.learners.entry(link).and_modify(|learner| learner.has_cards = true);
                 core.outbox.send_to_leader(&packet);
@@ -274,7 +272,11 @@ impl Observers {
                 request
             }
             // A client may end its session at any server where it was.
-            op if op != OpCode::CLOSE_SESSION && self.has_moved(core, request.session, Some(link)) => failing(request),
+            op if op != OpCode::CLOSE_SESSION && self.has_moved(core, request.session, Some(link)) => {
+                // The observer waits for a txn, which only the leader can make. A zkd leader answers this op code with SessionMoved.
+                let failing = LearnerRequest::failing(request.session, request.cxid);
+                LearnerRequest { op: if self.has_heartbeats { OpCode::ERROR } else { failing.op }, ..failing }
+            }
             _ => request,
         };
         core.outbox.send_to_leader(&Packet::Request(request));
@@ -350,13 +352,4 @@ impl Observers {
     pub(super) fn next_deadline(&self) -> Option<u64> {
         (!self.learners.is_empty()).then_some(self.ping_at_ms)
     }
-}
-
-/// Replaces a request by one that always fails: to delete the root. The client has moved to another server, so its request must
-/// not be carried out. But the observer waits for a txn that answers it, and only the leader can make one.
-fn failing(request: LearnerRequest) -> LearnerRequest {
-    let mut body = Vec::new();
-    body.ustring("/");
-    body.int(-1);
-    LearnerRequest { op: OpCode::DELETE, body: body.into(), ..request }
 }

@@ -9,7 +9,6 @@ use bytes::Bytes;
 
 use super::digest_doubt::{DigestDoubt, digest_message};
 use super::observers::Observers;
-use super::resumption::Resumption;
 use super::synchronisation::check_txn;
 use super::{Learner, LearnerPhase};
 use crate::database::pipeline::{ClientConnection, Origin, SessionRequest, SyncOutcome, WriteRequest};
@@ -17,9 +16,9 @@ use crate::database::session::NO_LEASES;
 use crate::database::storage::log_files::follows;
 use crate::metrics::{AdvancedSummary, Counter, Metrics, SampleBatch};
 use crate::replication::peer::clients::Clients;
-use crate::replication::peer::core::{Core, age_ms, drop_request};
+use crate::replication::peer::core::{Core, Upstream, age_ms, drop_request};
 use crate::replication::peer::leave::{Leave, Outcome};
-use crate::replication::zab::{MoveMessage, Packet};
+use crate::replication::zab::{LearnerRequest, MoveMessage, Packet};
 use crate::wire::ids::{Epoch, Now, SessionId, Zxid};
 
 /// A learner that serves clients.
@@ -35,15 +34,16 @@ pub(super) struct Serving {
     pub(super) observers: Option<Observers>,
     /// Whether the leader answers heartbeats. Such a leader also sends something several times in `peerTimeoutMs`.
     pub(super) has_heartbeats: bool,
-    /// Until the held clients are served again.
-    pub(super) resumption: Option<Resumption>,
-    pub(super) digest_doubt: DigestDoubt,
+    /// When the sync was sent after which the held clients are served again, ms.
+    barrier_ms: Option<u64>,
+    digest_doubt: DigestDoubt,
     /// When this server tells the leader next that it is there, even while its disk is behind and it reads no pings.
     speak_at_ms: u64,
 }
 
 impl Serving {
-    pub(super) fn begin(core: &mut Core, now: Now, epoch: Epoch, acknowledges: bool, has_heartbeats: bool) -> Self {
+    pub(super) fn begin(core: &mut Core, now: Now, epoch: Epoch, acknowledges: bool, upstream: Upstream) -> Self {
+        let has_heartbeats = !matches!(upstream, Upstream::Older { .. });
         core.database.read().confirm(if has_heartbeats { 0 } else { NO_LEASES });
         core.fit_data_limit_to_tree();
         if let Some(limits) = core.data_limits().filter(|_| has_heartbeats) {
@@ -56,11 +56,11 @@ impl Serving {
             epoch,
             acknowledges,
             pending: VecDeque::new(),
-            clients: Clients::new(core),
+            clients: Clients::new(core, upstream),
             observers: None,
             has_heartbeats,
-            resumption: None,
-            digest_doubt: DigestDoubt::new(core, has_heartbeats),
+            barrier_ms: None,
+            digest_doubt: DigestDoubt::new(core, upstream == Upstream::Leader),
             speak_at_ms: now.steady_ms + core.heartbeat_ms(),
         }
     }
@@ -174,10 +174,25 @@ impl Serving {
         }
     }
 
+    /// Sends a sync for the held clients. Its response follows every txn that their earlier requests have caused, and confirms
+    /// their sessions as a heartbeat does (rule C3 of docs/replication.md).
+    pub(super) fn begin_resumption(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+        self.clients.take_held(core, wake);
+        if !core.clients.held.is_empty() {
+            let sessions = self.clients.heard(core, now, wake);
+            core.outbox.report_sessions(core.log.last, sessions);
+            core.outbox.send_to_leader(&Packet::Request(LearnerRequest::barrier()));
+            self.barrier_ms = Some(now.steady_ms);
+        }
+    }
+
     /// The leader has responded to the oldest SYNC.
     fn synced(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
-        if let Some(resumption) = self.resumption.take() {
-            self.resume(core, now, resumption, wake);
+        if let Some(sent_ms) = self.barrier_ms.take() {
+            let confirmed_ms = core.database.read().confirmed_ms().max(sent_ms);
+            core.database.read().confirm(confirmed_ms);
+            let writes = core.resume_clients(now, wake);
+            self.writes(core, now, writes, wake);
             return Ok(());
         }
         let synced = core.clients.forwarded.synced(&core.database.read(), now, wake);
@@ -307,16 +322,11 @@ impl Learner {
             }
             // Finding the active sessions takes time, and every batch of syncs may cause a PING.
             Packet::Ping(zxid) if serving.has_heartbeats => core.outbox.report_sessions(zxid, Vec::new()),
-            Packet::Ping(zxid) => serving.send_pong(core, now, zxid, wake),
-            Packet::Heartbeat(sent_ms) => serving.heartbeat_answered(core, now, sent_ms, wake),
-            Packet::LastWrites(sessions) => {
-                if let Some(snapshot) = serving.resumption.and_then(|resumption| resumption.snapshot) {
-                    let mut database = core.database.write();
-                    sessions
-                        .into_iter()
-                        .for_each(|(session, zxid)| database.last_writes_mut().refine(snapshot, session, zxid));
-                }
+            Packet::Ping(zxid) => {
+                serving.send_pong(core, now, zxid, wake);
+                serving.clients.probe(core, now);
             }
+            Packet::Heartbeat(sent_ms) => serving.heartbeat_answered(core, now, sent_ms, wake),
             Packet::Sync => {
                 // The client that asked has to see everything that was committed before.
                 serving.apply(core, now, wake);

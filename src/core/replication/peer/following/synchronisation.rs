@@ -10,14 +10,13 @@ use std::task::Waker;
 use bytes::Bytes;
 
 use super::observers::Observers;
-use super::resumption::Upstream;
 use super::serving::Serving;
 use super::{LeaderEpoch, Learner, LearnerPhase, UNKNOWN_ORIGIN};
 use crate::database::pipeline::{DatabaseBuilder, Origin};
 use crate::database::storage::epochs::EpochFile;
 use crate::database::storage::log_files::follows;
 use crate::replication::peer::Output;
-use crate::replication::peer::core::Core;
+use crate::replication::peer::core::{Core, Upstream};
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::peer::role_status::{Mode, RoleStatus};
 use crate::replication::zab::{Ensemble, EpochHistory, EpochStart, HistoryState, LoggedTxn, Packet, reconfiguration};
@@ -61,6 +60,13 @@ impl Synchronisation {
     /// Begins after the txn `last`, which this server has or gets with a snapshot.
     pub(super) fn begin(epoch: LeaderEpoch, last: Zxid) -> Self {
         Self { epoch, last, ..Self::default() }
+    }
+
+    /// DIFF: begins after this server's last txn.
+    pub(super) fn continue_log(core: &mut Core, epoch: LeaderEpoch) -> Self {
+        let synchronisation = Self::begin(epoch, core.last_zxid().max(Zxid::ZERO));
+        synchronisation.record_leader(core);
+        synchronisation
     }
 
     /// Before anything of the leader's history reaches this server's disk, records the quorums that go with that history: after
@@ -324,7 +330,7 @@ impl Learner {
     /// UPTODATE: the history that the epoch began with is committed, and its members with it.
     fn serve(&mut self, core: &mut Core, now: Now, synchronisation: Synchronisation, wake: &mut Vec<Waker>) -> Outcome {
         let epochs = synchronisation.epochs(core);
-        let Synchronisation { epoch, received, committed, designated, leader_members, snapshot, .. } = synchronisation;
+        let Synchronisation { epoch, received, committed, designated, leader_members, .. } = synchronisation;
         core.outbox.send_to_leader(&Packet::Ack(epoch.zxid()));
         info!(
             leader = self.leader.0,
@@ -342,8 +348,12 @@ impl Learner {
             leader_members.map_or_else(|| core.provenance.record.configurations.clone(), |members| vec![members]),
         );
         core.publish_members(now);
-        let mut serving = Serving::begin(core, now, epoch.number, !self.is_observer, epoch.has_heartbeats);
-        serving.digest_doubt.can_ask &= self.dialling.target() == self.leader;
+        let upstream = match (epoch.has_heartbeats, self.dialling.target() == self.leader) {
+            (false, _) => Upstream::Older { reached_ms: now.steady_ms },
+            (true, false) => Upstream::ObserverMaster,
+            (true, true) => Upstream::Leader,
+        };
+        let mut serving = Serving::begin(core, now, epoch.number, !self.is_observer, upstream);
         for (zxid, txn) in received {
             serving.log(core, zxid, txn);
             // Members are active before the next ones are proposed.
@@ -364,11 +374,7 @@ impl Learner {
         if core.ensemble().observer_masters && !self.is_observer {
             serving.observers = Some(Observers::begin(core, now, epoch.zxid(), epoch.has_heartbeats));
         }
-        if !core.clients.held.is_empty() {
-            let upstream =
-                Upstream { is_leader: self.dialling.target() == self.leader, is_zkd: epoch.history.is_some() };
-            serving.begin_resumption(core, now, upstream, snapshot, wake);
-        }
+        serving.begin_resumption(core, now, wake);
         self.phase = LearnerPhase::Serving(Box::new(serving));
         match designated {
             Some(designated) => self.stay(core, designated),

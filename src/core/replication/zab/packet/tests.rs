@@ -45,9 +45,8 @@ fn leader_and_learner_read_ping_and_revalidate_differently() {
 
 #[test]
 fn packets_between_zkd_servers_are_the_same_in_both_directions() {
-    let last_writes = Packet::LastWrites(vec![(SessionId(1), Zxid::new(2, 3)), (SessionId(-4), Zxid::ZERO)]);
     for (length, packet) in
-        [(28, Packet::Heartbeat(77)), (52, last_writes), (36, Packet::DataLimits(vec![(Sid(3), u64::MAX)]))]
+        [(28, Packet::Heartbeat(77)), (20, Packet::LastWrites), (36, Packet::DataLimits(vec![(Sid(3), u64::MAX)]))]
     {
         for reader in [Recipient::Leader, Recipient::Learner] {
             assert_eq!(Packet::decode(&packet.to_bytes(), reader, MAX), Ok(Some((length, packet.clone()))));

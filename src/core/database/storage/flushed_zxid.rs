@@ -1,0 +1,60 @@
+//! The file `flushedZxid`: how far the log was flushed a moment ago. It shows that a disk has lost the end of the log.
+//!
+//! Unlike `lastLoggedZxid` it follows the log closely, and costs no flush. So in a copy of a running server's directory it is often
+//! newer than the log. The file names its own inode, by which a copy is recognised. An orderly stop removes it.
+
+use std::io;
+
+use super::disk::{Dir, Disk, read_if_exists};
+use super::last_logged::{LastLogged, accepted_epoch};
+use crate::wire::ids::{Epoch, Zxid};
+
+/// The name of the file, which is beside the logs so that a snapshot of their volume has both in one state.
+pub const FLUSHED_FILE: &str = "flushedZxid";
+
+/// What the file tells.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Flushed {
+    /// It is missing, or a crash has damaged it.
+    Unknown,
+    /// The directory was copied from a server that had not been stopped.
+    Copied,
+    /// The log was flushed this far.
+    UpTo(LastLogged),
+}
+
+/// The text always has the same length, so that it can be overwritten in place.
+fn text(zxid: Zxid, epoch: Epoch, identity: u64) -> String {
+    let fields = format!("0x{:016x} {epoch:010} {identity:020}", zxid.0);
+    format!("{fields} {:08x}\n", crc32fast::hash(fields.as_bytes()))
+}
+
+fn parse(found: &str) -> Option<(Zxid, Epoch, u64)> {
+    let mut fields = found.split(' ');
+    let (zxid, epoch, identity) =
+        (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+    (found == text(zxid, epoch, identity)).then_some((zxid, epoch, identity))
+}
+
+pub(super) fn read_flushed(disk: &dyn Disk) -> io::Result<Flushed> {
+    let bytes = read_if_exists(disk, Dir::Logs, FLUSHED_FILE)?.unwrap_or_default();
+    Ok(match parse(&String::from_utf8_lossy(&bytes)) {
+        None => Flushed::Unknown,
+        Some((.., identity)) if identity != disk.identity(Dir::Logs, FLUSHED_FILE)? => Flushed::Copied,
+        Some((zxid, epoch, _)) => Flushed::UpTo(LastLogged { zxid, epoch, data_log_dir: String::new() }),
+    })
+}
+
+/// Records that everything up to `zxid` is on stable storage.
+///
+/// # Errors
+/// Disk errors.
+pub fn write_flushed(disk: &dyn Disk, zxid: Zxid) -> io::Result<()> {
+    if zxid <= Zxid::ZERO {
+        return Ok(());
+    }
+    let identity = || disk.identity(Dir::Logs, FLUSHED_FILE);
+    let identity = identity().or_else(|_| disk.overwrite(Dir::Logs, FLUSHED_FILE, b"").and_then(|()| identity()))?;
+    let epoch = accepted_epoch(disk)?.max(zxid.epoch());
+    disk.overwrite(Dir::Logs, FLUSHED_FILE, text(zxid, epoch, identity).as_bytes())
+}
