@@ -9,8 +9,8 @@
 //! and still write parents before their children.
 
 mod loading;
+mod slots;
 
-use std::collections::BTreeSet;
 use std::hash::{BuildHasher, Hasher};
 use std::ops::Range;
 
@@ -18,6 +18,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
 pub(super) use self::loading::DuplicateZnode;
+use self::slots::{SlotValue, Slots};
 use super::acls::AclId;
 use super::stat::StoredStat;
 
@@ -29,9 +30,6 @@ pub(crate) const ROOT: ZnodeId = 0;
 
 /// No znode: the end of a list, or a free slot.
 const NONE: ZnodeId = u32::MAX;
-
-const CHUNK: usize = 4096;
-const ANNEX_CHUNK: usize = 1024;
 
 /// The index has room for this many znodes from the beginning.
 const INDEX_MIN: usize = 28;
@@ -168,17 +166,23 @@ impl Znode {
     }
 }
 
-/// [`CHUNK`] slots.
-type Chunk = Box<[Znode]>;
+impl SlotValue for Znode {
+    fn vacant() -> Self {
+        Self { parent: NONE, extra: NONE, ..Self::default() }
+    }
+}
+
+impl SlotValue for ZnodeExtra {
+    fn vacant() -> Self {
+        Self::at_creation(0, 0)
+    }
+}
 
 /// The table of all znodes.
 #[derive(Debug)]
 pub(crate) struct ZnodeTable {
-    chunks: Vec<Chunk>,
-    /// The number of slots that were ever used, including free ones.
-    used: u32,
-    free: BTreeSet<ZnodeId>,
-    extras: ZnodeExtras,
+    znodes: Slots<Znode>,
+    extras: Slots<ZnodeExtra>,
     index: HashTable<ZnodeId>,
     previous_index: Option<PreviousIndex>,
     hasher: FixedState,
@@ -199,40 +203,38 @@ impl ZnodeTable {
     /// A table with only the root. Clients choose the names of znodes, so they should not know `hash_seed`.
     pub(crate) fn new(hash_seed: u64, root: Znode) -> Self {
         let mut nodes = Self {
-            chunks: Vec::new(),
-            used: 0,
-            free: BTreeSet::new(),
-            extras: ZnodeExtras::default(),
+            znodes: Slots::new(),
+            extras: Slots::new(),
             index: HashTable::new(),
             previous_index: None,
             hasher: FixedState::with_seed(hash_seed),
         };
-        let id = nodes.place(root, None);
+        let id = nodes.znodes.insert(ROOT, root);
         assert_eq!(id, ROOT, "the root comes first");
         nodes
     }
 
     /// The number of znodes.
     pub(crate) fn len(&self) -> usize {
-        self.used as usize - self.free.len()
+        self.znodes.len()
     }
 
     /// The end of the slots in use.
     pub(crate) fn end(&self) -> ZnodeId {
-        self.used
+        self.znodes.end()
     }
 
     pub(crate) fn get(&self, id: ZnodeId) -> &Znode {
-        slot(&self.chunks, id)
+        self.znodes.get(id)
     }
 
     /// Whether there is a znode at `id`.
     pub(crate) fn is_alive(&self, id: ZnodeId) -> bool {
-        id < self.used && (id == ROOT || self.get(id).parent != NONE)
+        id < self.end() && (id == ROOT || self.get(id).parent != NONE)
     }
 
     fn get_mut(&mut self, id: ZnodeId) -> &mut Znode {
-        &mut self.chunks[id as usize / CHUNK][id as usize % CHUNK]
+        self.znodes.get_mut(id)
     }
 
     pub(crate) fn child(&self, parent: ZnodeId, name: &str) -> Option<ZnodeId> {
@@ -274,9 +276,9 @@ impl ZnodeTable {
     fn begin_larger_index(&mut self) {
         let larger = HashTable::with_capacity((2 * self.index.len()).max(INDEX_MIN));
         let room = (larger.capacity() - self.index.len()) as u32;
-        let step = self.used.div_ceil(room).max(MOVED_SLOTS_MIN);
+        let step = self.end().div_ceil(room).max(MOVED_SLOTS_MIN);
         let entries = std::mem::replace(&mut self.index, larger);
-        self.previous_index = Some(PreviousIndex { entries, unmoved: ROOT + 1..self.used, step });
+        self.previous_index = Some(PreviousIndex { entries, unmoved: ROOT + 1..self.end(), step });
     }
 
     /// Moves the next znodes to the larger index, in the order of their memory.
@@ -284,7 +286,7 @@ impl ZnodeTable {
         let Some(mut previous) = self.previous_index.take() else { return };
         for id in previous.unmoved.by_ref().take(previous.step as usize) {
             if self.is_alive(id) {
-                let hash = |&id: &ZnodeId| rehash(&self.chunks, &self.hasher, id);
+                let hash = |&id: &ZnodeId| rehash(&self.znodes, &self.hasher, id);
                 // A new znode that has reused a free slot is there already.
                 self.index.entry(hash(&id), |&other| other == id, hash).or_insert(id);
             }
@@ -304,14 +306,14 @@ impl ZnodeTable {
         }
         let hash = hash(&self.hasher, parent, znode.name_bytes());
         let id = self.link(parent, znode);
-        let Self { index, chunks, hasher, .. } = self;
-        index.insert_unique(hash, id, |&id| rehash(chunks, hasher, id));
+        let Self { index, znodes, hasher, .. } = self;
+        index.insert_unique(hash, id, |&id| rehash(znodes, hasher, id));
         id
     }
 
     /// Adds a child without an entry in the index.
     fn link(&mut self, parent: ZnodeId, znode: Znode) -> ZnodeId {
-        let id = self.place(znode, Some(parent));
+        let id = self.znodes.insert(parent + 1, znode);
         let extra = self.extra_mut(parent);
         let first = std::mem::replace(&mut extra.first_child, id);
         extra.num_children += 1;
@@ -340,9 +342,10 @@ impl ZnodeTable {
             prev => self.get_mut(prev).next = next,
         }
         self.extra_mut(parent).num_children -= 1;
-        self.free.insert(id);
-        let removed = std::mem::replace(self.get_mut(id), Znode { parent: NONE, extra: NONE, ..Znode::default() });
-        self.extras.free(removed.extra);
+        let removed = self.znodes.remove(id);
+        if removed.extra != NONE {
+            self.extras.remove(removed.extra);
+        }
         removed
     }
 
@@ -359,7 +362,7 @@ impl ZnodeTable {
 
     /// The cached digest of a znode, if there is one that is still right.
     pub(crate) fn digest(&self, id: ZnodeId) -> Option<u32> {
-        self.extras.get(self.get(id).extra).map(|extra| extra.digest).filter(|digest| *digest != 0)
+        self.stored_extra(self.get(id)).map(|extra| extra.digest).filter(|digest| *digest != 0)
     }
 
     /// Caches the digest of a znode if it has a [`ZnodeExtra`]. A znode that was never changed has none.
@@ -398,21 +401,25 @@ impl ZnodeTable {
 
     /// The number of children of a znode.
     pub(crate) fn num_children(&self, id: ZnodeId) -> u32 {
-        self.extras.get(self.get(id).extra).map_or(0, |extra| extra.num_children)
+        self.stored_extra(self.get(id)).map_or(0, |extra| extra.num_children)
     }
 
     fn first_child(&self, id: ZnodeId) -> ZnodeId {
-        self.extras.get(self.get(id).extra).map_or(NONE, |extra| extra.first_child)
+        self.stored_extra(self.get(id)).map_or(NONE, |extra| extra.first_child)
+    }
+
+    fn stored_extra(&self, znode: &Znode) -> Option<&ZnodeExtra> {
+        (znode.extra != NONE).then(|| self.extras.get(znode.extra))
     }
 
     fn extra(&self, id: ZnodeId) -> ZnodeExtra {
         let znode = self.get(id);
-        self.extras.get(znode.extra).cloned().unwrap_or_else(|| ZnodeExtra::at_creation(znode.czxid, znode.ctime))
+        self.stored_extra(znode).cloned().unwrap_or_else(|| ZnodeExtra::at_creation(znode.czxid, znode.ctime))
     }
 
     fn extra_mut(&mut self, id: ZnodeId) -> &mut ZnodeExtra {
         let Znode { czxid, ctime, extra, .. } = *self.get(id);
-        let at = if extra == NONE { self.extras.place(ZnodeExtra::at_creation(czxid, ctime)) } else { extra };
+        let at = if extra == NONE { self.extras.insert(0, ZnodeExtra::at_creation(czxid, ctime)) } else { extra };
         self.get_mut(id).extra = at;
         self.extras.get_mut(at)
     }
@@ -458,61 +465,6 @@ impl ZnodeTable {
             end -= name.len() + 1;
         }
     }
-
-    /// Puts a znode into the lowest free slot after its parent, or into a new slot.
-    fn place(&mut self, znode: Znode, parent: Option<ZnodeId>) -> ZnodeId {
-        let free = parent.and_then(|parent| self.free.range(parent + 1..).next().copied());
-        let id = free.unwrap_or(self.used);
-        assert_ne!(id, NONE, "the table is full with {id} znodes");
-        if free.is_some() {
-            self.free.remove(&id);
-        } else {
-            if id as usize / CHUNK == self.chunks.len() {
-                self.chunks.push((0..CHUNK).map(|_| Znode::default()).collect());
-            }
-            self.used += 1;
-        }
-        *self.get_mut(id) = znode;
-        id
-    }
-}
-
-/// The table of all [`ZnodeExtra`]s.
-#[derive(Debug, Default)]
-struct ZnodeExtras {
-    chunks: Vec<Vec<ZnodeExtra>>,
-    free: Vec<u32>,
-}
-
-impl ZnodeExtras {
-    /// Returns `None` for [`NONE`].
-    fn get(&self, at: u32) -> Option<&ZnodeExtra> {
-        self.chunks.get(at as usize / ANNEX_CHUNK)?.get(at as usize % ANNEX_CHUNK)
-    }
-
-    fn get_mut(&mut self, at: u32) -> &mut ZnodeExtra {
-        &mut self.chunks[at as usize / ANNEX_CHUNK][at as usize % ANNEX_CHUNK]
-    }
-
-    fn place(&mut self, extra: ZnodeExtra) -> u32 {
-        if let Some(at) = self.free.pop() {
-            *self.get_mut(at) = extra;
-            return at;
-        }
-        if self.chunks.last().is_none_or(|chunk| chunk.len() == ANNEX_CHUNK) {
-            self.chunks.push(Vec::with_capacity(ANNEX_CHUNK));
-        }
-        let full = (self.chunks.len() - 1) * ANNEX_CHUNK;
-        let chunk = &mut self.chunks[full / ANNEX_CHUNK];
-        chunk.push(extra);
-        (full + chunk.len() - 1) as u32
-    }
-
-    fn free(&mut self, at: u32) {
-        if at != NONE {
-            self.free.push(at);
-        }
-    }
 }
 
 /// The part of a znode's hash that depends only on its name.
@@ -538,14 +490,9 @@ fn hash(state: &FixedState, parent: ZnodeId, name: &[u8]) -> u64 {
     NameHash::of(state, name).below(state, parent)
 }
 
-fn rehash(chunks: &[Chunk], state: &FixedState, id: ZnodeId) -> u64 {
-    let znode = slot(chunks, id);
+fn rehash(znodes: &Slots<Znode>, state: &FixedState, id: ZnodeId) -> u64 {
+    let znode = znodes.get(id);
     hash(state, znode.parent, znode.name_bytes())
-}
-
-#[inline]
-fn slot(chunks: &[Chunk], id: ZnodeId) -> &Znode {
-    &chunks[id as usize / CHUNK][id as usize % CHUNK]
 }
 
 #[cfg(test)]

@@ -46,8 +46,8 @@ impl ZnodeTable {
         self.index = HashTable::new();
         self.index = HashTable::with_capacity(znodes);
         pending.clear();
-        for id in ROOT + 1..self.used {
-            self.index_later(rehash(&self.chunks, &self.hasher, id), id, pending)?;
+        for id in ROOT + 1..self.end() {
+            self.index_later(rehash(&self.znodes, &self.hasher, id), id, pending)?;
         }
         self.index_pending(pending)
     }
@@ -67,12 +67,12 @@ impl ZnodeTable {
 
     #[inline]
     fn index_once(&mut self, hash: u64, id: ZnodeId) -> Result<(), DuplicateZnode> {
-        let Self { index, chunks, hasher, .. } = self;
+        let Self { index, znodes, hasher, .. } = self;
         let is_same = |&other: &ZnodeId| {
-            let [one, other] = [id, other].map(|id| super::slot(chunks, id));
+            let [one, other] = [id, other].map(|id| znodes.get(id));
             one.parent == other.parent && one.name_bytes() == other.name_bytes()
         };
-        match index.entry(hash, is_same, |&other| rehash(chunks, hasher, other)) {
+        match index.entry(hash, is_same, |&other| rehash(znodes, hasher, other)) {
             Entry::Occupied(_) => Err(DuplicateZnode(id)),
             Entry::Vacant(place) => {
                 place.insert(id);
