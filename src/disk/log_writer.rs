@@ -189,8 +189,14 @@ impl LogWriter {
     ///
     /// # Errors
     /// When the writer has stopped.
-    pub fn append(&self, txns: Vec<(Zxid, Bytes)>) -> Result<(), LogWriterStopped> {
-        self.waiting_bytes.fetch_add(txns.iter().map(|(_, body)| body.len()).sum(), Ordering::Relaxed);
+    pub fn append(&self, mut txns: Vec<(Zxid, Bytes)>) -> Result<(), LogWriterStopped> {
+        let bytes = txns.iter().map(|(_, body)| body.len()).sum();
+        // A batch is a copy. What has arrived during a synchronisation is too much to be in memory twice.
+        if bytes > BATCH_BYTES_MAX && txns.len() > 1 {
+            let later = txns.split_off(txns.len() / 2);
+            return self.append(txns).and_then(|()| self.append(later));
+        }
+        self.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.commands.send(LogCommand::Append(txns, Instant::now())).map_err(|_| LogWriterStopped)
     }
 
