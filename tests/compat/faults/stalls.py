@@ -91,8 +91,15 @@ def same_leader(ensemble: Ensemble) -> Iterator[Member]:
 @contextlib.contextmanager
 def hung_log(member: Member) -> Iterator[None]:
     """Stops the thread that writes the transaction log, and no other."""
-    thread, = (int(name.parent.name) for name in Path("/proc/%d/task" % member.server.pid).glob("*/comm")
-               if name.read_text() == "txn-log\n")
+    def only_log_thread() -> int | None:
+        # A thread that it starts has the same name for a moment, and may end while the names are read.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            names = Path("/proc/%d/task" % member.server.pid).glob("*/comm")
+            found = [int(name.parent.name) for name in names if name.read_text() == "txn-log\n"]
+            return found[0] if len(found) == 1 else None
+        return None
+
+    thread = wait_until(only_log_thread, "expected one thread with the name txn-log")
     ptrace = ctypes.CDLL(None, use_errno=True).ptrace
     for request in (PTRACE_SEIZE, PTRACE_INTERRUPT):
         if ptrace(request, thread, None, None) != 0:

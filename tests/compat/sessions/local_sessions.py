@@ -4,7 +4,7 @@
 
 The same clients connect to three servers of each kind, with localSessionsEnabled, without and with
 localSessionsUpgradingEnabled. Compared are the answers of a leader and of a follower, and how many zxids each
-step has used. Takes about 60 seconds.
+step has used, apart from the one that zkd takes for the claim of a client that reconnects. Takes about 60 seconds.
 """
 import sys
 import time
@@ -24,7 +24,8 @@ SHORT_TIMEOUT_MS = 1000
 class Transcript:
     """What clients do on an ensemble of one kind, and what comes of it, line by line."""
 
-    def __init__(self, ensemble):
+    def __init__(self, ensemble, logs_claims):
+        self.logs_claims = logs_claims
         self.leader = ensemble.wait_for_roles()
         self.follower, self.other_follower = ensemble.followers()
         # Its session is global or local like the others, but it changes nothing.
@@ -36,11 +37,13 @@ class Transcript:
         self.observer.get("/")
         return self.observer.zxid
 
-    def step(self, title, action):
+    def step(self, title, action, claims=False):
         """Does it, and notes how it has ended and how many zxids it has used."""
         before = self.last_zxid()
         try:
             result, outcome = action(), "ok"
+            if claims and self.logs_claims:
+                before += 1
         except Refused as refused:
             result, outcome = None, "error %d" % refused.code
         except (OSError, EOFError):
@@ -62,7 +65,9 @@ class Transcript:
         client = self.step(role + ": reconnect", lambda: reconnect(member, client))
         self.step(role + ": move to another server", lambda: reconnect(other, client).close())
         self.step(role + ": read on the old connection", lambda: client.get(path))
-        self.step(role + ": create by a multi", lambda: client.multi([("create", create_body(path + "/m"))]))
+        # A local session is claimed before the first write that is forwarded.
+        self.step(role + ": create by a multi", lambda: client.multi([("create", create_body(path + "/m"))]),
+                  claims=member is not self.leader)
         self.step(role + ": close the session", client.close_session)
         self.step(role + ": reconnect to the closed session", lambda: reconnect(member, client).close())
 
@@ -84,7 +89,7 @@ class Transcript:
             owner = self.observer.get(path)[1]["ephemeralOwner"]
             self.note("%s: it belongs to the session: %s" % (title, owner == client.session))
         self.step(title + ": create a second one", lambda: client.create(path + "-2", flags=EPHEMERAL))
-        moved = self.step(title + ": move to another server", lambda: reconnect(other, client))
+        moved = self.step(title + ": move to another server", lambda: move(other, client), claims=True)
         last = moved or client
         self.step(title + ": read", lambda: last.get("/"))
         self.step(title + ": close the session", last.close_session)
@@ -106,6 +111,13 @@ def reconnect(member, client):
     return Client(member.port, session=client.session, password=client.password, zxid=client.zxid, xid=client.xid)
 
 
+def move(member, client):
+    """Reconnects, and waits for the claim."""
+    moved = reconnect(member, client)
+    moved.sync()
+    return moved
+
+
 def has_expired(member, client):
     # A connection keeps the session alive, so the timeout has to pass before each attempt.
     time.sleep(3 * SHORT_TIMEOUT_MS / 1000)
@@ -118,7 +130,7 @@ def has_expired(member, client):
 
 def transcript(kind, upgrading):
     with Ensemble(kind, 3, {**SETTINGS, "localSessionsUpgradingEnabled": upgrading}) as ensemble:
-        return ["localSessionsUpgradingEnabled=%s, %s" % (upgrading, line) for line in Transcript(ensemble).run()]
+        return ["localSessionsUpgradingEnabled=%s, %s" % (upgrading, line) for line in Transcript(ensemble, kind is not apache38).run()]
 
 
 def main():
