@@ -4,6 +4,7 @@
 //! These modules make no protocol decisions. They turn bytes into packets for the event loop, and send its output in order.
 
 mod learners;
+mod pacing;
 mod receiver;
 mod sender;
 
@@ -20,6 +21,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
+use self::pacing::{Pacing, TransferState};
 use self::receiver::receive_from_leader;
 use self::sender::{Outgoing, send_all};
 use super::PeerInputSink;
@@ -78,6 +80,7 @@ pub struct QuorumPort {
     listen_addresses: watch::Sender<Vec<String>>,
     /// The connection to the leader or observer master.
     leader: Option<(LinkId, Link)>,
+    pacing: Pacing,
 }
 
 #[derive(Default)]
@@ -105,6 +108,8 @@ struct KnownLearner {
     metrics: Arc<LearnerMetrics>,
     /// Only the packets of observers are counted, for the command `observers`.
     observer: Option<Arc<ObserverConnection>>,
+    /// How much of a snapshot it was sent, percent.
+    snapshot_sent: AtomicU64,
 }
 
 impl Drop for Link {
@@ -136,7 +141,18 @@ impl QuorumPort {
         };
         let acceptor = Arc::new(acceptor);
         runtime.spawn(keep_listening(wanted, move |address| Arc::clone(&acceptor).serve(address)));
-        Self { config, addresses, database, inputs, runtime, learners, port: None, listen_addresses, leader: None }
+        Self {
+            config,
+            addresses,
+            database,
+            inputs,
+            runtime,
+            learners,
+            port: None,
+            listen_addresses,
+            leader: None,
+            pacing: Pacing::default(),
+        }
     }
 
     /// Opens this port for learners and closes any other; closes the connections of all learners.
@@ -168,7 +184,7 @@ impl QuorumPort {
     }
 
     /// Sends bytes to a learner. Closes the connection instead if its queue is already too long.
-    pub fn send_to_learner(&self, link: LinkId, bytes: Vec<u8>) {
+    pub fn send_to_learner(&mut self, link: LinkId, bytes: Vec<u8>) {
         let mut links = self.learners.links.lock();
         let Some(learner) = links.get(&link) else { return };
         let unsent_bytes = learner.unsent.load(Relaxed);
@@ -181,6 +197,9 @@ impl QuorumPort {
             "closing a learner's connection: it is reading too slowly. It will reconnect. Check the network between the \
              two servers, and the learner's disk latency"
         );
+        if learner.is_follower() {
+            self.pacing.note_overflow();
+        }
         links.remove(&link);
         self.inputs.send(Input::LearnerGone(link));
     }
@@ -196,12 +215,13 @@ impl QuorumPort {
     }
 
     /// Sends the whole database to a learner.
-    pub fn send_snapshot_to_learner(&self, link: LinkId, start: SnapshotStart) {
+    pub fn send_snapshot_to_learner(&mut self, link: LinkId, start: SnapshotStart) {
         let walk = start.walk;
         let is_queued = match self.learners.links.lock().get(&link) {
             Some(learner) => {
                 let address = learner.learner.map(tracing::field::display);
-                tracing::info!(learner = address, zxid = %start.zxid, "sending the whole database to a learner");
+                let paces_writes = learner.is_follower() && self.pacing.begin(link);
+                tracing::info!(learner = address, zxid = %start.zxid, paces_writes, "sending the whole database to a learner");
                 learner.queue.send(Outgoing::Snapshot(start)).is_ok()
             }
             None => false,
@@ -209,6 +229,24 @@ impl QuorumPort {
         if !is_queued {
             self.inputs.send(Input::SnapshotSent(walk, false));
         }
+    }
+
+    /// Delays the ACKs in `inputs` if writes are too fast for a follower to join, or adds those that were delayed.
+    pub fn pace(&mut self, now_ms: u64, inputs: &mut Vec<Input>) {
+        self.pacing.apply(now_ms, inputs, |link| {
+            let worthwhile = (2 * self.database.read().tree().memory_bytes()).max(QUEUE_BYTES as u64);
+            let bytes_max = worthwhile.min(self.config.queued_bytes_max as u64).max(1);
+            let links = self.learners.links.lock();
+            let learner = links.get(&link)?;
+            let queued = learner.unsent.load(Relaxed) as u64 * 100 / bytes_max;
+            Some(TransferState { sent: learner.known.get()?.snapshot_sent.load(Relaxed), queued })
+        });
+    }
+
+    /// Whether [`QuorumPort::pace`] must be called again soon.
+    #[must_use]
+    pub fn delays_acks(&self) -> bool {
+        self.pacing.is_delaying()
     }
 
     /// Logs that two learners have the same myid: `serves` is following, and `waits` is refused.
@@ -292,6 +330,10 @@ impl QuorumPort {
 }
 
 impl Link {
+    fn is_follower(&self) -> bool {
+        self.known.get().is_some_and(|known| known.observer.is_none())
+    }
+
     fn send(&self, bytes: Vec<u8>) {
         self.unsent.fetch_add(bytes.len(), Relaxed);
         if let Some(KnownLearner { observer: Some(observer), .. }) = self.known.get() {

@@ -160,7 +160,7 @@ fn register_traffic(
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
     let observer = is_observer.then(|| Arc::new(ObserverConnection::new(from, now_ms, Arc::clone(unsent))));
     metrics.observer.lock().clone_from(&observer);
-    KnownLearner { metrics, observer }
+    KnownLearner { metrics, observer, snapshot_sent: 0.into() }
 }
 
 /// Warns if a learner identifies itself with an id that has no `server.N` entry.

@@ -66,7 +66,7 @@ pub(super) async fn send_all(
                 Outgoing::Bytes(bytes, _) => batch.extend_from_slice(&bytes),
                 Outgoing::Snapshot(start) => {
                     send_batch(&mut writer, link, &mut batch, unsent, inputs).await?;
-                    send_snapshot(&mut writer, link, start, database, inputs).await?;
+                    send_snapshot(&mut writer, link, start, database, inputs, learner.get()).await?;
                 }
                 Outgoing::End => {
                     send_batch(&mut writer, link, &mut batch, unsent, inputs).await?;
@@ -121,19 +121,24 @@ async fn send_snapshot(
     start: SnapshotStart,
     database: &SharedDatabase,
     inputs: &Arc<dyn PeerInputSink>,
+    learner: Option<&KnownLearner>,
 ) -> io::Result<()> {
     let mut end = SnapshotEnd { walk: start.walk, is_complete: false, inputs };
     writer.write_all(&Packet::Snap(start.zxid).to_bytes()).await?;
     writer.write_all(&start.head).await?;
     let mut piece = Vec::with_capacity(LOCKED_BYTES * 2);
-    let mut unreported = 0;
+    let (mut unreported, mut sent, expected) = (0, 0, database.read().tree().snapshot_bytes().max(1));
     loop {
         piece.clear();
         let walked = database.read().continue_snapshot(start.walk, LOCKED_BYTES, &mut piece);
         writer.write_all(&piece).await?;
         unreported += piece.len();
         if unreported >= PROGRESS_BYTES || walked == WalkProgress::Done {
-            unreported = 0;
+            sent += std::mem::take(&mut unreported) as u64;
+            if let Some(learner) = learner {
+                let percent = if walked == WalkProgress::Done { 100 } else { (sent * 100 / expected).min(99) };
+                learner.snapshot_sent.store(percent, Relaxed);
+            }
             inputs.send(Input::SnapshotProgress(link));
         }
         // The event loop runs on the same thread.

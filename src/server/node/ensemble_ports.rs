@@ -81,7 +81,7 @@ impl EnsemblePorts {
 pub(super) struct EnsembleOutputs {
     me: Sid,
     election: ElectionPort,
-    quorum: QuorumPort,
+    pub(super) quorum: QuorumPort,
     client_port: OwnClientPort,
     /// `None` without `reconfigEnabled`: then no file is written.
     files: Option<MemberFiles>,

@@ -36,6 +36,8 @@ const YIELDS_MAX: usize = 4;
 const YIELD_MS_MAX: u64 = 2;
 /// The event loop wakes up at least this often, ms.
 const IDLE_MS: u64 = 1000;
+/// The same while ACKs are delayed.
+const PACING_MS: u64 = 10;
 
 /// How often the event loop closes connections that have opened no session in time, ms. Apache rounds their time limit up to ten
 /// seconds.
@@ -210,10 +212,13 @@ impl EventLoop {
             }
             let write_at = self.committed_zxid.update(self.peer.known_committed(), self.clock.now().steady_ms);
             self.ticker.tick_at(write_at.map_or_else(|| self.due_ms(), |at| at.min(self.due_ms())));
-            let Some(inputs) = inbox.next(&*self.clock).await else { break };
+            let Some(mut inputs) = inbox.next(&*self.clock).await else { break };
             stopping |= inputs.stop;
             let now = self.clock.now();
             self.record_heartbeat(now.steady_ms);
+            if let Some(ensemble) = &mut self.executor.ensemble {
+                ensemble.quorum.pace(now.steady_ms, &mut inputs.list);
+            }
             for input in inputs.list {
                 self.handle(now, input, &mut wake);
             }
@@ -282,7 +287,8 @@ impl EventLoop {
     }
 
     fn due_ms(&self) -> u64 {
-        let idle = self.clock.now().steady_ms + IDLE_MS;
+        let paces = self.executor.ensemble.as_ref().is_some_and(|ensemble| ensemble.quorum.delays_acks());
+        let idle = self.clock.now().steady_ms + if paces { PACING_MS } else { IDLE_MS };
         self.peer.next_deadline().map_or(idle, |at| at.min(idle))
     }
 }
