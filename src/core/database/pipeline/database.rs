@@ -267,7 +267,7 @@ impl Database {
     fn audit_session_end(&self, entry: &LogEntry<'_>) {
         let (Some(user), Txn::CloseSession(_)) = (&self.audit, &entry.txn) else { return };
         let session = entry.header.session;
-        self.tree.unsorted_ephemerals_of(session).iter().for_each(|path| ephemeral_deleted(user, session, path));
+        self.tree.unsorted_ephemerals_of(session).for_each(|path| ephemeral_deleted(user, session, &path));
     }
 
     /// Earlier tree digests.

@@ -196,17 +196,25 @@ impl OutstandingChanges {
         !self.closed.is_empty() && matches!(znode.owner(), ZnodeOwner::Session(owner) if self.closed.contains(&owner.0))
     }
 
-    /// Deletes `paths`, which are all ephemerals of a session. It does not change their parents.
-    pub(super) fn close_session(&mut self, zxid: Zxid, tree: &Tree, session: SessionId, paths: &[String]) {
-        let mut freed: BTreeMap<Option<&str>, (QuotaUsage, i64)> = BTreeMap::new();
-        for path in paths {
-            if let Some(record) = self.by_path.get(path.as_str()) {
-                let before = record.znode.clone();
-                self.change(zxid, tree, path, before.as_ref(), None);
-            } else if let Some(znode) = tree.find(path) {
+    /// Deletes the ephemerals that a session will have, and calls `deleted` for each. It does not change their parents.
+    pub(super) fn close_session(&mut self, zxid: Zxid, tree: &Tree, session: SessionId, mut deleted: impl FnMut(&str)) {
+        let (owner, is_open) = (ZnodeOwner::Session(session), !self.closed.contains(&session.0));
+        let is_mine =
+            |znode: &&FutureZnode| ZnodeOwner::from_stored(znode.stat.owner, tree.options().ttl_encoding) == owner;
+        let proposed: Vec<_> = self.owned.get(&session.0).into_iter().flatten().map(ToString::to_string).collect();
+        let mut freed: BTreeMap<Option<Arc<str>>, (QuotaUsage, i64)> = BTreeMap::new();
+        for path in tree.unsorted_ephemerals_of(session).chain(proposed) {
+            let path = path.as_str();
+            if let Some(record) = self.by_path.get(path) {
+                // After its deletion, a znode may be created again by another session.
+                let Some(before) = record.znode.as_ref().filter(is_mine).cloned() else { continue };
+                deleted(path);
+                self.change(zxid, tree, path, Some(&before), None);
+            } else if let Some(znode) = tree.find(path).filter(|_| is_open) {
+                deleted(path);
                 self.digest = self.digest.wrapping_sub(znode.digest(path));
                 let added = QuotaUsage { count: -1, bytes: -(znode.data().map_or(0, <[u8]>::len) as i64) };
-                let (sum, memory_bytes) = freed.entry(tree.quota_subject(path)).or_default();
+                let (sum, memory_bytes) = freed.entry(tree.quota_subject(path).map(Arc::from)).or_default();
                 (sum.count, sum.bytes) = (sum.count + added.count, sum.bytes + added.bytes);
                 *memory_bytes += memory_growth(added, path.len());
             }
@@ -216,8 +224,8 @@ impl OutstandingChanges {
         }
         for (quota, (added, memory_bytes)) in freed {
             self.usage.add_memory(zxid, memory_bytes);
-            if let Some(quota) = quota {
-                self.usage.add(UsageChange { zxid, added, quota: Some(quota.into()), owner: None });
+            if quota.is_some() {
+                self.usage.add(UsageChange { zxid, added, quota, owner: None });
             }
         }
     }
@@ -377,27 +385,5 @@ impl OutstandingChanges {
         }
         let added = before.saturating_sub(std::mem::replace(&mut self.left, left));
         ChangeCounts { added, removed: before - left }
-    }
-
-    /// The paths of the ephemerals that a session will have after all proposed txns.
-    pub(super) fn ephemerals_of(&self, tree: &Tree, session: SessionId) -> Vec<String> {
-        let mut paths = tree.unsorted_ephemerals_of(session);
-        if self.by_path.is_empty() {
-            return paths;
-        }
-        let marks = tree.options().ttl_encoding;
-        let is_mine =
-            |znode: &FutureZnode| ZnodeOwner::from_stored(znode.stat.owner, marks) == ZnodeOwner::Session(session);
-        // After its deletion, a znode may be created again by another session.
-        let stays = |record: &ChangeRecord| record.znode.as_ref().is_some_and(is_mine);
-        let is_open = !self.closed.contains(&session.0);
-        paths.retain(|path| self.by_path.get(path.as_str()).map_or(is_open, stays));
-        let will_be = self.owned.get(&session.0).into_iter().flatten();
-        let is_new = |path: &&Arc<str>| {
-            let was = tree.find(path).map(ZnodeRef::owner);
-            was != Some(ZnodeOwner::Session(session)) && self.by_path.get(&**path).is_some_and(stays)
-        };
-        paths.extend(will_be.filter(is_new).map(ToString::to_string));
-        paths
     }
 }

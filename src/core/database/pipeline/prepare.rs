@@ -542,28 +542,24 @@ impl TxnPreparer {
     /// Prepares the end of a session (semantics.md 4.8). Its ephemerals are deleted, also those that are proposed and
     /// not applied yet.
     fn close(&mut self, context: &TxnContext<'_>, out: &mut BytesMut) {
-        let paths = self.outstanding.ephemerals_of(context.tree, context.header.session);
+        // The record names as many ephemerals as fit. Servers that apply it look for the others themselves.
+        let (mut named, mut room) = (Vec::new(), self.config.record_bytes_max.checked_sub(out.len() + RECORD_BYTES));
+        // A session can have a million ephemerals: their paths are not kept, and each parent is changed only once.
+        let mut parents: BTreeMap<String, i32> = BTreeMap::new();
+        self.outstanding.close_session(context.header.zxid, context.tree, context.header.session, |path| {
+            room = room.and_then(|room| room.checked_sub(path.len() + 4));
+            named.extend(room.map(|_| path.to_owned()));
+            if let Some((parent, _)) = path::split(path) {
+                *parents.entry(parent.to_owned()).or_default() -= 1;
+            }
+        });
         if self.config.close_session_txn {
-            // The record names as many ephemerals as fit. Servers that apply it look for the others themselves.
-            let mut room = self.config.record_bytes_max.saturating_sub(out.len() + RECORD_BYTES);
-            let fits = |path: &&String| {
-                let left = room.checked_sub(path.len() + 4);
-                room = left.unwrap_or(0);
-                left.is_some()
-            };
-            let named: Vec<_> = paths.iter().take_while(fits).collect();
             out.length(named.len());
             named.iter().for_each(|path| out.ustring(path));
         }
-        self.outstanding.close_session(context.header.zxid, context.tree, context.header.session, &paths);
-        // A session can have a hundred thousand ephemerals: each parent is changed only once.
-        let mut parents: BTreeMap<&str, i32> = BTreeMap::new();
-        for (parent, _) in paths.iter().filter_map(|path| path::split(path)) {
-            *parents.entry(parent).or_default() -= 1;
-        }
         for (path, children) in parents {
-            if let Some(parent) = self.outstanding.find(context.tree, path) {
-                self.change_parent(context, path, &parent, children);
+            if let Some(parent) = self.outstanding.find(context.tree, &path) {
+                self.change_parent(context, &path, &parent, children);
             }
         }
     }

@@ -302,8 +302,8 @@ pub(super) fn trace_deletions(database: &Database, entry: &LogEntry<'_>) {
     match &entry.txn {
         Txn::CloseSession(_) => {
             let event = TraceEvent { operation: name_of(OpCode::DELETE), within: Some("sessionEnd"), ..event };
-            for path in &database.tree().unsorted_ephemerals_of(session) {
-                database.tracer().record(&TraceEvent { path, ..event });
+            for path in database.tree().unsorted_ephemerals_of(session) {
+                database.tracer().record(&TraceEvent { path: &path, ..event });
             }
         }
         Txn::Delete(path) if entry.header.op == OpCode::DELETE_CONTAINER => {

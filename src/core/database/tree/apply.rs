@@ -91,8 +91,11 @@ impl Tree {
                 for path in paths.iter().flatten() {
                     self.apply_delete(header, path, listener);
                 }
-                for path in self.unsorted_ephemerals_of(header.session) {
-                    self.apply_delete(header, &path, listener);
+                // One path at a time: together they can take a third of the tree's memory.
+                for id in self.ephemerals.get(&header.session).into_iter().flatten().copied().collect::<Vec<_>>() {
+                    if self.nodes.is_alive(id) {
+                        self.apply_delete(header, &self.nodes.path(id), listener);
+                    }
                 }
                 None
             }

@@ -221,9 +221,8 @@ impl Tree {
 
     /// The ephemerals of a session, in the order of their slots in memory. This is faster for many znodes than the
     /// order of Apache, which would touch the memory at random.
-    #[must_use]
-    pub(crate) fn unsorted_ephemerals_of(&self, session: SessionId) -> Vec<String> {
-        self.ephemerals.get(&session).into_iter().flatten().map(|&id| self.nodes.path(id)).collect()
+    pub(crate) fn unsorted_ephemerals_of(&self, session: SessionId) -> impl Iterator<Item = String> {
+        self.ephemerals.get(&session).into_iter().flatten().map(|&id| self.nodes.path(id))
     }
 
     /// The ephemerals of a session, in no order.

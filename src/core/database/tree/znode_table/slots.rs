@@ -147,7 +147,7 @@ mod tests {
         for _ in 0..40 {
             let lowest = random.u32(..=slots.end());
             for value in 0..random.usize(..3 * CHUNK) {
-                let slot = free.range(lowest..).next().copied().unwrap_or(slots.end());
+                let slot = free.range(lowest..).next().copied().unwrap_or(expected.len() as u32);
                 assert_eq!(slots.insert(lowest, Some(value)), slot);
                 free.remove(&slot);
                 expected.resize(slots.end() as usize, None);
