@@ -42,7 +42,7 @@ fn a_server_with_a_copied_myid_waits_and_the_leader_logs_it() {
 
 /// Removes the files that neither an Apache server nor the first release writes.
 fn remove_text_files(server: &Server) {
-    for name in ["ensembleRecord", "committedZxid", "lastLoggedZxid", "flushedZxid"] {
+    for name in ["ensembleRecord", "committedZxid", "lastLoggedZxid"] {
         fs::remove_file(server.data_dir().join("version-2").join(name)).expect("zkd has written it");
     }
 }

@@ -140,9 +140,11 @@ fn a_copy_whose_text_files_are_newer_than_its_logs_starts_and_the_original_does_
     }
     server.launch();
     assert!(!server.wait_until_ended().success());
+    // The first listing may have met a temporary file.
+    let remaining = names();
     fs::rename(&dir, &original).expect("moved");
     fs::create_dir(&dir).expect("created");
-    for name in &listed {
+    for name in &remaining {
         fs::copy(original.join(name), dir.join(name)).expect("copied");
     }
     server.start();
