@@ -65,7 +65,7 @@ def main():
         are_right = replay("--default", addresses(default), "--ext", addresses(extended), "--ro", addresses(read_only))
     with Ensemble(kind, 3, SUPER_USER) as ensemble:
         ensemble.wait_for_roles()
-        are_right &= replay("--ens", addresses(*ensemble), "--only", "ens-")
+        are_right &= replay("--ens", addresses(*ensemble), "--only", "ens-", *([] if args.apache else ["--claims"]))
     return 0 if are_right else 1
 
 
