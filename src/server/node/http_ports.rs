@@ -50,6 +50,11 @@ impl HttpPorts {
         self.admin.as_ref().map(AdminServer::url)
     }
 
+    /// See [`AdminServer::hold_requests`].
+    pub(super) fn hold_requests(&self) {
+        self.admin.iter().for_each(AdminServer::hold_requests);
+    }
+
     /// Starts to answer requests.
     pub(super) fn serve(self, view: ServerView, backups: ServerBackups) -> io::Result<()> {
         for metrics in self.metrics {

@@ -87,6 +87,7 @@ impl Server {
         let scrub = start_scrubbing(settings, &data.snapshots, &event_loop)?;
         let log = LogFiles::open(settings, &data, log_reports, scrub)?;
         let clients = client_context(settings, &view, &event_loop);
+        http_ports.hold_requests();
         let (client_port, listening) = listen_for_clients(settings, &tls_keys, &clients, &threads)?;
         if let [Some(address), _] = listening {
             // The system chooses the port if `clientPort` is 0.

@@ -1,8 +1,9 @@
 //! The admin server: routing, methods, authorization and responses of its commands.
 
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering::{Relaxed, Release};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::{Relaxed, Release, SeqCst};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use hyper::body::Incoming;
 use hyper::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
 use hyper::{Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
-use tokio::sync::oneshot;
+use tokio::sync::{SetOnce, oneshot};
 use tokio::time::timeout;
 
 use super::actions::{self, Operator};
@@ -76,8 +77,7 @@ pub struct AdminServer {
     config: AdminServerConfig,
     counts_insecure: bool,
     clients: Option<Arc<Tls>>,
-    /// Set when the server has loaded its data.
-    admin: Arc<OnceLock<Admin>>,
+    handler: Arc<Starting>,
 }
 
 impl AdminServer {
@@ -88,14 +88,14 @@ impl AdminServer {
     /// The port cannot be opened.
     pub fn open(config: AdminServerConfig, tls_mode: TlsMode, clients: Option<Arc<Tls>>) -> Result<Self, HttpError> {
         let counts_insecure = matches!(tls_mode, TlsMode::Either(_));
-        let admin = Arc::<OnceLock<Admin>>::default();
+        let handler = Arc::<Starting>::default();
         let opened = HttpPort::open(&config.address, tls_mode, config.idle).and_then(|port| {
             let address = port.address()?;
-            port.serve("admin-http", Arc::new(Starting { admin: Arc::clone(&admin) }))?;
+            port.serve("admin-http", Arc::clone(&handler))?;
             Ok(address)
         });
         match opened {
-            Ok(address) => Ok(Self { address, config, counts_insecure, clients, admin }),
+            Ok(address) => Ok(Self { address, config, counts_insecure, clients, handler }),
             Err(source) => Err(HttpError { address: config.address, source }),
         }
     }
@@ -110,9 +110,15 @@ impl AdminServer {
         AdminUrl { host: host.to_owned(), port: address.port(), secure, commands: config.command_url.clone() }
     }
 
+    /// Makes requests wait for [`AdminServer::serve`]. Whoever has seen the client port open must not be told here that the
+    /// server is still loading.
+    pub fn hold_requests(&self) {
+        self.handler.is_loaded.store(true, SeqCst);
+    }
+
     /// Starts serving commands. Until this is called, only probes are served.
     pub fn serve(self, view: ServerView, backups: Arc<dyn BackupService>) {
-        let Self { address, config, counts_insecure, clients, admin } = self;
+        let Self { address, config, counts_insecure, clients, handler } = self;
         let now = view.clock.now();
         let url = config.command_url.clone();
         // As in Apache, the interval is in microseconds for snapshots, and in milliseconds for restores.
@@ -120,23 +126,32 @@ impl AdminServer {
         let restores = RateLimiter::new(config.interval_ms, now);
         let console = Console::new(&config);
         // Setting `admin` cannot fail: only this method sets it, and it consumes `self`.
-        let _set = admin.set(Admin { config, counts_insecure, clients, view, console, backups, snapshots, restores });
+        let _set =
+            handler.admin.set(Admin { config, counts_insecure, clients, view, console, backups, snapshots, restores });
         tracing::info!(%address, url, "the admin server is ready");
     }
 }
 
 /// Answers probes while the server loads its data, and then hands requests over.
+#[derive(Default)]
 struct Starting {
-    admin: Arc<OnceLock<Admin>>,
+    is_loaded: AtomicBool,
+    admin: SetOnce<Admin>,
+}
+
+impl Starting {
+    async fn admin(&self) -> Option<&Admin> {
+        if self.is_loaded.load(SeqCst) { Some(self.admin.wait().await) } else { self.admin.get() }
+    }
 }
 
 impl HttpHandler for Starting {
     async fn on_connect(&self, stream: &Stream) -> Option<String> {
-        self.admin.get()?.on_connect(stream).await
+        self.admin().await?.on_connect(stream).await
     }
 
     async fn answer(&self, request: Request<Incoming>, caller: Caller) -> Response<Content> {
-        let admin = self.admin.get();
+        let admin = self.admin().await;
         if let Some(answer) = probes::answer(&request, admin.map(|admin| &admin.view)) {
             return answer;
         }
