@@ -188,7 +188,7 @@ fn with_a_full_disk_writes_fail_without_a_zxid_and_reads_succeed() {
 }
 
 #[test]
-fn a_write_that_waits_for_disk_space_blocks_no_sync_and_no_reconnect() {
+fn a_write_that_waits_for_disk_space_delays_only_its_own_session() {
     let (mut server, mut client) = with_znode();
     let mut other = server.connect();
     other.frames_of_connect();
@@ -201,10 +201,9 @@ fn a_write_that_waits_for_disk_space_blocks_no_sync_and_no_reconnect() {
     let mut back = server.greet_unflushed(SessionRequest { session, password, timeout_ms, read_only: Some(false) });
     back.frames_of_connect();
     back.send(&server, OpCode::GET_DATA, &get("/z", false));
-    assert_eq!(data(&back.frames()[0]), "0");
+    assert!(back.frames().is_empty(), "the client would conclude that its write has failed");
     server.give(Input::DiskFull(false));
     server.flush();
-    back.send(&server, OpCode::GET_DATA, &get("/z", false));
     assert_eq!(data(&back.frames()[0]), "1");
 }
 

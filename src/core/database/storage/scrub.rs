@@ -56,6 +56,13 @@ fn find_log_damage(
 ) -> io::Result<Option<String>> {
     let (files, _) = files_to_replay(disk, snapshot)?;
     let (mut walk, mut last) = (LogWalk::new(disk, &files, snapshot, body_bytes_max), snapshot);
+    // Even if the snapshot has all txns, a start reads up to the next one. That may be half written, but not on a second look.
+    let first_error = || LogWalk::new(disk, &files, snapshot, body_bytes_max).advance().err();
+    if last >= durable
+        && let Some(error) = first_error().and_then(|_| first_error()).filter(|error| is_log_damage(disk, error))
+    {
+        return Ok(Some(error.to_string()));
+    }
     while last < durable {
         match walk.advance() {
             Ok(Some(zxid)) => last = zxid,

@@ -131,12 +131,10 @@ impl Core {
         }
         // On a learner, the writes of its clients are in `forwarded` until they come back from the leader.
         let learns = matches!(self.role_status.mode, Mode::Follower | Mode::Observer);
-        // On a full disk, writes may stay in flight for long, and no client has received a response to them. So reads do not wait
-        // for them.
         let behind = if learns {
             self.clients.forwarded.has_request_of(session)
         } else {
-            !self.disk_full && self.log.in_flight.has_request_of(session)
+            self.log.in_flight.has_request_of(session)
         };
         self.clients.forwarded.arrived(session);
         wake.extend(connection.open(session, timeout_ms, heartbeat, read_only, behind));
