@@ -42,14 +42,14 @@ fn the_limit_of_the_smallest_voter_holds_also_while_it_is_down() {
 }
 
 #[test]
-fn a_tree_above_the_default_limit_stays_writable_after_an_upgrade_but_not_after_a_leak() {
+fn a_tree_above_half_of_the_memory_stays_writable_after_an_upgrade_but_not_after_a_leak() {
     let mut server = Server::standalone("memoryMaxBytes=32M\n");
     let fill = |server: &Server, most| {
         let (mut client, data) = (server.connect(), "x".repeat(250_000));
         (0..most).take_while(|_| client.create_with("/n", &data, 2, zkd::wire::proto::OPEN_ACL).is_ok()).count()
     };
-    assert_eq!(fill(&server, 100), 33, "8 MiB");
-    for (lines, most, accepted) in [("", 100, 0), ("dataMaxBytes=off\n", 4, 4), ("", 100, 40)] {
+    assert_eq!(fill(&server, 100), 67, "16 MiB");
+    for (lines, most, accepted) in [("", 100, 0), ("dataMaxBytes=off\n", 4, 4), ("", 100, 6)] {
         server.stop();
         server.configure(&format!("memoryMaxBytes=32M\n{lines}"));
         server.start();

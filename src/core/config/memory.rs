@@ -174,9 +174,7 @@ impl MemoryBudget {
         Self {
             total,
             data: match config.data {
-                DataLimitSetting::Auto => {
-                    DataLimit { usual: half.min(total / 4), raised: (half + rest / 5 * 3).min(mappable(6)) }
-                }
+                DataLimitSetting::Auto => DataLimit { usual: half, raised: (half + rest / 5 * 3).min(mappable(6)) },
                 DataLimitSetting::Bytes(bytes) => DataLimit::fixed(bytes),
                 DataLimitSetting::Off => DataLimit::fixed(u64::MAX),
             },
@@ -263,7 +261,7 @@ mod tests {
             let budget = MemoryBudget::new(&MemoryConfig::default(), total, None);
             let MemoryBudget { learner_queues, log_backlog, history, requests, writes, .. } = budget;
             let queues = (learner_queues + log_backlog + history + 2 * requests + 5 * writes) as u64;
-            assert_eq!(budget.data.for_tree(0), total / 4);
+            assert_eq!(budget.data.for_tree(0), total / 2);
             for tree in [0, total / 4, total / 2 + total / 32] {
                 let [old, watches, unread] =
                     [budget.old_versions, budget.watches, budget.unread].map(|share| share.beside(tree));
@@ -278,7 +276,7 @@ mod tests {
             let data = MemoryBudget::new(&MemoryConfig::default(), mib * MIB, Some(mib * MIB)).data;
             (data.usual / MIB, data.raised / MIB)
         };
-        assert_eq!([128, 256, 512].map(limits), [(25, 25), (64, 120), (128, 312)]);
+        assert_eq!([128, 256, 512].map(limits), [(25, 25), (100, 120), (256, 312)]);
     }
 
     #[test]
@@ -287,7 +285,7 @@ mod tests {
             let config = MemoryConfig { data, ..MemoryConfig::default() };
             MemoryBudget::new(&config, 512 * MIB, None).data.for_tree(tree_mib * MIB) / MIB
         };
-        assert_eq!([100, 134, 135, 450].map(|tree| limit(DataLimitSetting::Auto, tree)), [128, 128, 395, 395]);
+        assert_eq!([130, 268, 269, 450].map(|tree| limit(DataLimitSetting::Auto, tree)), [256, 256, 395, 395]);
         assert_eq!(limit(DataLimitSetting::Bytes(100 * MIB), 300), 100);
     }
 }

@@ -2,7 +2,7 @@
 
     tests/compat/run faults/overload_soak.py --zkd target/release/zkd [--minutes 20]        (as root)
 
-Three servers have 256 MiB of memory and a volume of 256 MiB each (support/small_servers.py), with autopurge on. All the time:
+Three servers have 256 MiB of memory and a volume of 512 MiB each (support/small_servers.py), with autopurge on. All the time:
 
   * a client leaks large and tiny, persistent and ephemeral znodes, and cleans up a while after they are refused;
   * twelve connections flood the servers with writes of 512 KiB;
@@ -268,7 +268,7 @@ def main() -> int:
     parser = argument_parser(__doc__)
     parser.add_argument("--minutes", type=float, default=20, help="how long to run (default 20)")
     parser.add_argument("--memory-mib", type=int, default=256, metavar="N", help="of each server (default 256)")
-    parser.add_argument("--volume-mib", type=int, default=256, metavar="N", help="of each server (default 256)")
+    parser.add_argument("--volume-mib", type=int, default=512, metavar="N", help="of each server (default 512)")
     parser.add_argument("--rlimit", action="store_true", help="limit memory with RLIMIT_DATA even if a cgroup is possible")
     parser.add_argument("--session-seconds", type=float, default=10, metavar="N",
                         help="the well-behaved client's session timeout (default 10, at most 60)")

@@ -319,15 +319,15 @@ impl Database {
     /// are added to `wake`.
     pub fn apply(&mut self, entry: &LogEntry<'_>, wake: &mut Vec<Waker>) {
         self.audit_session_end(entry);
+        if self.tree.walks().len() > 0 {
+            self.tree.limit_old_records(self.old_version_bytes_max());
+        }
         let Self { tree, watchers, auth, stats, metrics, written, tracer, .. } = self;
         stats.clear();
         let (watchers, zxid) = (watchers.get_mut(), entry.header.zxid);
         let mut trigger = WatchTrigger { watchers, auth, zxid, triggered: Vec::new(), wake, metrics, written, tracer };
         tree.apply(&entry.header, &entry.txn, &mut trigger, stats);
         self.apply_outside_tree(entry);
-        if self.tree.walks().len() > 0 {
-            self.limit_old_versions();
-        }
     }
 
     /// The Stat of each znode that the last txn changed, right after that txn, in the order of its parts.

@@ -79,6 +79,8 @@ pub struct Tree {
     /// The lengths of all paths and data in bytes. The root counts twice, as in Apache.
     bytes: u64,
     walks: Vec<Walk>,
+    /// The memory for the old records of all walks, bytes.
+    old_bytes_max: u64,
 }
 
 impl Tree {
@@ -111,6 +113,7 @@ impl Tree {
             digest: 0,
             bytes: 1,
             walks: Vec::new(),
+            old_bytes_max: u64::MAX,
         };
         tree.add_digest("", ROOT);
         tree

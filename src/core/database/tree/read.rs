@@ -190,6 +190,12 @@ impl Tree {
         self.bytes + self.len() as u64 * ZNODE_BYTES + self.acls.memory_bytes()
     }
 
+    /// The same with the slots of deleted znodes that this server could not free. Only new znodes can use those.
+    #[must_use]
+    pub fn held_bytes(&self) -> u64 {
+        self.memory_bytes() + self.nodes.vacant_bytes() as u64
+    }
+
     /// The ephemerals of a session, in the order in which Apache lists them.
     #[must_use]
     pub fn ephemerals_of(&self, session: SessionId) -> Vec<String> {

@@ -126,6 +126,12 @@ impl Tree {
         self.walks.iter().map(|walk| (walk.number, walk.copied_bytes))
     }
 
+    /// Beyond this many bytes of old records, the walk with the most is given up. That can happen in the middle of a txn: the end
+    /// of a session may delete most of the tree.
+    pub const fn limit_old_records(&mut self, bytes: u64) {
+        self.old_bytes_max = bytes;
+    }
+
     /// Keeps the record of a znode that is about to change, if a walk needs it.
     #[inline]
     pub(super) fn preserve(&mut self, id: ZnodeId) {
@@ -155,6 +161,13 @@ impl Tree {
         for walk in self.walks.iter_mut().filter(|walk| walk.needs_old_record(id)) {
             walk.old_records.insert(id, record.clone());
             walk.copied_bytes += entry_bytes(record.as_ref());
+        }
+        let bytes: u64 = self.walks().map(|(_, bytes)| bytes).sum();
+        if bytes > self.old_bytes_max
+            && let Some((number, _)) = self.walks().max_by_key(|(_, bytes)| *bytes)
+        {
+            warn!(bytes, "giving up a snapshot: the znodes that have changed meanwhile take too much memory");
+            self.end_walk(number);
         }
     }
 

@@ -63,6 +63,21 @@ fn deleting_a_parent_in_the_fuzzy_range_deletes_its_children() {
     assert_ne!(tree.digest(), digest, "the root's counters moved");
 }
 
+#[test]
+fn a_walk_is_given_up_within_the_txn_that_exceeds_the_limit() {
+    let walks = [1000, 100_000].map(|bytes_max| {
+        let mut tree = Tree::new(TreeOptions::default());
+        for number in 1..=100 {
+            apply(&mut tree, number, &create(&format!("/{number}"), CreateKind::Ephemeral, -1));
+        }
+        tree.begin_walk(1, [].into_iter(), &mut Vec::new());
+        tree.limit_old_records(bytes_max);
+        apply(&mut tree, 101, &Txn::CloseSession(None));
+        tree.walks().len()
+    });
+    assert_eq!(walks, [0, 1]);
+}
+
 /// Loads the snapshot that a walk writes into another tree.
 fn walked(tree: &mut Tree, mut meanwhile: impl FnMut(&mut Tree, usize)) -> Tree {
     let mut out = Vec::new();

@@ -219,6 +219,11 @@ impl ZnodeTable {
         self.znodes.len()
     }
 
+    /// The memory of the slots that are allocated and free, bytes.
+    pub(crate) const fn vacant_bytes(&self) -> usize {
+        self.znodes.vacant_bytes() + self.extras.vacant_bytes()
+    }
+
     /// The end of the slots in use.
     pub(crate) fn end(&self) -> ZnodeId {
         self.znodes.end()

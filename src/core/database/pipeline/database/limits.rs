@@ -53,17 +53,17 @@ impl Database {
     /// The share of the memory for watches, bytes.
     #[must_use]
     pub fn watch_bytes_max(&self) -> u64 {
-        self.limits.watches.beside(self.tree.memory_bytes())
+        self.limits.watches.beside(self.tree.held_bytes())
     }
 
     /// The share of the memory for unread responses and events, bytes.
     #[must_use]
     pub fn unread_bytes_max(&self) -> usize {
-        usize::try_from(self.limits.unread.beside(self.tree.memory_bytes())).unwrap_or(usize::MAX)
+        usize::try_from(self.limits.unread.beside(self.tree.held_bytes())).unwrap_or(usize::MAX)
     }
 
     pub(super) fn old_version_bytes_max(&self) -> u64 {
-        self.limits.old_versions.beside(self.tree.memory_bytes())
+        self.limits.old_versions.beside(self.tree.held_bytes())
     }
 
     /// Applies the shares that the tree leaves at its present size. The caller must not hold the lock of any connection.
@@ -106,17 +106,5 @@ impl Database {
         wake.extend(connection.lock().cut());
         disconnect(self, &connection);
         Some(())
-    }
-
-    /// If the old versions of znodes exceed their share, gives up the snapshot that needs the most. It is begun again later.
-    pub(super) fn limit_old_versions(&mut self) {
-        let bytes: u64 = self.tree.walks().map(|(_, bytes)| bytes).sum();
-        if bytes > self.old_version_bytes_max()
-            && let Some((number, _)) = self.tree.walks().max_by_key(|(_, bytes)| *bytes)
-        {
-            let is_file = self.file_walk.is_some_and(|(file, _)| file == number);
-            warn!(bytes, is_file, "giving up a snapshot: the znodes that have changed meanwhile take too much memory");
-            self.tree.end_walk(number);
-        }
     }
 }

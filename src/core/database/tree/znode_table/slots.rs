@@ -25,6 +25,8 @@ pub(super) struct Slots<T> {
     with_free: BTreeSet<usize>,
     /// The chunk that became empty last. It is kept, so that a value that comes and goes does not allocate each time.
     spare: Option<usize>,
+    /// The number of chunks that are not released.
+    allocated: usize,
     end: u32,
     len: usize,
     vacant: T,
@@ -37,6 +39,7 @@ impl<T: SlotValue> Slots<T> {
             free: Vec::new(),
             with_free: BTreeSet::new(),
             spare: None,
+            allocated: 0,
             end: 0,
             len: 0,
             vacant: T::vacant(),
@@ -46,6 +49,11 @@ impl<T: SlotValue> Slots<T> {
     /// The number of values.
     pub(super) const fn len(&self) -> usize {
         self.len
+    }
+
+    /// The memory of the free slots in chunks that are not released, bytes.
+    pub(super) const fn vacant_bytes(&self) -> usize {
+        (self.allocated * CHUNK - self.len) * size_of::<T>()
     }
 
     /// The number of slots that were ever used.
@@ -78,6 +86,7 @@ impl<T: SlotValue> Slots<T> {
         }
         if self.chunks[chunk].is_empty() {
             self.chunks[chunk] = (0..CHUNK).map(|_| T::vacant()).collect();
+            self.allocated += 1;
         }
         self.end = self.end.max(slot + 1);
         self.len += 1;
@@ -113,6 +122,7 @@ impl<T: SlotValue> Slots<T> {
             && let Some(older) = self.spare.replace(chunk).filter(|&older| older != chunk && is_empty(older))
         {
             self.chunks[older] = Box::default();
+            self.allocated -= 1;
         }
         value
     }
@@ -136,6 +146,7 @@ mod tests {
             slots.remove(slot);
         }
         assert_eq!(slots.chunks.iter().filter(|chunk| !chunk.is_empty()).count(), 2);
+        assert_eq!(slots.vacant_bytes(), (2 * CHUNK - 1) * size_of::<Option<usize>>());
         assert_eq!((slots.get(5000), slots.get(7)), (&Some(5000), &None));
         assert_eq!((slots.insert(7, Some(1)), slots.get(7)), (7, &Some(1)));
     }
