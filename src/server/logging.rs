@@ -4,7 +4,7 @@
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use clap::{Args, ValueEnum};
 use tracing::{Level, Metadata};
@@ -14,6 +14,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
+use crate::server::log_queue::LogQueue;
 use crate::server::recent_events::{RecentEvents, is_kept};
 use crate::terminal::safe_text::{Safe, is_harmful};
 
@@ -22,6 +23,8 @@ const AUDIT: &str = "audit";
 
 /// Replaces the filter; and the filter that applies without `logLevel`.
 static FILTER: OnceLock<(reload::Handle<EnvFilter, Registry>, String)> = OnceLock::new();
+/// Only a server has a queue.
+static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 
 #[derive(Debug, Args)]
 pub(crate) struct LoggingArgs {
@@ -60,6 +63,22 @@ pub(crate) fn start(args: &LoggingArgs) -> anyhow::Result<()> {
     let recent = RecentEvents.with_filter(filter_fn(is_kept).with_max_level_hint(LevelFilter::INFO));
     tracing_subscriber::registry().with(lines.with_filter(filter)).with(recent).init();
     Ok(())
+}
+
+/// From now on logging does not block. [`flush`] has to follow before the process exits.
+pub(super) fn queue_lines() -> io::Result<()> {
+    let _first_call = QUEUE.set(LogQueue::start(io::stderr())?);
+    Ok(())
+}
+
+/// Waits a limited time until all lines are written.
+pub(super) fn flush() {
+    QUEUE.get().into_iter().for_each(|queue| queue.flush());
+}
+
+/// How many lines were dropped because standard error did not take them.
+pub(super) fn dropped_lines() -> u64 {
+    QUEUE.get().map_or(0, |queue| queue.dropped())
 }
 
 /// Applies the setting `logLevel`; with `None`, `RUST_LOG` or `--log-level` applies again.
@@ -126,7 +145,12 @@ impl EventWriter {
 
 impl Write for EventWriter {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        io::stderr().write_all(self.line(&String::from_utf8_lossy(event)).as_bytes()).map(|()| event.len())
+        let line = self.line(&String::from_utf8_lossy(event));
+        match QUEUE.get() {
+            Some(queue) => queue.push(line.as_bytes()),
+            None => io::stderr().write_all(line.as_bytes())?,
+        }
+        Ok(event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

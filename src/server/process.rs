@@ -8,6 +8,7 @@ use futures_util::future::Either;
 use rustix::fs::Mode;
 
 use super::admin::ConfigReloader;
+use super::logging;
 use super::node::{Server, ServerError, ServerSettings, ServiceManager};
 use super::reload::{ConfigSource, ServerReloader, socket};
 use super::temporary::TemporaryServer;
@@ -41,6 +42,7 @@ impl ProcessKind {
 pub(crate) fn run(kind: &ProcessKind, configure: impl FnOnce() -> anyhow::Result<(Config, ConfigSource)>) -> ExitCode {
     let code = start_and_serve(kind, configure);
     kind.clean_up();
+    logging::flush();
     code
 }
 
@@ -107,6 +109,7 @@ fn serve(
     kind: &ProcessKind,
     (early, hang_up): (StartupSignals, HangUp),
 ) -> Result<(), ServerError> {
+    logging::queue_lines()?;
     let runtime = signals::runtime()?;
     let service_manager = ServiceManager::from_environment();
     let server = Server::start(settings).inspect_err(|_| {

@@ -6,6 +6,7 @@ use super::json::Json;
 use super::system::disk_space;
 use super::view::ServerView;
 use crate::replication::peer::Mode;
+use crate::server::logging::dropped_lines;
 
 /// Their names, without `zk_`.
 #[cfg(test)]
@@ -15,7 +16,7 @@ pub(super) fn names() -> Vec<&'static str> {
 }
 
 #[cfg(test)]
-const NAMES: [&str; 10] = [
+const NAMES: [&str; 11] = [
     "serving",
     "last_processed_zxid",
     "disk_full",
@@ -25,6 +26,7 @@ const NAMES: [&str; 10] = [
     "data_log_dir_total_bytes",
     "certificate_seconds_left",
     "last_backup_timestamp_seconds",
+    "log_lines_dropped",
     "followers",
 ];
 
@@ -47,6 +49,7 @@ pub(super) fn zkd_gauges(view: &ServerView) -> Vec<(&'static str, Option<Json>)>
         ("data_log_dir_total_bytes", log.map(|space| space.total_bytes.into())),
         ("certificate_seconds_left", expiry_s.map(|expiry_s| (expiry_s - wall_s).into())),
         ("last_backup_timestamp_seconds", view.backup.end(wall_ms).map(|end| (end.time_ms / 1000).into())),
+        ("log_lines_dropped", Some(dropped_lines().into())),
         // Apache dropped this name in 3.6. ClickHouse recognises the leader by it.
         ("followers", (role_status.mode == Mode::Leader).then(|| followers.into())),
     ];
