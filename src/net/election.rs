@@ -3,6 +3,7 @@
 //! For each server only the newest unsent message is kept, because a newer vote replaces the older one.
 
 mod framing;
+mod heartbeats;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,22 +20,26 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 use self::framing::{encode_hello, is_wildcard, read_hello, read_message};
+use self::heartbeats::{Beat, Heartbeats};
 use super::PeerInputSink;
 use super::ensemble_addresses::{EnsembleAddresses, MemberChanges};
 use super::exposure::warn_if_exposed;
 use super::quorum_sasl::QuorumSasl;
 use crate::replication::peer::Input;
-use crate::replication::zab::{Membership, Notification};
+use crate::replication::zab::{ELECTION_HEARTBEAT, Membership, Notification};
 use crate::security::tls::{QuorumTls, Stream};
 use crate::sockets::connect::connect;
-use crate::sockets::listen::{keep_listening, listen_for_servers};
+use crate::sockets::listen::{keep_listening, listen_for_servers, listen_when_moved};
 use crate::sockets::resolve::cache_addresses;
 use crate::wire::ids::Sid;
+use crate::wire::jute::JuteWrite;
 
 /// Delay between attempts to bind an address, up to the configured number of attempts.
 const BIND_RETRY: Duration = Duration::from_secs(1);
 /// Delay between attempts to bind after the configured number is exhausted.
 const BIND_RETRY_LATER: Duration = Duration::from_secs(10);
+/// TCP probes a connection without heartbeats after this idle time, so that no firewall forgets it.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// Configuration of the election port.
 #[derive(Clone, Debug)]
@@ -45,8 +50,8 @@ pub struct ElectionPortConfig {
     pub hello: Duration,
     /// `zookeeper.electionPortBindRetry`; `None`: no limit.
     pub bind_tries: Option<u32>,
-    /// `zookeeper.tcpKeepAlive`.
-    pub keep_alive: bool,
+    /// The interval between heartbeats.
+    pub heartbeat: Duration,
     /// TLS between servers.
     pub quorum_tls: QuorumTls,
     /// SASL between servers, after the TLS handshake.
@@ -78,6 +83,7 @@ struct RemoteServer {
     /// How many connections there have been.
     connections: u64,
     is_connecting: bool,
+    heartbeats: Heartbeats,
     /// The addresses that the server has sent in its hello. They are used for the next connection only.
     announced: Vec<String>,
 }
@@ -193,16 +199,24 @@ async fn bind(address: &str, tries: Option<u32>, report: &BindReport) -> TcpList
 }
 
 async fn accept(shared: Arc<ElectionShared>, address: String, report: BindReport) {
-    let listener = bind(&address, shared.config.bind_tries, &report).await;
+    let mut listener = bind(&address, shared.config.bind_tries, &report).await;
     let _port_is_open = report.send(Ok(()));
-    tracing::info!(address, "listening for elections");
-    if let Ok(bound) = listener.local_addr() {
+    while let Ok(bound) = listener.local_addr() {
+        tracing::info!(address, %bound, "listening for elections");
         warn_if_exposed(bound, &shared.config.quorum_tls, &shared.config.sasl);
+        listener = tokio::select! {
+            moved = listen_when_moved(&address, bound) => moved,
+            () = accept_all(&shared, &address, &listener) => return,
+        };
     }
+    accept_all(&shared, &address, &listener).await;
+}
+
+async fn accept_all(shared: &Arc<ElectionShared>, address: &str, listener: &TcpListener) {
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
-                let shared = Arc::clone(&shared);
+                let shared = Arc::clone(shared);
                 tokio::spawn(async move {
                     if let Err(error) = shared.receive(stream).await {
                         tracing::debug!(%from, %error, "refused a connection at the election port");
@@ -290,7 +304,7 @@ impl ElectionShared {
     /// would wait for a quarter of an hour, although the server may have moved to another address.
     fn set_up(&self, socket: &TcpStream) -> io::Result<()> {
         let socket = socket2::SockRef::from(socket);
-        socket.set_keepalive(self.config.keep_alive)?;
+        socket.set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(KEEP_ALIVE / 3))?;
         crate::platform::set_unacknowledged_timeout(&socket, self.config.hello)
     }
 
@@ -306,7 +320,11 @@ impl ElectionShared {
         let number = server.connections;
         let wake = Arc::new(Notify::new());
         let (shared, woken) = (Arc::clone(self), Arc::clone(&wake));
-        self.runtime.spawn(cache_addresses(self.addresses.election(sid)));
+        server.heartbeats.connected();
+        // The server may be back with another address.
+        for host in self.addresses.hosts() {
+            self.runtime.spawn(cache_addresses(host));
+        }
         let task = self.runtime.spawn(async move {
             shared.inputs.send(Input::Reachable(sid, true));
             let ended = shared.exchange_messages(sid, stream, &received, &woken).await;
@@ -325,7 +343,13 @@ impl ElectionShared {
             loop {
                 let message = read_message(&mut reader).await?;
                 match Notification::decode(&message) {
-                    Ok(notification) => self.inputs.send(Input::Notified(sid, notification)),
+                    Ok(notification) => {
+                        self.servers.lock().entry(sid).or_default().heartbeats.heard(notification.has_heartbeats);
+                        self.inputs.send(Input::Notified(sid, notification));
+                    }
+                    Err(_) if *message == *ELECTION_HEARTBEAT => {
+                        self.servers.lock().entry(sid).or_default().heartbeats.heard(true)
+                    }
                     Err(error) => tracing::warn!(
                         sid = sid.0,
                         %error,
@@ -351,6 +375,26 @@ impl ElectionShared {
         tokio::select! {
             ended = receive => ended,
             ended = send => ended,
+            () = self.beat_until_silent(sid, wake) => Err(io::ErrorKind::TimedOut.into()),
+        }
+    }
+
+    async fn beat_until_silent(&self, sid: Sid, wake: &Notify) {
+        let mut heartbeat = BytesMut::new();
+        heartbeat.buffer(Some(ELECTION_HEARTBEAT));
+        let heartbeat = heartbeat.freeze();
+        loop {
+            tokio::time::sleep(self.config.heartbeat).await;
+            let mut servers = self.servers.lock();
+            let server = servers.entry(sid).or_default();
+            match server.heartbeats.interval_ended() {
+                Beat::Skip => {}
+                Beat::Send => {
+                    server.message.get_or_insert_with(|| heartbeat.clone());
+                    wake.notify_one();
+                }
+                Beat::Close => return,
+            }
         }
     }
 

@@ -44,8 +44,6 @@ const QUEUE_BYTES: usize = 128 << 20;
 /// This many of the longest packets may be queued in any case, up to [`IN_FLIGHT_BYTES_MAX`]: they are the writes in flight.
 const IN_FLIGHT_PACKETS: usize = 4;
 const IN_FLIGHT_BYTES_MAX: usize = 512 << 20;
-/// How long connecting to a leader or observer master may take. It covers one lost packet.
-const CONNECT_MAX: Duration = Duration::from_millis(1200);
 
 /// Configuration of the connections for replication.
 #[derive(Clone, Debug)]
@@ -282,7 +280,7 @@ impl QuorumPort {
     }
 
     /// Connects to a leader or observer master. Closes the previous connection.
-    pub fn connect(&mut self, link: LinkId, sid: Sid, port: LearnerPort) {
+    pub fn connect(&mut self, link: LinkId, sid: Sid, port: LearnerPort, time_limit: Duration) {
         self.leader = None;
         let (queue, outgoing) = mpsc::unbounded_channel();
         let unsent = Arc::new(AtomicUsize::new(0));
@@ -291,7 +289,7 @@ impl QuorumPort {
         let (database, counted) = (Arc::clone(&self.database), Arc::clone(&unsent));
         let task = self.runtime.spawn(async move {
             let ended = async {
-                let socket = connect(&addresses, config.connect.min(CONNECT_MAX)).await?;
+                let socket = connect(&addresses, time_limit).await?;
                 SockRef::from(&socket).set_keepalive(config.keep_alive)?;
                 let mut stream = config.quorum_tls.connect(socket, &addresses).await?;
                 config.sasl.authenticate_to(&mut stream, &addresses, config.connect).await?;

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use super::kdc_locator::KdcLocator;
 use super::kerberos::TicketError;
 use crate::sockets::connect::connect_udp;
-use crate::sockets::resolve::{LOOKUP_MAX, resolve};
+use crate::sockets::resolve::resolve;
 use crate::wire::kerberos::{KdcAddress, KdcError, Krb5Conf, TOKEN_BYTES_MAX};
 
 /// How long an attempt runs alone before the next one starts.
@@ -239,7 +239,7 @@ fn attempt_timeout(conf: &Krb5Conf, realm: &str) -> Duration {
 async fn attempt(route: KdcRoute, request: &[u8], time_limit: Duration) -> (KdcRoute, io::Result<KdcProgress>) {
     let step = async {
         match route.address {
-            None => resolve(route.name.clone(), LOOKUP_MAX).await.map(KdcProgress::Addresses),
+            None => resolve(route.name.clone()).await.map(KdcProgress::Addresses),
             Some(address) if route.is_tcp => ask_over_tcp(address, request).await.map(KdcProgress::Response),
             Some(address) => ask_over_udp(address, request).await.map(KdcProgress::Response),
         }

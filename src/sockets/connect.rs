@@ -8,7 +8,7 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::resolve::{LOOKUP_MAX, no_address, resolve};
+use super::resolve::{no_address, resolve};
 
 /// Delay between connection attempts to successive addresses of a server.
 const HEAD_START: Duration = Duration::from_millis(100);
@@ -24,8 +24,7 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 /// # Errors
 /// The error of the last address that failed, or a timeout after `time_limit`.
 pub(crate) async fn connect(addresses: &[String], time_limit: Duration) -> io::Result<TcpStream> {
-    let lookup_max = LOOKUP_MAX.min(time_limit / 2);
-    connect_with(move |address| resolve(address, lookup_max), addresses, time_limit).await
+    connect_with(resolve, addresses, time_limit).await
 }
 
 /// Like [`connect`], with `resolve` in place of DNS.

@@ -2,16 +2,19 @@
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::sockets::resolve::{LOOKUP_MAX, no_address, resolve};
+use crate::sockets::resolve::{no_address, resolve};
 
 /// The listen backlog of the ports for other servers.
 const BACKLOG: i32 = 1024;
+/// How often a server checks whether its own name has another address.
+const OWN_NAME_CHECK: Duration = Duration::from_secs(5);
 
 /// Listens on `host:port`: on the first address of the host that can be bound. `backlog` is -1 for the system's default.
 ///
@@ -19,7 +22,7 @@ const BACKLOG: i32 = 1024;
 /// The error of the last address.
 pub(crate) async fn listen_on(address: &str, backlog: i32) -> io::Result<TcpListener> {
     let mut failure = no_address();
-    for resolved in resolve(address.to_owned(), LOOKUP_MAX).await? {
+    for resolved in resolve(address.to_owned()).await? {
         match bind(resolved).and_then(|socket| listening(socket, backlog)) {
             Ok(listener) => return Ok(listener),
             Err(error) => failure = error,
@@ -34,7 +37,7 @@ pub(crate) async fn listen_on(address: &str, backlog: i32) -> io::Result<TcpList
 /// The error of the last address of the host, if none can be bound.
 pub(crate) async fn check_port_free(address: &str) -> io::Result<()> {
     let mut failure = no_address();
-    for resolved in resolve(address.to_owned(), LOOKUP_MAX).await? {
+    for resolved in resolve(address.to_owned()).await? {
         match bind(resolved) {
             Ok(_unused) => return Ok(()),
             Err(error) => failure = error,
@@ -57,6 +60,26 @@ pub(crate) async fn listen_for_servers(address: &str) -> io::Result<TcpListener>
         }
     };
     listen_on(address, BACKLOG).await.map_err(advise)
+}
+
+/// Returns a new listener once `host:port` no longer resolves to `bound`, but to another address of this host. A host's name may
+/// stand for a loopback address until its network is configured.
+pub(crate) async fn listen_when_moved(address: &str, bound: SocketAddr) -> TcpListener {
+    if address.parse::<SocketAddr>().is_ok() {
+        return std::future::pending().await;
+    }
+    loop {
+        tokio::time::sleep(OWN_NAME_CHECK).await;
+        let Ok(found) = resolve(address.to_owned()).await else { continue };
+        // Without DNS, some resolvers fall back to loopback.
+        let is_better =
+            |new: &SocketAddr| new.ip() != bound.ip() && (bound.ip().is_loopback() || !new.ip().is_loopback());
+        if found.iter().all(is_better)
+            && let Ok(listener) = listen_on(address, BACKLOG).await
+        {
+            return listener;
+        }
+    }
 }
 
 /// Runs `serve` for each of the `addresses`. When the addresses change, all these tasks are stopped before new ones start: a

@@ -58,7 +58,7 @@ impl Environment for World {
             }
             Output::RoleStatus(role_status) => self.print_role(node, role_status),
             Output::Listen(Some(LearnerPort::Quorum)) => self.become_role(node, Role::Leading, ""),
-            Output::Dial(_, to, _) => {
+            Output::Dial(_, to, ..) => {
                 let observes = self.members(node).committed().is_observer(Sid(node));
                 let role = if observes { Role::Observing } else { Role::Following };
                 self.become_role(node, role, &format!(" leader={}", to.0));
@@ -131,7 +131,7 @@ impl Environment for World {
 /// The name of disk work that a scenario can hold.
 fn name_of(work: &Work) -> Option<&'static str> {
     match work {
-        Work::Flush => Some("flush"),
+        Work::Flush | Work::File => Some("flush"),
         Work::SnapshotStep(_) => Some("snapshot"),
         Work::RetryLog | Work::DatabaseStep(_) | Work::ReadLog { .. } => None,
     }

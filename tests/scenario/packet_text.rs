@@ -33,6 +33,8 @@ pub(crate) fn packet(packet: &Packet) -> String {
         Packet::Request(LearnerRequest { op, cxid, .. }) => format!("REQUEST {op:?} cxid={cxid}"),
         Packet::Revalidate { .. } => "REVALIDATE".to_owned(),
         Packet::Revalidated { valid, .. } => format!("REVALIDATE valid={valid}"),
+        Packet::Unheard(sessions) => format!("UNHEARD with {} sessions", sessions.len()),
+        Packet::Expiring(zxid, _) => format!("EXPIRING {zxid}"),
         Packet::Sync => "SYNC".to_owned(),
         Packet::HandOver { successor, .. } => format!("HANDOVER to {}", successor.0),
         Packet::Cards(cards) => format!("CARDS of {} servers", cards.len()),
@@ -187,7 +189,7 @@ pub(crate) fn notification_bytes(from: Node, words: &[&str]) -> Result<Vec<u8>, 
     let config = Some(Bytes::from(value(words, "config").unwrap_or_default().replace(';', "\n")));
     let version = number(words, "version", 2)?;
     let mut bytes = Vec::new();
-    Notification { state, vote, version, config, second_config: None }.encode(&mut bytes);
+    Notification { state, vote, version, config, second_config: None, has_heartbeats: false }.encode(&mut bytes);
     if let Some(length) = value(words, "bytes") {
         bytes.resize(4 + length.parse::<usize>().map_err(|error| error.to_string())?, 0);
     }

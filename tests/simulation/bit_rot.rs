@@ -107,7 +107,8 @@ impl World {
         if self.phase > Phase::Calm {
             return;
         }
-        let expected = self.servers[node].process.as_ref().and_then(|process| process.peer.expected_files());
+        let idle = self.servers[node].process.as_ref().filter(|process| process.storage.file_queue.is_empty());
+        let expected = idle.and_then(|process| process.peer.expected_files());
         let Some(expected) = expected.filter(|_| !self.servers[node].paused) else { return self.scrub_later(node) };
         let disk = self.disk(node);
         let scrubbed = Scrubbed::of(&disk, &expected);

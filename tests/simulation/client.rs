@@ -501,7 +501,9 @@ impl World {
     pub(crate) fn stop_client(&mut self, number: usize) {
         self.clients[number].stopped = true;
         match self.clients[number].state {
-            State::Open(conn) if self.random.bool() => self.send_request(number, conn, Request::Close),
+            State::Open(conn) if self.random.bool() && !self.plan.slows_down => {
+                self.send_request(number, conn, Request::Close)
+            }
             _ => self.client_dies(number),
         }
     }

@@ -82,7 +82,8 @@ impl World {
         let ends = &self.network.conns[conn].ends;
         let (node, from) = (ends[end].node, sid(ends[1 - end].node));
         let body = bytes::Bytes::copy_from_slice(&bytes[4..]);
-        let notification = Notification::decode(&body).expect("a notification that was just encoded");
+        let mut notification = Notification::decode(&body).expect("a notification that was just encoded");
+        notification.has_heartbeats &= !self.plan.is_older(node) && !self.plan.is_older(node_of(from));
         self.give(node, Input::Notified(from, notification));
     }
 

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 
 use zkd_core::database::storage::Dir;
-use zkd_core::database::storage::repair::RepairStep;
 use zkd_core::replication::peer::{Input, LearnerPort, Output};
 use zkd_core::replication::zab::{Membership, Notification};
 use zkd_core::wire::ids::{LinkId, Sid, Zxid};
@@ -47,23 +46,39 @@ impl Environment for World {
     fn plan(&mut self, node: usize, work: Work) {
         let flush = self.plan.flush;
         let mut takes = match work {
-            Work::Flush => flush / 2 + self.random.u64(0..=flush) + 20,
+            Work::Flush | Work::File => flush / 2 + self.random.u64(0..=flush) + 20,
             Work::RetryLog => FULL_RETRY,
             Work::SnapshotStep(_) => self.random.u64(50..=flush.max(100)),
             Work::DatabaseStep(_) => self.random.u64(20..ms(3)),
             Work::ReadLog { .. } => self.random.u64(100..ms(20)),
         };
+        if let Work::Flush | Work::File = work {
+            takes += self.slowness.of_disk(node);
+        }
         if self.servers[node].stalled {
             let tick = ms(self.plan.tick_ms);
             let hangs = self.plan.disk_hangs.min(self.plan.faults_until.saturating_sub(self.now));
             takes += match work {
-                Work::Flush => tick * self.random.u64(1..15) + hangs,
+                Work::Flush | Work::File => tick * self.random.u64(1..15) + hangs,
                 Work::SnapshotStep(_) => tick * self.random.u64(1..5),
                 Work::RetryLog | Work::DatabaseStep(_) | Work::ReadLog { .. } => 0,
             };
         }
         let boot = self.boot_of(node);
         self.schedule.at(self.now + takes, Event::Work { node, boot, work });
+    }
+
+    fn has_slow_files(&self) -> bool {
+        self.plan.has_slow_files
+    }
+
+    fn has_died(&self, node: usize) -> bool {
+        self.servers[node].process.is_none()
+    }
+
+    fn before_repair_ends(&mut self, node: usize) {
+        self.servers[node].is_repairing = false;
+        self.repairs += 1;
     }
 
     fn before_output(&mut self, node: usize, output: &Output) {
@@ -94,10 +109,7 @@ impl Environment for World {
                     self.process(node).installing = None;
                 }
             }
-            Output::Repair(RepairStep::Finish) => {
-                self.servers[node].is_repairing = false;
-                self.repairs += 1;
-            }
+            Output::Dial(.., timeout_ms) => self.process(node).dial_timeout = ms(*timeout_ms),
             Output::MembershipChanged(members) => self.invariants.members_stored(node, members.committed()),
             Output::ToLearner(link, bytes) => self.invariants.sent_to_learner(node, *link, bytes),
             Output::ToLeader(link, bytes) if self.quorum_port(node).leader_conn(*link).is_some() => {

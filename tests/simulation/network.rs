@@ -105,7 +105,7 @@ impl Network {
     }
 }
 
-/// The timeout for establishing a connection.
+/// The timeout for establishing a connection, unless it goes to a leader.
 pub(crate) const DIAL_TIMEOUT: Us = ms(800);
 /// How long TCP retransmits at most before it gives a connection up.
 pub(crate) const TCP_TIMEOUT_MAX: Us = ms(8000);
@@ -113,14 +113,22 @@ pub(crate) const TCP_TIMEOUT_MAX: Us = ms(8000);
 impl World {
     fn latency(&mut self, from: usize, to: usize) -> Us {
         let mean = self.plan.latency;
-        let extra = self.network.slow[from * self.network.nodes + to];
+        let extra = self.network.slow[from * self.network.nodes + to] + self.slowness.of_link(from, to);
         mean / 4 + self.random.u64(0..=mean * 3 / 2) + extra + 1
+    }
+
+    fn dial_timeout(&mut self, from: usize, purpose: Purpose) -> Us {
+        if let Purpose::Follow(..) = purpose { self.process(from).dial_timeout } else { DIAL_TIMEOUT }
     }
 
     /// Begins to connect. The result is an event.
     pub(crate) fn connect(&mut self, from: usize, to: usize, purpose: Purpose) {
         let boot = self.boot_of(from);
-        let at = self.now + self.latency(from, to) + self.latency(to, from);
+        let at = self.now + self.latency(from, to) + self.latency(to, from) + self.slowness.of_connect(from);
+        let until = self.now + self.dial_timeout(from, purpose);
+        if matches!(purpose, Purpose::Follow(..)) && at > until {
+            return self.schedule.at(until, Event::DialFailed { from, boot, to, purpose });
+        }
         self.schedule.at(at, Event::Dialled { from, boot, to, purpose });
     }
 
@@ -129,7 +137,7 @@ impl World {
             return;
         }
         if !self.network.is_open(from, to) || !self.is_powered(to) {
-            let at = self.now + DIAL_TIMEOUT;
+            let at = self.now + self.dial_timeout(from, purpose);
             self.schedule.at(at, Event::DialFailed { from, boot, to, purpose });
             return;
         }

@@ -1,7 +1,7 @@
 //! Members without zkd's additions to the wire, as Apache servers and the first releases are. They run the same core, but close
 //! their clients' connections with each role, wait for `syncLimit`, and neither send nor read the additions to LEADERINFO.
 
-use zkd_core::replication::zab::Packet;
+use zkd_core::replication::zab::{PROTOCOL_VERSION, Packet};
 
 use super::plan::Plan;
 
@@ -26,9 +26,11 @@ impl Plan {
 
     /// Removes from a packet between these machines what one of them would not know.
     pub(crate) fn strip_additions(&self, nodes: [usize; 2], packet: &mut Packet) {
-        if let Packet::LeaderInfo { epochs, configurations, answers_heartbeats, .. } = packet
-            && let Some(older) = self.older_peers.filter(|_| nodes.iter().any(|node| self.is_older(*node)))
-        {
+        let Some(older) = self.older_peers.filter(|_| nodes.iter().any(|node| self.is_older(*node))) else { return };
+        if let Packet::LearnerInfo(info) = packet {
+            info.protocol = PROTOCOL_VERSION;
+        }
+        if let Packet::LeaderInfo { epochs, configurations, answers_heartbeats, .. } = packet {
             epochs.take_if(|_| !older.has_marks);
             configurations.clear();
             *answers_heartbeats = false;

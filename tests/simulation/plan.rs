@@ -171,6 +171,10 @@ pub(crate) struct Plan {
     /// The mean time between two actions of an operator, if there is one.
     pub(crate) operator_every: Option<Us>,
     pub(crate) older_peers: Option<OlderPeers>,
+    /// Writing an epoch file takes as long as a flush, and packets overtake it.
+    pub(crate) has_slow_files: bool,
+    /// The run has a phase with lasting delays.
+    pub(crate) slows_down: bool,
     pub(crate) read_only_mode: bool,
     /// `dataMaxBytes`.
     pub(crate) data_bytes_max: Option<u64>,
@@ -263,6 +267,8 @@ impl Plan {
             fault_lasts: ms(tick_ms * random.u64(2..15)),
             operator_every: None,
             older_peers: None,
+            has_slow_files: false,
+            slows_down: false,
             read_only_mode: false,
             data_bytes_max: None,
             session_watches_max: None,
@@ -279,6 +285,8 @@ impl Plan {
         plan.read_only_mode = extra.u32(0..6) == 0;
         plan.data_bytes_max = (extra.u32(0..8) == 0).then(|| extra.u64(1500..4000));
         plan.session_watches_max = (extra.u32(0..8) == 0).then(|| extra.usize(1..5));
+        plan.has_slow_files = extra.u32(0..4) > 0;
+        plan.slows_down = plan.has_slow_files && extra.u32(0..10) == 0;
         plan
     }
 

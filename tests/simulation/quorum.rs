@@ -19,10 +19,12 @@ impl World {
 
     pub(crate) fn quorum_bytes(&mut self, conn: ConnId, end: usize, bytes: &[u8]) {
         let ConnectionKind::Quorum(leader_link, learner_link) = self.network.conns[conn].kind else { return };
-        let node = self.network.conns[conn].ends[end].node;
+        let nodes = self.network.conns[conn].ends.each_ref().map(|end| end.node);
+        let node = nodes[end];
         if end == LEADER_END {
             let packets = self.quorum_port(node).packets(learner_link, bytes);
-            if let Some(packets) = packets.filter(|packets| !packets.is_empty()) {
+            if let Some(mut packets) = packets.filter(|packets| !packets.is_empty()) {
+                packets.iter_mut().for_each(|packet| self.plan.strip_additions(nodes, packet));
                 self.invariants.received_from_learner(node, learner_link, &packets);
                 self.give(node, Input::FromLearner(learner_link, packets));
             }
@@ -30,7 +32,6 @@ impl World {
         }
         let Some((mut arrivals, result)) = self.quorum_port(node).arrivals(leader_link, bytes) else { return };
         result.expect("a leader sends valid packets");
-        let nodes = self.network.conns[conn].ends.each_ref().map(|end| end.node);
         for arrival in &mut arrivals {
             if let LeaderMessage::Packet(packet) = arrival {
                 self.plan.strip_additions(nodes, packet);

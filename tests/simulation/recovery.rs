@@ -24,7 +24,7 @@ impl World {
                 self.return_own_directory();
                 self.begin_survival();
             }
-            Phase::Survival | Phase::Calm if self.is_quorum_lost() => self.enter(Phase::Over),
+            Phase::Survival | Phase::Calm | Phase::Quiet if self.is_quorum_lost() => self.enter(Phase::Over),
             Phase::Survival => {
                 if self.have_survivors_a_leader() {
                     self.end_faults();
@@ -43,6 +43,7 @@ impl World {
             }
             Phase::Over => {}
         }
+        self.check_slow_ensemble();
         let timeout = match self.phase {
             Phase::Survival => self.survival_bound(),
             Phase::Faults => 20 * self.plan.faults_until,
@@ -106,6 +107,9 @@ impl World {
         self.enter(Phase::Quiet);
         for client in 0..self.clients.len() {
             self.stop_client(client);
+        }
+        if self.plan.slows_down {
+            self.slow_down_for_good();
         }
     }
 

@@ -21,7 +21,7 @@ use zkd_core::wire::ids::{Sid, Zxid};
 use super::bit_rot::Rot;
 use super::election::ElectionPeer;
 use super::plan::{Plan, sid};
-use super::schedule::{Event, ms};
+use super::schedule::{Event, Us, ms};
 use super::support::client_port::ClientPort;
 use super::support::disk::SimDisk;
 use super::support::executor::OutputExecutor;
@@ -78,6 +78,8 @@ pub(crate) struct Process {
     /// The time of the scheduled tick, ms.
     tick_at_ms: u64,
     pub(crate) stopping: bool,
+    /// The timeout of the last attempt to connect to a leader.
+    pub(crate) dial_timeout: Us,
     pub(crate) storage: Storage,
     pub(crate) quorum_port: QuorumPort,
     pub(crate) client_port: ClientPort,
@@ -255,6 +257,7 @@ impl World {
             stepping: false,
             tick_at_ms: 0,
             stopping: false,
+            dial_timeout: 0,
             storage,
             quorum_port: QuorumPort::default(),
             client_port,
@@ -366,6 +369,7 @@ impl World {
         let server = &mut self.servers[node];
         if let Some(process) = server.process.take()
             && (death == Death::Kill || self.random.bool())
+            && process.storage.file_queue.is_empty()
         {
             server.committed = process.peer.known_committed();
         }

@@ -29,6 +29,7 @@ mod requests;
 mod schedule;
 mod search;
 mod server;
+mod slowness;
 #[path = "../support/mod.rs"]
 mod support;
 mod survival;

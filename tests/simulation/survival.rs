@@ -75,7 +75,10 @@ impl World {
         let resend_ms =
             timing.election.resend_max_ms.min(self.plan.faults_until / 500).max(timing.election.resend_min_ms);
         let each_candidate = ms(tick_ms + 6 * timing.election.finalize_ms) + DIAL_TIMEOUT;
-        TCP_TIMEOUT_MAX + ms(tick_ms * u64::from(limits) + resend_ms) + each_candidate * self.servers.len() as u64
+        TCP_TIMEOUT_MAX
+            + ms(tick_ms * u64::from(limits) + resend_ms)
+            + each_candidate * self.servers.len() as u64
+            + self.slowness.allowance()
     }
 
     pub(crate) fn is_left_down(&self, node: usize) -> bool {

@@ -14,6 +14,7 @@ use super::plan::{Plan, sid};
 use super::requests::ANCHOR;
 use super::schedule::{Event, FaultEnd, Purpose, Schedule, Us};
 use super::server::{Process, Server};
+use super::slowness::Slowness;
 use super::support::disk::SimDisk;
 use super::support::environment::{ConnId, Environment};
 use super::support::executor::OutputExecutor;
@@ -50,6 +51,7 @@ pub(crate) struct World {
     pub(crate) repairs: u64,
     pub(crate) oracle: Oracle,
     pub(crate) survival: Survival,
+    pub(crate) slowness: Slowness,
     /// The server whose files were lost or replaced last, until it serves again.
     pub(crate) recovering: Option<usize>,
     pub(crate) phase: Phase,
@@ -86,6 +88,7 @@ impl World {
             kept: Kept::default(),
             oracle: Oracle::default(),
             survival: Survival::default(),
+            slowness: Slowness::default(),
             recovering: None,
             repairs: 0,
             phase: Phase::Faults,

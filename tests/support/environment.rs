@@ -13,6 +13,8 @@ use super::storage::Storage;
 pub(crate) enum Work {
     /// Flush the log.
     Flush,
+    /// Carry out the first output in the queue for files.
+    File,
     /// Try again to write the log: the disk was full.
     RetryLog,
     /// Write the next part of the snapshot file with this walk number.
@@ -65,6 +67,19 @@ pub(crate) trait Environment: Sized {
 
     /// Plans disk work.
     fn plan(&mut self, node: Self::Node, work: Work);
+
+    /// Whether it takes time to write files other than logs and snapshots.
+    fn has_slow_files(&self) -> bool {
+        false
+    }
+
+    /// A server is about to record that it has repaired itself.
+    fn before_repair_ends(&mut self, _node: Self::Node) {}
+
+    /// Whether the server's process has ended.
+    fn has_died(&self, _node: Self::Node) -> bool {
+        false
+    }
 
     /// Sees each output before it is carried out.
     fn before_output(&mut self, node: Self::Node, output: &Output);

@@ -12,7 +12,7 @@ use zkd_core::database::storage::scrub::{find_damage, has_epochs};
 use zkd_core::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
 use zkd_core::database::storage::{Disk, Durable};
 use zkd_core::database::tree::WalkProgress;
-use zkd_core::replication::peer::{ExpectedFiles, Input, Output, QuorumPeer, SnapshotStart};
+use zkd_core::replication::peer::{ExpectedFiles, FileWork, Input, Output, QuorumPeer, SnapshotStart};
 use zkd_core::replication::zab::EnsembleRecord;
 use zkd_core::wire::ids::{LinkId, Zxid};
 
@@ -68,6 +68,30 @@ pub(crate) trait OutputExecutor: Environment {
     /// Carries out one output.
     fn carry_out(&mut self, node: Self::Node, output: Output) {
         self.before_output(node, &output);
+        match output.file_work().filter(|_| self.has_slow_files()) {
+            Some(_) if !self.storage(node).file_queue.is_empty() => self.storage(node).file_queue.push_back(output),
+            Some(FileWork::Blocks) => {
+                self.storage(node).file_queue.push_back(output);
+                self.plan(node, Work::File);
+            }
+            Some(FileWork::Starts) | None => self.execute(node, output),
+        }
+    }
+
+    /// Carries out the queued outputs up to the next one that takes time.
+    fn continue_files(&mut self, node: Self::Node) {
+        while let Some(output) = self.storage(node).file_queue.pop_front() {
+            self.execute(node, output);
+            if self.has_died(node) {
+                return;
+            }
+            if self.storage(node).file_queue.front().and_then(Output::file_work) == Some(FileWork::Blocks) {
+                return self.plan(node, Work::File);
+            }
+        }
+    }
+
+    fn execute(&mut self, node: Self::Node, output: Output) {
         match output {
             Output::Append(txns) => {
                 self.storage(node).log.append(txns);
@@ -106,7 +130,7 @@ pub(crate) trait OutputExecutor: Environment {
             Output::ToLearner(link, bytes) => self.send_to_learner(node, link, Message::Bytes(bytes)),
             Output::SnapshotToLearner(link, start) => self.send_to_learner(node, link, Message::Database(start)),
             Output::CloseLearner(link) => self.close_learner(node, link),
-            Output::Dial(link, to, port) => self.dial_leader(node, link, to, port),
+            Output::Dial(link, to, port, _) => self.dial_leader(node, link, to, port),
             Output::ToLeader(link, bytes) => self.send_to_leader(node, link, bytes),
             Output::CloseLeader(link) => self.close_leader(node, link),
             // Reports for operators.
@@ -122,6 +146,7 @@ pub(crate) trait OutputExecutor: Environment {
     fn finish(&mut self, node: Self::Node, work: Work) {
         match work {
             Work::Flush => self.flush_log(node),
+            Work::File => self.continue_files(node),
             Work::RetryLog => self.retry_log(node),
             Work::SnapshotStep(walk) => self.continue_snapshot(node, walk),
             Work::DatabaseStep(link) => self.continue_database(node, link),
@@ -215,6 +240,9 @@ pub(crate) trait OutputExecutor: Environment {
     }
 
     fn repair(&mut self, node: Self::Node, step: &RepairStep) {
+        if *step == RepairStep::Finish {
+            self.before_repair_ends(node);
+        }
         let work =
             |Storage { disk, .. }: &mut Storage| step.carry_out(&**disk, &mut |dir, name| disk.remove(dir, name));
         if *step == RepairStep::SetAside {

@@ -1,5 +1,6 @@
 //! A simulated server's database and files: opened when the server starts, as `node::server_data` does.
 
+use std::collections::VecDeque;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use zkd_core::database::storage::snapshot::Trailer;
 use zkd_core::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
 use zkd_core::database::storage::{Dir, Disk};
 use zkd_core::database::tree::{TreeOptions, WalkProgress};
-use zkd_core::replication::peer::{DatabaseLoader, RecoveredState, ReloadedDatabase, SnapshotStart};
+use zkd_core::replication::peer::{DatabaseLoader, Output, RecoveredState, ReloadedDatabase, SnapshotStart};
 use zkd_core::replication::zab::EnsembleRecord;
 use zkd_core::wire::ids::Zxid;
 
@@ -37,6 +38,8 @@ pub(crate) struct Storage {
     /// The log waits for space.
     pub(super) log_full: bool,
     pub(super) snapshots: Vec<SnapshotJob>,
+    /// The work on files that is under way, and what waits for it.
+    pub(crate) file_queue: VecDeque<Output>,
     pub(crate) tree: TreeOptions,
     /// `zookeeper.commitLogCount`.
     pub(crate) history_txns: usize,
@@ -61,6 +64,7 @@ impl Storage {
             log: LogWriter::new(options.log_files),
             log_full: false,
             snapshots: Vec::new(),
+            file_queue: VecDeque::new(),
             tree: options.tree,
             history_txns: options.history_txns,
         }

@@ -83,7 +83,7 @@ impl Default for QuorumConfig {
             election_connect_ms: 5000,
             election_greeting_ms: None,
             notification_min_ms: 200,
-            notification_max_ms: 60_000,
+            notification_max_ms: 1000,
             leader_serves: true,
             ack_latency_every: 1000,
             snap_syncs_max: 10,

@@ -226,7 +226,7 @@ fn settings_of_an_ensemble_have_apaches_keys_and_defaults() {
     let quorum = |text: &str| cfg(text).unwrap().quorum;
     let usual = quorum("");
     assert_eq!(usual, QuorumConfig::default());
-    assert_eq!((usual.notification_min_ms, usual.notification_max_ms, usual.committed_log_max), (200, 60_000, 500));
+    assert_eq!((usual.notification_min_ms, usual.notification_max_ms, usual.committed_log_max), (200, 1000, 500));
     let set = quorum(
         "initLimit=10\nsyncLimit=5\nconnectToLearnerMasterLimit=3\nleaderConnectDelayDuringRetryMs=50\n\
          electionAlg=3\npeerType=Observer\nquorumListenOnAllIPs=TRUE\nelectionPortBindRetry=0\ncnxTimeout=7\n\

@@ -15,16 +15,15 @@ pub struct Pulse {
     log_ms: AtomicU64,
     flushed: AtomicU64,
     disk_full: AtomicBool,
-    /// Set while the event loop loads the database, which may take minutes.
+    /// Set while the database is loaded again, which may take minutes.
     loading: AtomicBool,
 }
 
 impl Pulse {
-    /// Records that the event loop is running. `waiting_bytes` are queued for the log thread, which has flushed `flushed` txns.
-    pub fn beat(&self, now_ms: u64, waiting_bytes: usize, flushed: u64) {
-        self.loading.store(false, Relaxed);
+    /// Records that the event loop is running. `is_waiting`: the disk has work to do. The log has flushed `flushed` txns.
+    pub fn beat(&self, now_ms: u64, is_waiting: bool, flushed: u64) {
         self.event_loop_ms.store(now_ms, Relaxed);
-        if waiting_bytes == 0 || self.flushed.load(Relaxed) != flushed {
+        if !is_waiting || self.loading.load(Relaxed) || self.flushed.load(Relaxed) != flushed {
             self.flushed.store(flushed, Relaxed);
             self.log_ms.store(now_ms, Relaxed);
         }
@@ -36,9 +35,12 @@ impl Pulse {
         self.event_loop_ms.load(Relaxed)
     }
 
-    /// Records that the event loop is loading the database. It is not considered stalled until it has run again.
-    pub fn begin_loading(&self) {
+    /// Runs `load`, which loads the database. The disk is not considered stalled meanwhile.
+    pub fn while_loading<T>(&self, load: impl FnOnce() -> T) -> T {
         self.loading.store(true, Relaxed);
+        let loaded = load();
+        self.loading.store(false, Relaxed);
+        loaded
     }
 
     /// Whether writes wait for space on the disk.
@@ -55,9 +57,6 @@ impl Pulse {
     /// Describes what is stalled, if anything. A log thread that waits for disk space is excluded: a restart would not help.
     #[must_use]
     pub fn hangs(&self, now_ms: u64) -> Option<String> {
-        if self.loading.load(Relaxed) {
-            return None;
-        }
         let silent = |since: &AtomicU64| Some(now_ms.saturating_sub(since.load(Relaxed))).filter(|ms| *ms >= HANGS_MS);
         if let Some(ms) = silent(&self.event_loop_ms) {
             return Some(format!("requests have not been handled for {} s", ms / 1000));
@@ -75,17 +74,17 @@ mod tests {
     fn a_log_thread_that_hangs_is_noticed_and_a_full_disk_is_none() {
         let pulse = Pulse::default();
         for (now_ms, waiting_bytes, flushed) in [(1000, 0, 4), (2000, 10, 4), (3000, 10, 5), (32_999, 20, 5)] {
-            pulse.beat(now_ms, waiting_bytes, flushed);
+            pulse.beat(now_ms, waiting_bytes > 0, flushed);
             assert_eq!(pulse.hangs(now_ms), None);
         }
-        pulse.beat(33_000, 20, 5);
+        pulse.beat(33_000, true, 5);
         assert_eq!(pulse.hangs(33_000).as_deref(), Some("the disk of the transaction log has not responded for 30 s"));
         pulse.set_disk_full(true);
         assert_eq!(pulse.hangs(33_000), None);
         assert_eq!(pulse.hangs(63_000).as_deref(), Some("requests have not been handled for 30 s"));
-        pulse.begin_loading();
+        pulse.set_disk_full(false);
+        pulse.while_loading(|| pulse.beat(600_000, true, 5));
         assert_eq!(pulse.hangs(600_000), None);
-        pulse.beat(600_000, 0, 5);
         assert_eq!(pulse.hangs(630_000).as_deref(), Some("requests have not been handled for 30 s"));
     }
 }

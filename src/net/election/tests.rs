@@ -38,7 +38,7 @@ async fn open(me: u8, members: &Membership) -> (ElectionPort, UnboundedReceiver<
         connect: timeout,
         hello: timeout,
         bind_tries: Some(1),
-        keep_alive: false,
+        heartbeat: timeout,
         quorum_tls: QuorumTls::default(),
         sasl: QuorumSasl::default(),
     };
@@ -50,7 +50,14 @@ async fn open(me: u8, members: &Membership) -> (ElectionPort, UnboundedReceiver<
 
 fn vote_of(round: i64) -> Notification {
     let vote = Vote { leader: 2, zxid: Zxid::ZERO, round, epoch: 1 };
-    Notification { state: PeerState::Following, vote, version: 0, config: None, second_config: None }
+    Notification {
+        state: PeerState::Following,
+        vote,
+        version: 0,
+        config: None,
+        second_config: None,
+        has_heartbeats: false,
+    }
 }
 
 async fn reachable(inputs: &mut UnboundedReceiver<Input>, wanted: bool) {

@@ -4,13 +4,16 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use tokio::net::{TcpStream, lookup_host};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::net::TcpStream;
 
 use super::certificate_names::is_for_host;
 use super::handshake_errors::{explain, wrong_host};
 use super::tls_mode::with_timeout;
 use super::{Stream, Tls, TlsMode};
 use crate::config::ClientAuth;
+use crate::sockets::resolve::has_address;
 
 /// TLS between servers. The default is plaintext.
 #[derive(Clone, Debug, Default)]
@@ -101,13 +104,5 @@ impl QuorumTls {
 
 /// Whether one of these hosts has this address.
 async fn has_any(ip: IpAddr, hosts: impl Iterator<Item = String>) -> bool {
-    for host in hosts {
-        let host = host.trim_matches(['[', ']']);
-        if let Ok(mut found) = lookup_host((host, 0)).await
-            && found.any(|address| address.ip().to_canonical() == ip)
-        {
-            return true;
-        }
-    }
-    false
+    hosts.map(|host| has_address(host, ip)).collect::<FuturesUnordered<_>>().any(std::future::ready).await
 }

@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn a_member_that_loads_or_looks_for_a_leader_lives_and_is_not_ready() {
         let looking = member_view(Mode::Looking, None);
-        looking.metrics.pulse.beat(looking.clock.now().steady_ms, 0, 0);
+        looking.metrics.pulse.beat(looking.clock.now().steady_ms, false, 0);
         let text = "[+]progress ok\n[+]data ok\n[-]quorum failed: the server is looking for a leader\n[+]disk ok\n\
                     readyz check failed\n";
         assert_eq!(
@@ -86,7 +86,7 @@ mod tests {
         );
         assert!(Checks::live(None).passed() && !Checks::ready(None).passed());
         let follower = member_view(Mode::Follower, None);
-        follower.metrics.pulse.beat(follower.clock.now().steady_ms, 0, 0);
+        follower.metrics.pulse.beat(follower.clock.now().steady_ms, false, 0);
         assert_eq!(Checks::ready(Some(&follower)).text(true).lines().last(), Some("readyz check passed"));
     }
 }

@@ -73,7 +73,7 @@ impl BackupService for ServerBackups {
         );
         let _one_at_a_time = self.restoring.lock();
         // Whether a restore is under way, and how many there have been.
-        let restores = || self.event_loop.inspect(|peer| (peer.restoring(), peer.restored()));
+        let restores = || self.event_loop.inspect_files(|peer| (peer.restoring(), peer.restored()));
         let Some((_, before)) = restores() else { return Err(is_stopping()) };
         self.event_loop.send(Input::Restore(Box::new(new_database)));
         loop {
@@ -142,7 +142,7 @@ impl ServerBackups {
     fn begin(&self) -> Result<SnapshotStart, BackupCommandError> {
         let deadline = Instant::now() + BUSY_MAX;
         loop {
-            match self.event_loop.inspect(|peer| (peer.begin_snapshot(), peer.writes_snapshots())) {
+            match self.event_loop.inspect_files(|peer| (peer.begin_snapshot(), peer.writes_snapshots())) {
                 None => return Err(is_stopping()),
                 Some((Some(start), _)) => return Ok(start),
                 Some((None, false)) => {

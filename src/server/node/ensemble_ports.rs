@@ -6,10 +6,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::event_loop::EventLoopHandle;
-use super::member_files::MemberFiles;
 use super::server_data::ServerData;
 use super::server_error::ServerError;
-use super::settings::{EnsembleSettings, ServerSettings};
+use super::settings::ServerSettings;
 use super::threads::Threads;
 use super::tls_keys::TlsKeys;
 use crate::config::ClientAddress;
@@ -27,7 +26,7 @@ const LAST_PACKETS_MAX: Duration = Duration::from_millis(200);
 pub(super) struct EnsemblePorts {
     election: ElectionPort,
     quorum: QuorumPort,
-    settings: EnsembleSettings,
+    me: Sid,
 }
 
 impl EnsemblePorts {
@@ -58,7 +57,7 @@ impl EnsemblePorts {
             Arc::clone(&data.snapshots.metrics),
             threads.event_loop.clone(),
         );
-        Ok(Some(Self { election, quorum, settings: settings.clone() }))
+        Ok(Some(Self { election, quorum, me: settings.me }))
     }
 
     /// Adds the client port. `number` holds its port number for reports.
@@ -68,12 +67,10 @@ impl EnsemblePorts {
         port: &ClientPort,
         number: &Arc<AtomicI32>,
     ) -> EnsembleOutputs {
-        let Self { election, quorum, settings: ensemble } = self;
-        let EnsembleSettings { me, config, member_file, has_static_members, .. } = ensemble;
+        let Self { election, quorum, me } = self;
         let address = settings.client_listen_address();
         let client_port = OwnClientPort { port: port.clone(), number: Arc::clone(number), address };
-        let files = member_file.map(|file| MemberFiles::new(file, me, config.membership, has_static_members));
-        EnsembleOutputs { me, election, quorum, client_port, files }
+        EnsembleOutputs { me, election, quorum, client_port }
     }
 }
 
@@ -83,8 +80,6 @@ pub(super) struct EnsembleOutputs {
     election: ElectionPort,
     pub(super) quorum: QuorumPort,
     client_port: OwnClientPort,
-    /// `None` without `reconfigEnabled`: then no file is written.
-    files: Option<MemberFiles>,
 }
 
 impl EnsembleOutputs {
@@ -97,7 +92,9 @@ impl EnsembleOutputs {
             Output::SnapshotToLearner(link, start) => self.quorum.send_snapshot_to_learner(link, start),
             Output::CloseLearner(link) => self.quorum.close_learner(link),
             Output::DuplicateMyid { sid, serves, waits } => self.quorum.warn_of_duplicate_myid(sid, serves, waits),
-            Output::Dial(link, sid, port) => self.quorum.connect(link, sid, port),
+            Output::Dial(link, sid, port, timeout_ms) => {
+                self.quorum.connect(link, sid, port, Duration::from_millis(timeout_ms))
+            }
             Output::ToLeader(link, bytes) => self.quorum.send_to_leader(link, bytes),
             Output::CloseLeader(link) => self.quorum.close_leader(link),
             _ => {}
@@ -105,9 +102,6 @@ impl EnsembleOutputs {
     }
 
     fn change_members(&mut self, membership: Membership) {
-        if let Some(files) = &mut self.files {
-            files.update(&membership);
-        }
         let own = membership.committed().server(self.me).cloned();
         self.election.set_members(membership);
         self.quorum.update_listen_addresses();

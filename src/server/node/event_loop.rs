@@ -51,6 +51,7 @@ enum Message {
     /// An input with a permit. The permit is dropped when the input is handled and the log is not far behind.
     WithPermit(Input, FlowPermit),
     Query(PeerQuery),
+    FileQuery(PeerQuery),
     /// Finish the requests in flight, then stop.
     Stop,
 }
@@ -77,11 +78,28 @@ impl EventLoopHandle {
     /// Calls `query` with the peer and returns the result, or `None` after the event loop has stopped. It waits for the event
     /// loop, so it must not be called on the event loop's thread.
     pub fn inspect<T: Send + 'static>(&self, query: impl FnOnce(&mut QuorumPeer) -> T + Send + 'static) -> Option<T> {
+        self.ask(Message::Query, query)
+    }
+
+    /// The same for a caller that goes on to read or write files. It waits until they are as the peer assumes, unless that needs
+    /// space on the disk.
+    pub(super) fn inspect_files<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&mut QuorumPeer) -> T + Send + 'static,
+    ) -> Option<T> {
+        self.ask(Message::FileQuery, query)
+    }
+
+    fn ask<T: Send + 'static>(
+        &self,
+        kind: fn(PeerQuery) -> Message,
+        query: impl FnOnce(&mut QuorumPeer) -> T + Send + 'static,
+    ) -> Option<T> {
         let (sender, receiver) = channel();
         let query = Box::new(move |peer: &mut QuorumPeer| {
             let _gone = sender.send(query(peer));
         });
-        self.sender.send(Message::Query(query)).ok()?;
+        self.sender.send(kind(query)).ok()?;
         receiver.recv().ok()
     }
 
@@ -197,20 +215,19 @@ impl EventLoop {
 
     /// Runs until the server is told to stop and no request is in flight.
     pub(super) async fn run(mut self, mut inbox: EventLoopInbox) {
-        let (mut wake, mut permits) = (Vec::new(), Vec::new());
+        let (mut wake, mut permits, mut file_queries) = (Vec::new(), Vec::new(), Vec::new());
         let (mut stopping, mut sessionless_check_ms) = (false, 0);
         loop {
             self.carry_out();
             wake.drain(..).for_each(Waker::wake);
-            self.announce_history();
+            let write_at = self.follow_files(&mut file_queries);
             self.executor.clients.throttles.wake_stalled();
-            if !self.executor.log.is_behind(self.peer.sync_backlog_bytes()) {
+            if !self.executor.is_log_behind(self.peer.sync_backlog_bytes()) {
                 permits.clear();
             }
             if stopping && self.peer.is_idle(self.clock.now()) {
                 break;
             }
-            let write_at = self.committed_zxid.update(self.peer.known_committed(), self.clock.now().steady_ms);
             self.ticker.tick_at(write_at.map_or_else(|| self.due_ms(), |at| at.min(self.due_ms())));
             let Some(mut inputs) = inbox.next(&*self.clock).await else { break };
             stopping |= inputs.stop;
@@ -240,16 +257,32 @@ impl EventLoop {
             for query in inputs.queries {
                 query(&mut self.peer);
             }
+            file_queries.extend(inputs.file_queries);
         }
-        self.committed_zxid.finish(self.peer.known_committed());
-        self.executor.stop().await;
+        if self.executor.stop().await {
+            self.committed_zxid.finish(self.peer.known_committed());
+        }
+    }
+
+    /// Does what has to wait for the work on files. Returns when `committedZxid` is due again.
+    fn follow_files(&mut self, queries: &mut Vec<PeerQuery>) -> Option<u64> {
+        if !queries.is_empty() && (self.executor.files.is_idle() || self.executor.metrics.pulse.disk_is_full()) {
+            queries.drain(..).for_each(|query| query(&mut self.peer));
+            self.carry_out();
+        }
+        if !self.executor.files.is_idle() {
+            return None;
+        }
+        self.announce_history();
+        self.committed_zxid.update(self.peer.known_committed(), self.clock.now().steady_ms)
     }
 
     /// Records a heartbeat for the probes, with the progress of the log thread.
     fn record_heartbeat(&self, now_ms: u64) {
-        let metrics = &self.executor.snapshots.metrics;
+        let metrics = &self.executor.metrics;
         let flushed = metrics.basic(BasicSummary::sync_processor_batch_size).sum();
-        metrics.pulse.beat(now_ms, self.executor.log.waiting_bytes(), flushed);
+        let files = &self.executor.files;
+        metrics.pulse.beat(now_ms, !files.is_idle() || files.waiting_bytes() > 0, flushed);
     }
 
     /// Wakes backups that wait for the next txn, if there is one.
@@ -263,7 +296,7 @@ impl EventLoop {
 
     /// Lets the peer handle an input, and measures how long it works on writes.
     fn handle(&mut self, now: Now, input: Input, wake: &mut Vec<Waker>) {
-        let metrics = &self.executor.snapshots.metrics;
+        let metrics = &self.executor.metrics;
         let timer = WorkTimer::start(metrics);
         self.peer.handle(now, input, wake);
         let waiting = self.executor.clients.statistics.outstanding.load(Relaxed);
@@ -281,7 +314,7 @@ impl EventLoop {
         }
         if let Some(began) = began {
             let each_ms = millis(began.elapsed()) / self.prepared;
-            let metric = self.executor.snapshots.metrics.basic(BasicSummary::proposal_process_time);
+            let metric = self.executor.metrics.basic(BasicSummary::proposal_process_time);
             metric.add_times(each_ms, std::mem::take(&mut self.prepared));
         }
     }
@@ -297,6 +330,7 @@ impl EventLoop {
 struct Inputs {
     list: Vec<Input>,
     queries: Vec<PeerQuery>,
+    file_queries: Vec<PeerQuery>,
     permits: Vec<FlowPermit>,
     stop: bool,
 }
@@ -328,6 +362,7 @@ impl Inputs {
                 self.permits.push(permit);
             }
             Message::Query(query) => self.queries.push(query),
+            Message::FileQuery(query) => self.file_queries.push(query),
             Message::Stop => {
                 self.stop = true;
                 self.list.push(Input::Stop);

@@ -116,15 +116,6 @@ impl LogFiles {
         self.writer.as_ref().map_or(0, LogWriter::waiting_bytes)
     }
 
-    /// Whether the backlog of the log is so large that the server should stop reading from other servers. This bounds its
-    /// memory. A follower with a slow disk then falls behind, until its leader closes the connection. A leader with a slow disk
-    /// receives no more acknowledgements: its clients wait. If that disk makes no progress at all, the leader steps down.
-    pub(super) fn is_behind(&self, sync_backlog: usize) -> bool {
-        // A server that is synchronising has no learners and no clients, so it can use their shares.
-        sync_backlog > self.budget.learner_queues.saturating_mul(2)
-            || self.writer.as_ref().is_some_and(|writer| writer.waiting_bytes() > self.budget.log_backlog)
-    }
-
     /// Removes the log and the snapshots above `zxid`, after a snapshot of the leader has replaced the database there.
     pub(super) fn discard_above(&mut self, zxid: Zxid) -> io::Result<()> {
         self.stop_writer();

@@ -10,6 +10,8 @@ mod clock;
 mod damaged_files;
 mod ensemble_ports;
 mod event_loop;
+mod file_executor;
+mod file_queue;
 mod http_ports;
 mod kerberos_keys;
 mod last_logged;

@@ -98,7 +98,7 @@ impl Scrubber {
     /// Waits until the server serves.
     fn expected_files(&self) -> ExpectedFiles {
         loop {
-            if let Some(expected) = self.event_loop.inspect(|peer| peer.expected_files()).flatten() {
+            if let Some(expected) = self.event_loop.inspect_files(|peer| peer.expected_files()).flatten() {
                 return expected;
             }
             thread::sleep(RETRY);
@@ -132,7 +132,7 @@ impl Scrubber {
 
     fn write_snapshot(&self) {
         let start = loop {
-            if let Some(start) = self.event_loop.inspect(QuorumPeer::begin_snapshot).flatten() {
+            if let Some(start) = self.event_loop.inspect_files(QuorumPeer::begin_snapshot).flatten() {
                 break start;
             }
             thread::sleep(RETRY);
@@ -150,7 +150,7 @@ impl Scrubber {
             && !(has_epochs(disk, *epochs)? && EnsembleRecord::load(disk)?.as_ref() == Ok(record))
             && self.expected_files().member == expected.member
         {
-            self.event_loop.inspect(QuorumPeer::rewrite_epoch_files);
+            self.event_loop.inspect_files(QuorumPeer::rewrite_epoch_files);
             is_damaged = true;
         }
         if is_damaged {

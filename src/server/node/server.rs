@@ -13,9 +13,12 @@ use super::backups::ServerBackups;
 use super::clock::SystemClock;
 use super::ensemble_ports::EnsemblePorts;
 use super::event_loop::{EventLoop, EventLoopHandle};
+use super::file_executor::FileExecutor;
+use super::file_queue::FileQueue;
 use super::http_ports::HttpPorts;
 use super::live_settings::LiveSettings;
 use super::log_files::{LogFiles, log_reports};
+use super::member_files::MemberFiles;
 use super::memory::fit_allocator_to;
 use super::memory_watch::watch_memory;
 use super::oracle_file::watch_oracle;
@@ -104,19 +107,19 @@ impl Server {
         };
         let backups = ServerBackups::new(settings, &data, &view, &event_loop);
         let executor = OutputExecutor {
-            log,
-            snapshots: data.snapshots.clone(),
+            files: start_file_queue(settings, &data, log, &event_loop, &failure_sender)?,
+            budget: settings.budget,
+            metrics: Arc::clone(&view.metrics),
             event_loop: event_loop.clone(),
             failures: failure_sender,
             role_status: Arc::clone(&view.role_status),
             role_times: RoleTimes::new(Arc::clone(&view.metrics)),
             clients,
             ensemble: ensemble_ports.map(|ports| ports.with_client_port(settings, &client_port, &view.client_port)),
-            unwritten_record: None,
             history_changed: backups.history_changed(),
         };
         let task = EventLoop::new(peer, executor, data.committed_zxid, Arc::clone(&view.clock))?;
-        view.metrics.pulse.beat(view.clock.now().steady_ms, 0, 0);
+        view.metrics.pulse.beat(view.clock.now().steady_ms, false, 0);
         let event_loop_task = threads.event_loop.spawn(task.run(inbox));
         start_purging(settings, &data.snapshots, &event_loop)?;
         watch_memory(settings, &view, &event_loop)?;
@@ -214,6 +217,28 @@ fn new_peer(
     // hashes names.
     let config = peer_config(settings, &data.database, metrics, random_seed(clock));
     QuorumPeer::new(config, recovered, clock.now())
+}
+
+fn start_file_queue(
+    settings: &ServerSettings,
+    data: &ServerData,
+    log: LogFiles,
+    event_loop: &EventLoopHandle,
+    failures: &mpsc::Sender<String>,
+) -> std::io::Result<FileQueue> {
+    let members = settings.ensemble.as_ref().and_then(|ensemble| {
+        let (file, membership) = (ensemble.member_file.clone()?, ensemble.config.membership.clone());
+        Some(MemberFiles::new(file, ensemble.me, membership, ensemble.has_static_members))
+    });
+    FileQueue::start(FileExecutor {
+        log,
+        snapshots: data.snapshots.clone(),
+        members,
+        is_member: settings.ensemble.is_some(),
+        event_loop: event_loop.clone(),
+        failures: failures.clone(),
+        has_failed: false,
+    })
 }
 
 /// Opens the client ports. Returns them, and the addresses of `clientPort` and `secureClientPort`.

@@ -380,7 +380,7 @@ fn ensemble(
             connect: Duration::from_millis(quorum.election_connect_ms),
             hello: Duration::from_millis(quorum.election_greeting_ms.unwrap_or_else(|| ticks_ms(sync_limit))),
             bind_tries: quorum.election_bind_tries,
-            keep_alive: quorum.keep_alive,
+            heartbeat: Duration::from_millis((quorum.peer_timeout_ms / 3).clamp(500, 5000)),
             quorum_tls: QuorumTls::default(),
             sasl: sasl.clone(),
         },

@@ -114,8 +114,10 @@ impl StoredBackups {
 
     fn extent(&self) -> Result<HistoryExtent, BackupCommandError> {
         let not_now = |why: &str| BackupCommandError::NotNow(why.to_owned());
-        let extent =
-            self.event_loop.inspect(|peer| peer.history_extent()).ok_or_else(|| not_now("the server is stopping"))?;
+        let extent = self
+            .event_loop
+            .inspect_files(|peer| peer.history_extent())
+            .ok_or_else(|| not_now("the server is stopping"))?;
         extent.ok_or_else(|| not_now("this server is not serving with a quorum, or does not store its data on disk"))
     }
 }

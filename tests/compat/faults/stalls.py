@@ -112,7 +112,7 @@ def hung_log(member: Member) -> Iterator[None]:
 
 
 def check_hung_disk(binary: str) -> str:
-    with Ensemble(zkd(binary), 3, SETTINGS) as ensemble:
+    with Ensemble(zkd(binary), 3, {**SETTINGS, "syncLimit": "2"}) as ensemble:
         leader = ensemble.wait_for_roles()
         others = ensemble.followers()
         counter = Counter(others[0])
@@ -122,7 +122,7 @@ def check_hung_disk(binary: str) -> str:
                                 "the server with the hung disk has not handed over")
             counter.write()
             seconds = time.monotonic() - began
-        expect_in_time(seconds < 8, "expected a new leader 3 s after the disk hangs, it took %.1f s" % seconds)
+        expect_in_time(7 < seconds < 13, "expected a new leader 8 s after the disk hangs, it took %.1f s" % seconds)
         ensemble.wait_for_roles()
         counter.write()
         ensemble.assert_same_trees()

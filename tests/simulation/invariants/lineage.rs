@@ -34,7 +34,7 @@ impl Lineage {
     /// A standalone server begins after the txn `last`. It gives the zxids of txns that a crash has removed to others.
     pub(super) fn begin_standalone(&mut self, last: Zxid) {
         self.bases.insert(0, Zxid::ZERO);
-        self.bodies.retain(|zxid, _| *zxid <= last);
+        self.bodies.retain(|zxid, _| *zxid <= last || zxid.epoch() > 0);
     }
 
     /// Replaces the zxid that begins an epoch by the last txn before this epoch, and the end of an empty history by zero.

@@ -122,6 +122,10 @@ pub fn open_epochs(disk: &dyn Disk, last_zxid: Zxid) -> Result<Epochs, EpochErro
         return Err(EpochError::AcceptedBehindCurrent { accepted, current });
     }
     forget_unfinished(disk)?;
+    // The last process may have ended between a write and its flush.
+    for name in [EpochFile::Accepted, EpochFile::Current].map(EpochFile::name) {
+        disk.sync_file(Dir::Snapshots, name).map_err(|source| EpochError::Io { file: name.to_owned(), source })?;
+    }
     // Without its database, a server has not joined any epoch. The file is valid again once the database is back.
     let current = if last_zxid == Zxid(-1) { -1 } else { current };
     Ok(Epochs { current, accepted })
@@ -148,8 +152,17 @@ pub fn read_epoch(disk: &dyn Disk, file: EpochFile) -> Result<Option<Epoch>, Epo
 /// # Errors
 /// [`EpochError::Io`].
 pub fn write_epoch(disk: &dyn Disk, file: EpochFile, epoch: Epoch) -> Result<(), EpochError> {
-    let written = disk.replace(Dir::Snapshots, file.name(), &mut |out| write!(out, "{epoch}"));
-    written.map(drop).map_err(|source| EpochError::Io { file: file.name().to_owned(), source })
+    let (name, text) = (file.name(), epoch.to_string());
+    // If only the last digit changes, a crash cannot tear the file, and one flush does instead of two.
+    let is_alike = |old: Vec<u8>| old.len() == text.len() && old.starts_with(&text.as_bytes()[..text.len() - 1]);
+    let written = if read_if_exists(disk, Dir::Snapshots, name).ok().flatten().is_some_and(is_alike)
+        && disk.overwrite(Dir::Snapshots, name, text.as_bytes()).is_ok()
+    {
+        disk.sync_file(Dir::Snapshots, name)
+    } else {
+        disk.replace(Dir::Snapshots, name, &mut |out| out.write_all(text.as_bytes())).map(drop)
+    };
+    written.map_err(|source| EpochError::Io { file: name.to_owned(), source })
 }
 
 fn set_epoch(disk: &dyn Disk, file: EpochFile, epoch: Epoch) -> Result<Epoch, EpochError> {

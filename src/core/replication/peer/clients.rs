@@ -201,7 +201,7 @@ impl Clients {
     }
 
     /// Closes the connections that have this session, or have asked for it.
-    fn close_old(&mut self, core: &mut Core, session: SessionId, wake: &mut Vec<Waker>) {
+    pub(super) fn close_old(&mut self, core: &mut Core, session: SessionId, wake: &mut Vec<Waker>) {
         let known = self.known.remove(&session).map(|session| session.connection);
         core.clients.cut_connection(known, wake);
         core.cut_held(session, wake);

@@ -29,7 +29,7 @@ use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use crate::database::storage::epochs::EpochFile;
 use crate::metrics::BasicSummary;
 use crate::replication::zab::{
-    Election, Ensemble, EpochHistory, HistoryState, LeaderMessage, LearnerInfo, LoggedTxn, Packet, StateSummary,
+    Election, Ensemble, EpochHistory, HistoryState, LeaderMessage, LearnerInfo, LoggedTxn, Oracle, Packet, StateSummary,
 };
 use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
 use crate::wire::txn::TxnHeader;
@@ -37,6 +37,10 @@ use crate::wire::txn::TxnHeader;
 /// How long a server takes no part in elections if another one has its `myid`, ms: both would vote, and there could be two
 /// leaders.
 const DUPLICATE_MYID_PAUSE_MS: u64 = 30_000;
+
+/// While it synchronises, a learner asks its leader to wait for at most this multiple of `initLimit`: an Apache learner has that
+/// limit for one flush, and this one needs three.
+const SYNC_INIT_LIMITS: u64 = 3;
 
 /// The reason that is logged when only a snapshot can show that this server's history and the leader's have a common origin.
 const UNKNOWN_ORIGIN: &str =
@@ -54,6 +58,11 @@ pub(super) struct Learner {
     link: LinkId,
     /// When the last packet of the leader came.
     heard_ms: u64,
+    /// Whether both sides send heartbeats before UPTODATE.
+    has_early_heartbeats: bool,
+    /// When this server sends the next of those, and when it stops unless it has joined the epoch, ms.
+    speak_at_ms: u64,
+    speaks_until_ms: u64,
     /// What the leader has sent, and this server cannot handle yet.
     inbox: VecDeque<LeaderMessage>,
     /// The size of the txns that have arrived before UPTODATE, bytes.
@@ -127,13 +136,16 @@ impl LearnerPhase {
 
 impl Learner {
     /// Begins to follow the server that was elected.
-    pub(super) fn begin(core: &mut Core, now: Now, leader: Sid) -> Self {
+    pub(super) fn begin(core: &mut Core, now: Now, leader: Sid, has_heartbeats: bool) -> Self {
         let mut dialling = Dialling::begin(core, now, leader);
         Self {
             phase: LearnerPhase::Connecting,
             leader,
             is_observer: core.observes(),
             link: dialling.dial(core, now),
+            has_early_heartbeats: has_heartbeats && dialling.target() == leader,
+            speak_at_ms: 0,
+            speaks_until_ms: 0,
             dialling,
             heard_ms: now.steady_ms,
             inbox: VecDeque::new(),
@@ -167,7 +179,7 @@ impl Learner {
 
     /// The size of the txns in memory that wait for work on this server's files, bytes.
     pub(super) fn backlog_bytes(&self, core: &Core) -> usize {
-        let waits = !self.inbox.is_empty() || core.snapshots.is_installing();
+        let waits = !self.inbox.is_empty() || !core.is_free() && self.serving().is_none();
         if waits { self.early_bytes } else { 0 }
     }
 
@@ -206,6 +218,10 @@ impl Learner {
         if link == self.link && matches!(self.phase, LearnerPhase::Connecting) {
             self.heard_ms = now.steady_ms;
             self.phase = LearnerPhase::AwaitingEpoch;
+            self.speak_at_ms = now.steady_ms + core.heartbeat_ms();
+            // With an oracle, commits wait for a follower that is synchronising.
+            let limits = if core.oracle() == Oracle::Absent { SYNC_INIT_LIMITS } else { 0 };
+            self.speaks_until_ms = now.steady_ms + limits * core.ticks_ms(core.ensemble().init_limit);
             let version = core.members().version();
             let info = LearnerInfo::of_zkd(core.me(), self.is_observer, core.epochs.accepted, version);
             core.outbox.send_to_leader(&Packet::LearnerInfo(info));
@@ -220,7 +236,7 @@ impl Learner {
         match self.phase {
             LearnerPhase::Connecting => {}
             // A proxy accepts every connection, and closes it if nothing listens behind it yet.
-            LearnerPhase::AwaitingEpoch if self.dialling.is_recent(now) => self.phase = LearnerPhase::Connecting,
+            LearnerPhase::AwaitingEpoch => self.phase = LearnerPhase::Connecting,
             LearnerPhase::Refused => return Err(core.refuse_leader(self.leader)),
             _ => return Err(Leave::because("the connection to the leader was lost")),
         }
@@ -327,6 +343,7 @@ impl Learner {
 
     fn handshake(&mut self, core: &mut Core, now: Now, packet: Packet, wake: &mut Vec<Waker>) -> Outcome {
         match (&mut self.phase, packet) {
+            (_, Packet::Ping(_)) => Ok(()),
             (
                 LearnerPhase::AwaitingEpoch,
                 Packet::LeaderInfo { zxid, epochs, knows_clickhouse, configurations, answers_heartbeats, .. },
@@ -375,7 +392,7 @@ impl Learner {
             }
             (LearnerPhase::AwaitingSync(epoch), Packet::Snap(zxid)) => {
                 core.unload_large_tree(wake);
-                self.phase = LearnerPhase::Synchronising(Synchronisation::begin(std::mem::take(epoch), zxid));
+                self.phase = LearnerPhase::Synchronising(Synchronisation::with_snapshot(std::mem::take(epoch), zxid));
                 Ok(())
             }
             (LearnerPhase::AwaitingSync(epoch), packet) if let Some(SyncWish::Overlap(last, _)) = self.asked => {
@@ -436,6 +453,7 @@ impl Learner {
         match (&mut self.phase, file) {
             (LearnerPhase::AcceptingEpoch(accepted), EpochFile::Accepted) if accepted.number == epoch => {
                 let accepted = std::mem::take(accepted);
+                self.heard_ms = now.steady_ms;
                 self.acknowledge_epoch(core, accepted, true);
             }
             (LearnerPhase::Synchronising(synchronisation), EpochFile::Current) => {
@@ -556,11 +574,30 @@ impl Learner {
             LearnerPhase::Serving(serving) => serving.tick(core, now, wake),
             _ => {}
         }
-        if now.steady_ms >= self.silence_until_ms(core) {
-            let reason = format!("the leader has sent nothing for {} ms", now.steady_ms - self.heard_ms);
+        if self.next_heartbeat_ms().is_some_and(|at| at <= now.steady_ms) {
+            self.speak_at_ms = now.steady_ms + core.heartbeat_ms();
+            core.outbox.report_sessions(Zxid::ZERO, Vec::new());
+        }
+        if now.steady_ms < self.silence_until_ms(core) {
+            return Ok(());
+        }
+        let reason = format!("the leader has sent nothing for {} ms", now.steady_ms - self.heard_ms);
+        if self.serving().is_some() {
+            core.detector.timed_out(now, self.leader);
             return Err(Leave::without(self.dialling.target(), reason));
         }
-        Ok(())
+        core.detector.join_timed_out();
+        Err(Leave::avoiding(self.dialling.target(), core.avoid_ms(), &reason))
+    }
+
+    /// When this server next tells the leader that it is still synchronising.
+    fn next_heartbeat_ms(&self) -> Option<u64> {
+        let (LearnerPhase::Truncating(synchronisation) | LearnerPhase::Synchronising(synchronisation)) = &self.phase
+        else {
+            return None;
+        };
+        let goes_on = synchronisation.has_joined() || self.speak_at_ms < self.speaks_until_ms;
+        (self.has_early_heartbeats && goes_on).then_some(self.speak_at_ms)
     }
 
     /// How long the leader may be silent. While this server connects, [`Dialling`] has a limit of its own.
@@ -573,10 +610,15 @@ impl Learner {
             _ => config.init_limit,
         };
         let until_ms = self.heard_ms + core.ticks_ms(ticks);
-        if self.serving().is_some_and(|serving| serving.has_heartbeats) {
-            return until_ms.min(self.heard_ms.max(core.pauses.listening_since_ms()) + core.peer_timeout_ms());
-        }
-        until_ms
+        let timeout_ms = match &self.phase {
+            LearnerPhase::Serving(serving) if serving.has_heartbeats => core.silence_max_ms(),
+            LearnerPhase::Serving(_) => return until_ms,
+            // A long transfer that every hiccup restarts would never end.
+            LearnerPhase::Synchronising(synchronisation) if synchronisation.is_by_snapshot => return until_ms,
+            _ if self.has_early_heartbeats => core.join_timeout_ms(core.silence_max_ms()),
+            _ => return until_ms,
+        };
+        until_ms.min(self.heard_ms.max(core.pauses.listening_since_ms()) + timeout_ms)
     }
 
     /// When [`Learner::tick`] is due.
@@ -584,7 +626,7 @@ impl Learner {
         let phase_ms = match &self.phase {
             LearnerPhase::Connecting => Some(self.dialling.next_deadline()),
             LearnerPhase::Serving(serving) => serving.next_deadline(core),
-            _ => None,
+            _ => self.next_heartbeat_ms(),
         };
         self.silence_until_ms(core).min(phase_ms.unwrap_or(u64::MAX))
     }

@@ -27,7 +27,6 @@ use self::confirmation::Confirmation;
 use self::digest_poll::DigestPolls;
 use self::duplicate_myid::Duplicates;
 use self::establishment::{Discovery, Establishment, NewEpoch};
-use self::health::DiskStall;
 use self::support::GivingWay;
 use super::core::{Core, refuse_all};
 use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage, learner_statuses, send_cards};
@@ -39,7 +38,7 @@ use super::{LearnerPort, Output};
 use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use crate::database::session::SessionOwner;
 use crate::metrics::{BasicSummary, Counter};
-use crate::replication::zab::{Acks, HistoryState, LoggedTxn, MemberCard, MoveMessage, Packet};
+use crate::replication::zab::{Acks, HistoryState, LearnerInfo, LoggedTxn, MemberCard, MoveMessage, Packet};
 use crate::wire::ids::{Epoch, LinkId, Now, SessionId, Sid, Zxid};
 use crate::wire::proto::OpCode;
 
@@ -57,8 +56,8 @@ pub(super) struct Leader {
     confirmation: Confirmation,
     /// When learners are pinged next.
     ping_at_ms: u64,
-    disk_stall: DiskStall,
     digests: DigestPolls,
+    elected_ms: u64,
     /// Until when supporters that have not connected are expected.
     expects_until_ms: u64,
     /// Set once this leader begins to step down for a member that has data. From then on it commits nothing.
@@ -83,7 +82,7 @@ impl LeaderPhase {
         }
     }
 
-    /// The epoch into which learners are synchronised, as soon as this server itself has joined it.
+    /// The epoch into which learners are synchronised, as soon as a quorum has accepted it.
     fn learners_epoch(&self) -> Option<LearnersEpoch> {
         match self {
             Self::Discovery(_) => None,
@@ -115,13 +114,13 @@ impl Leader {
             acks: Acks::default(),
             confirmation: Confirmation::default(),
             ping_at_ms: now.steady_ms + core.heartbeat_ms(),
-            disk_stall: None,
             digests: DigestPolls::new(core),
+            elected_ms: now.steady_ms,
             expects_until_ms: now.steady_ms + timeout_ms,
             giving_way: None,
         };
         // This server may be a quorum by itself.
-        leader.try_agree(core);
+        leader.try_agree(core, now);
         leader
     }
 
@@ -316,7 +315,7 @@ impl Leader {
             match (learner.stage, packet) {
                 (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(core, now, link, info)?,
                 (LearnerStage::EpochSent, Packet::AckEpoch { zxid, epoch }) => {
-                    self.epoch_accepted(core, link, zxid, epoch)
+                    self.epoch_accepted(core, now, link, (zxid, epoch), wake)
                 }
                 (stage, Packet::Refuse(last)) if stage >= LearnerStage::EpochSent => {
                     self.refused(core, now, link, last)
@@ -325,6 +324,9 @@ impl Leader {
                     self.ack(core, now, link, zxid)?
                 }
                 (stage, packet) if stage >= LearnerStage::Synced => self.request(core, now, link, packet, wake)?,
+                (stage, Packet::Pong { .. }) if stage > LearnerStage::EpochSent && learner.has_heartbeats() => {
+                    self.snapshot_progress(core, now, link);
+                }
                 (_, packet) => {
                     let reason = format!("it sent an unexpected packet: {packet:?}");
                     self.close(core, link, &reason);
@@ -368,9 +370,7 @@ impl Leader {
             Packet::Digest(message) => self.digest_message(core, now, link, message)?,
             Packet::Pong { zxid, sessions } => {
                 self.ping_answered(link, zxid);
-                if let Some(coordinator) = self.coordinator_mut() {
-                    coordinator.touch(now, &sessions);
-                }
+                self.sessions_heard(core, now, link, &sessions);
             }
             // The session may have been created by a request that was deferred, and that this leader has dropped.
             Packet::Revalidate { .. } if self.is_handing_over() => {}
@@ -427,7 +427,7 @@ impl Leader {
         }
     }
 
-    /// A learner has received more of its snapshot. If a quorum needs that learner, the quorum gets more time.
+    /// A learner has received more of its snapshot, or is storing it. If a quorum needs that learner, the quorum gets more time.
     pub(super) fn snapshot_progress(&mut self, core: &Core, now: Now, link: LinkId) {
         let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage < LearnerStage::Synced) else {
             return;
@@ -497,6 +497,7 @@ impl Leader {
         }
         if now.steady_ms >= self.ping_at_ms {
             self.ping_at_ms = now.steady_ms + core.heartbeat_ms();
+            self.report_unheard(core, now);
             self.check_disk(core, now)?;
             self.ping(core, now);
             self.digests.check_own(core);
@@ -531,6 +532,10 @@ impl Leader {
             learner.note_missing_ack(now.steady_ms, last_proposal);
             if learner.is_forwarded_to() && learner.is_observer() {
                 core.outbox.send_to_learner(*link, &Packet::Ping(last));
+            }
+            let info = learner.info.or_else(|| self.duplicates.get(link).map(|duplicate| duplicate.info));
+            if !learner.is_forwarded_to() && info.is_some_and(LearnerInfo::has_heartbeats) {
+                core.outbox.send_to_learner(*link, &Packet::Ping(Zxid::ZERO));
             }
         }
         // Followers are pinged by the round.

@@ -63,6 +63,10 @@ pub(super) struct LearnerHandler {
     pub(super) has_data_limits: bool,
     /// Whether it has sent CARDS, and so understands that packet.
     pub(super) has_cards: bool,
+    /// If it does not understand EXPIRING: the last txn that ends a session which it has reported as active.
+    pub(super) last_expiry: Zxid,
+    /// Whether it was sent the last UNHEARD of this epoch, which is empty.
+    pub(super) knows_all_heard: bool,
     /// Since when it has served without falling silent or behind, ms.
     pub(super) steady_since_ms: Option<u64>,
     /// COMMITs that are sent after UPTODATE. If the learner does not come that far within initLimit, it is disconnected.
@@ -90,6 +94,8 @@ impl LearnerHandler {
             answered_round: 0,
             has_data_limits: false,
             has_cards: false,
+            last_expiry: Zxid::ZERO,
+            knows_all_heard: false,
             steady_since_ms: None,
             held_commits: Vec::new(),
         }
@@ -106,6 +112,11 @@ impl LearnerHandler {
 
     pub(super) fn is_zkd(&self) -> bool {
         self.info.is_some_and(|info| info.is_zkd)
+    }
+
+    /// See [`LearnerInfo::has_heartbeats`].
+    pub(super) fn has_heartbeats(&self) -> bool {
+        self.info.is_some_and(LearnerInfo::has_heartbeats)
     }
 
     pub(super) fn is_serving(&self) -> bool {

@@ -138,11 +138,11 @@ pub enum Output {
     /// Remove all txns and snapshots above this zxid, except the snapshot that was just written: it holds the leader's
     /// database, which has replaced them. This has to be done before anything else is appended.
     DiscardAbove(Zxid),
-    /// Change files for a repair, before the next output is carried out.
+    /// Change files for a repair.
     Repair(RepairStep),
     /// Write an epoch file. Completion is reported with [`Input::EpochWritten`].
     WriteEpoch(EpochFile, Epoch),
-    /// Write the file `ensembleRecord`, before the next output is carried out.
+    /// Write the file `ensembleRecord`.
     WriteEnsembleRecord(Box<EnsembleRecord>),
     /// Remove the txns after this one from the log, and load the database that is left. Completion is reported with
     /// [`Input::Truncated`].
@@ -179,8 +179,8 @@ pub enum Output {
         waits: LinkId,
     },
     /// Connect to this port of a server, to learn from it. An earlier connection is closed. Completion is reported with
-    /// [`Input::LeaderConnected`] or [`Input::LeaderGone`].
-    Dial(LinkId, Sid, LearnerPort),
+    /// [`Input::LeaderConnected`], or with [`Input::LeaderGone`] if TCP has not connected within this time, ms.
+    Dial(LinkId, Sid, LearnerPort, u64),
     /// Send these bytes to the leader.
     ToLeader(LinkId, Vec<u8>),
     /// Close the connection to the leader.
@@ -195,6 +195,47 @@ pub enum Output {
     ElectionEnded,
     /// The server cannot go on. The process has to report this reason and end.
     Fail(String),
+}
+
+/// What an [`Output`] does with files. Such outputs wait for each other, and no other output waits for them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FileWork {
+    /// It hands work to the log or to a thread of its own.
+    Starts,
+    /// It waits for the disk.
+    Blocks,
+}
+
+impl Output {
+    /// `None` if it touches no file.
+    #[must_use]
+    pub const fn file_work(&self) -> Option<FileWork> {
+        match self {
+            Self::Append(_) | Self::RollLog | Self::WriteSnapshot(_) | Self::ReadLog(..) => Some(FileWork::Starts),
+            Self::DiscardAbove(_)
+            | Self::Repair(_)
+            | Self::WriteEpoch(..)
+            | Self::WriteEnsembleRecord(_)
+            | Self::Truncate(_)
+            | Self::TruncateLog(_)
+            | Self::Reload(_)
+            | Self::MembershipChanged(_) => Some(FileWork::Blocks),
+            Self::Notify(..)
+            | Self::Listen(_)
+            | Self::ToLearner(..)
+            | Self::SnapshotToLearner(..)
+            | Self::CloseLearner(_)
+            | Self::DuplicateMyid { .. }
+            | Self::Dial(..)
+            | Self::ToLeader(..)
+            | Self::CloseLeader(_)
+            | Self::SessionExpired(_)
+            | Self::RoleStatus(_)
+            | Self::ElectionStarted
+            | Self::ElectionEnded
+            | Self::Fail(_) => None,
+        }
+    }
 }
 
 /// The port at which a server accepts learners.

@@ -6,8 +6,8 @@
 //!    they share a flush.
 //! 2. Work on files ([`Outbox::after_log`]) begins after the records that were logged before it: a log file ends, is
 //!    truncated, or is followed by a snapshot at that place.
-//! 3. Packets to other servers leave at the end of an input ([`Outbox::send_packets`]), after the work on files that the same
-//!    input has caused. So no server hears of members that this one has not written to its disk.
+//! 3. Packets to other servers leave at the end of an input ([`Outbox::send_packets`]), and may overtake work on files
+//!    ([`Output::file_work`]). A packet that promises something about the disk is sent only after an input has reported it.
 //! 4. A leader's proposals may leave before its own log has synced them: the disks of all servers work at the same time.
 //! 5. A follower's ACK leaves only after its log has synced the txns that the ACK covers ([`Outbox::ack_when_synced`]).
 //! 6. Packets on one connection keep their order, and a snapshot has its place among them.
@@ -143,10 +143,10 @@ impl Outbox {
     }
 
     /// Connects to the server to learn from. What was to be sent on an earlier connection is dropped.
-    pub(super) fn dial_leader(&mut self, link: LinkId, sid: Sid, port: LearnerPort) {
+    pub(super) fn dial_leader(&mut self, link: LinkId, sid: Sid, port: LearnerPort, timeout_ms: u64) {
         self.send_to_leader.clear();
         self.leader = Some(link);
-        self.push(Output::Dial(link, sid, port));
+        self.push(Output::Dial(link, sid, port, timeout_ms));
     }
 
     /// Closes the connection to the leader.

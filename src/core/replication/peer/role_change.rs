@@ -12,7 +12,7 @@ use super::server::{QuorumPeer, Role};
 use crate::replication::zab::{HistoryState, Notification};
 use crate::wire::ids::{Now, Sid};
 
-/// How long a successor waits for the servers that were told to follow it, ticks.
+/// How long a successor waits at least for the servers that were told to follow it, ticks.
 const SUCCESSOR_TIMEOUT_TICKS: u32 = 1;
 /// How long a server looks for a leader before it serves read-only clients, ms. If a tick is longer, the tick applies instead
 /// (EN-35).
@@ -89,6 +89,8 @@ impl QuorumPeer {
         let read_only_at_ms = reads.then_some(now.steady_ms + timeout_ms);
         self.role = Role::Looking { read_only_at_ms, read_only: None };
         self.core.outbox.after_log(Output::ElectionStarted);
+        self.core.detector.search_began(now);
+        election.set_round_trip(self.core.detector.round_trip_ms().min(self.core.silence_max_ms() / 2));
         election.look(now, self.core.own_history());
     }
 
@@ -121,6 +123,7 @@ impl QuorumPeer {
         if let Some(leader) = elected {
             debug!(leader = leader.0, round = election.round(), "the election is decided");
             self.core.outbox.after_log(Output::ElectionEnded);
+            self.core.detector.search_ended(now);
             let timeout_ms = self.core.ticks_ms(self.core.ensemble().init_limit);
             self.take_role(now, leader, timeout_ms, wake);
         }
@@ -133,7 +136,8 @@ impl QuorumPeer {
         expected.retain(|sid| Some(*sid) != stopping);
         election.hand_over(successor, self.core.own_history(), expected, self.core.membership());
         // The servers that were told to follow connect at once.
-        let timeout_ms = self.core.ticks_ms(SUCCESSOR_TIMEOUT_TICKS);
+        let timeout_ms =
+            self.core.join_timeout_ms(self.core.ticks_ms(SUCCESSOR_TIMEOUT_TICKS).max(self.core.silence_max_ms()));
         self.take_role(now, successor, timeout_ms, wake);
     }
 
@@ -146,7 +150,8 @@ impl QuorumPeer {
         self.role = if leader == self.core.me() {
             Role::Leading(Box::new(Leader::begin(&mut self.core, now, timeout_ms)))
         } else {
-            Role::Following(Box::new(Learner::begin(&mut self.core, now, leader)))
+            let has_heartbeats = self.election.as_ref().is_some_and(|election| election.has_heartbeats(leader));
+            Role::Following(Box::new(Learner::begin(&mut self.core, now, leader, has_heartbeats)))
         };
     }
 

@@ -277,9 +277,12 @@ impl QuorumPeer {
                     election.reachable(sid, reachable);
                 }
             }
-            Input::PeerInputPaused => self.core.pauses.note_pause(now),
+            Input::PeerInputPaused => {
+                self.core.pauses.note_pause(now);
+                self.core.detector.backlogged_ms = Some(now.steady_ms);
+            }
             Input::Restore(load) => self.restore(load)?,
-            Input::Oracle(answer) => self.oracle_answered(now, answer)?,
+            Input::Oracle(answer) => self.oracle_answered(now, answer, wake)?,
             Input::Announce(card) => self.announce(*card),
             Input::CloseSession(session) => self.close_session(now, session, wake)?,
             Input::MoveLeader(wanted) => self.move_leader(now, wanted, false)?,
@@ -343,6 +346,7 @@ impl QuorumPeer {
     fn watches_time(&self) -> bool {
         let has_sessions = |sessions: Option<&Sessions>| sessions.is_some_and(|sessions| !sessions.is_empty());
         self.core.role_status.epoch > 0
+            || matches!(self.role, Role::Following(_))
             || has_sessions(self.sessions()) && !self.core.disk_full
             || has_sessions(self.local_sessions().map(LocalSessions::sessions))
     }
@@ -380,9 +384,9 @@ impl QuorumPeer {
         Ok(())
     }
 
-    fn oracle_answered(&mut self, now: Now, answer: OracleAnswer) -> Outcome {
+    fn oracle_answered(&mut self, now: Now, answer: OracleAnswer, wake: &mut Vec<Waker>) -> Outcome {
         match (self.core.note_oracle(now, answer), &mut self.role) {
-            (true, Role::Leading(leader)) => leader.oracle_changed(&mut self.core, now),
+            (true, Role::Leading(leader)) => leader.oracle_changed(&mut self.core, now, wake),
             (_, _) => Ok(()),
         }
     }
@@ -432,6 +436,7 @@ impl QuorumPeer {
             Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => None,
         };
         if let Some(election) = &mut self.election {
+            self.core.update_detector(now);
             self.no_service.note(now, epoch.is_some());
             if let Some(epoch) = epoch {
                 election.epoch_began(epoch);

@@ -1,6 +1,6 @@
 //! Orders writes, on a leader or a standalone server: prepares txns, tracks sessions, removes expired znodes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
@@ -30,8 +30,8 @@ pub(super) struct WriteCoordinator {
     /// Only with local sessions.
     ended: EndedSessions,
     reap_at_ms: u64,
-    /// The last txn that ends a session without a request of its client.
-    pub(super) last_expiry: Zxid,
+    /// The txns in flight that end sessions without a request of their clients.
+    pub(super) expiring: BTreeMap<SessionId, Zxid>,
 }
 
 fn apply_limits(core: &Core, prepare: &mut TxnPreparer, tree: &Tree) {
@@ -62,7 +62,7 @@ impl WriteCoordinator {
             local: core.take_local_sessions(),
             ended: EndedSessions::default(),
             reap_at_ms,
-            last_expiry: Zxid::ZERO,
+            expiring: BTreeMap::new(),
         };
         serving.close_orphans(core, now)?;
         Ok(serving)
@@ -88,6 +88,7 @@ impl WriteCoordinator {
             }
         }
         for session in applied.ended {
+            self.expiring.remove(&session);
             let connection = self.sessions.remove(session).and_then(|session| session.connection());
             core.clients.close_connection(connection, wake);
             if self.local.is_some() {
@@ -151,8 +152,10 @@ impl WriteCoordinator {
         }
         let tracked = self.sessions.track(now, session, timeout_ms);
         tracked.owner = Some(SessionOwner::Connection(connection.id));
-        // This server may have been deposed since its last confirmation.
-        let leased_from_ms = now.steady_ms.min(core.database.read().confirmed_ms());
+        // This server may have been deposed since its last confirmation, and the client may have asked the next leader for a
+        // shorter timeout.
+        let unsure_ms = u64::try_from(timeout_ms).unwrap_or(0).saturating_sub(core.shortest_session_ms());
+        let leased_from_ms = now.steady_ms.min(core.database.read().confirmed_ms().saturating_sub(unsure_ms));
         core.grant_lease((session, timeout_ms), &tracked.heartbeat, leased_from_ms);
         core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only, wake);
         core.clients.connections.insert(Arc::clone(connection));
@@ -380,9 +383,9 @@ impl WriteCoordinator {
             prepared => prepared,
         };
         propose(core, prepared, Origin::NoClientRecorded)?;
-        if (op, cxid) == (OpCode::CLOSE_SESSION, 0) {
+        if (op, cxid) == (OpCode::CLOSE_SESSION, 0) && self.sessions.get(session).is_some() {
             // An operator has closed the session. Its client must not hear of that before it is committed.
-            self.last_expiry = core.log.last;
+            self.expiring.insert(session, core.log.last);
         }
         Ok(())
     }
@@ -504,7 +507,7 @@ impl WriteCoordinator {
         core.config.metrics.session_ends.fetch_add(1, Relaxed);
         let prepared = self.prepare.close_session(now, core.database.read().tree(), session, 0);
         propose(core, prepared, Origin::NoClientRecorded)?;
-        self.last_expiry = core.log.last;
+        self.expiring.insert(session, core.log.last);
         Ok(())
     }
 

@@ -10,13 +10,15 @@ mod search;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use self::decision::Decision;
-use self::search::LeaderSearch;
+use self::search::{LeaderSearch, QUICK_ATTEMPTS};
 use super::notification::{NOTIFICATION_VERSION, Notification, PeerState, Vote};
 use super::{Ensemble, Membership, OwnHistory, Quorums};
 use crate::wire::ids::{Epoch, Now, Sid};
 
 /// A vote with a higher round is ignored: the next round must fit into the number as well.
 const ROUND_MAX: i64 = i64::MAX >> 1;
+/// Failed attempts raise [`Election::grace_ms`] up to this time, ms.
+const GRACE_MAX_MS: u64 = 10_000;
 
 /// Election timeouts.
 #[derive(Clone, Copy, Debug)]
@@ -30,9 +32,8 @@ pub struct ElectionConfig {
 }
 
 impl Default for ElectionConfig {
-    /// Apache's defaults.
     fn default() -> Self {
-        Self { resend_min_ms: 200, resend_max_ms: 60_000, finalize_ms: 200 }
+        Self { resend_min_ms: 200, resend_max_ms: 1000, finalize_ms: 200 }
     }
 }
 
@@ -52,8 +53,12 @@ struct Context {
     round: i64,
     /// How many elections were decided since this server served last.
     attempts: u32,
+    /// How long a message and its response took when this server served last, ms.
+    round_trip_ms: u64,
     /// Servers whose election connection has ended or could not be made.
     unreachable: BTreeSet<Sid>,
+    /// Servers whose last notification has announced heartbeats in every phase.
+    with_heartbeats: BTreeSet<Sid>,
     /// Leaders that this server could not join, and until when it neither votes for them nor follows them, ms.
     avoided: BTreeMap<Sid, u64>,
     outbox: VecDeque<(Sid, Notification)>,
@@ -74,7 +79,17 @@ impl Election {
     #[must_use]
     pub fn new(me: Sid, config: ElectionConfig) -> Self {
         let (unreachable, avoided, outbox) = (BTreeSet::new(), BTreeMap::new(), VecDeque::new());
-        let context = Context { me, config, round: 0, attempts: 0, unreachable, avoided, outbox };
+        let context = Context {
+            me,
+            config,
+            round: 0,
+            attempts: 0,
+            round_trip_ms: 0,
+            unreachable,
+            with_heartbeats: BTreeSet::new(),
+            avoided,
+            outbox,
+        };
         Self { context, phase: Phase::Paused { has_followed: false } }
     }
 
@@ -107,6 +122,18 @@ impl Election {
         self.context.avoided.insert(leader, until_ms);
     }
 
+    /// A message and its response take this long, ms.
+    pub const fn set_round_trip(&mut self, round_trip_ms: u64) {
+        self.context.round_trip_ms = round_trip_ms;
+    }
+
+    /// For how long a server that was elected ignores that its supporters vote again (E7), ms. On a slow network they do so before
+    /// they hear of the result, and each new attempt would end in the same way.
+    #[must_use]
+    pub fn grace_ms(&self) -> u64 {
+        self.context.grace_ms()
+    }
+
     /// Starts to look for a leader.
     ///
     /// A server that has lost its leader skips a round. The old leader begins the next round when it steps down, and can
@@ -114,7 +141,7 @@ impl Election {
     pub fn look(&mut self, now: Now, own: OwnHistory) {
         let rounds = if matches!(self.phase, Phase::Paused { has_followed: true }) { 2 } else { 1 };
         self.context.round = self.context.round.saturating_add(rounds);
-        self.phase = Phase::Looking(Box::new(LeaderSearch::new(now, own, self.context.config)));
+        self.phase = Phase::Looking(Box::new(LeaderSearch::new(now, own, &self.context)));
     }
 
     /// There is a new connection to a server, or it cannot be reached.
@@ -127,7 +154,9 @@ impl Election {
         }
         match &mut self.phase {
             Phase::Looking(search) => search.connection_changed(sid, is_reachable),
-            Phase::Decided(decision) if !is_reachable => decision.disconnected(sid),
+            Phase::Decided(decision) if !is_reachable => {
+                decision.disconnected(sid, self.context.with_heartbeats.contains(&sid))
+            }
             Phase::Decided(_) | Phase::Paused { .. } => {}
         }
     }
@@ -142,6 +171,11 @@ impl Election {
             return;
         }
         self.context.unreachable.remove(&from);
+        if heard.has_heartbeats {
+            self.context.with_heartbeats.insert(from);
+        } else {
+            self.context.with_heartbeats.remove(&from);
+        }
         match &mut self.phase {
             Phase::Looking(search) => search.receive(now, from, heard, self.context.config),
             Phase::Decided(decision) => {
@@ -183,6 +217,18 @@ impl Election {
         matches!(&self.phase, Phase::Decided(decision) if decision.is_supporter(sid))
     }
 
+    /// Whether a server's election port can be reached, as far as this server knows.
+    #[must_use]
+    pub fn is_reachable(&self, sid: Sid) -> bool {
+        !self.context.unreachable.contains(&sid)
+    }
+
+    /// Whether a server sends heartbeats from the beginning of each connection.
+    #[must_use]
+    pub fn has_heartbeats(&self, sid: Sid) -> bool {
+        self.context.with_heartbeats.contains(&sid)
+    }
+
     /// The new leader's epoch has begun. From now on the vote names it (election.md 5.6).
     pub fn epoch_began(&mut self, epoch: Epoch) {
         if let Phase::Decided(decision) = &mut self.phase {
@@ -199,6 +245,11 @@ impl Election {
 }
 
 impl Context {
+    fn grace_ms(&self) -> u64 {
+        let waits = 2_u64.saturating_pow(self.attempts.saturating_sub(QUICK_ATTEMPTS)) - 1;
+        self.config.finalize_ms.saturating_mul(waits).min(GRACE_MAX_MS).max(2 * self.round_trip_ms)
+    }
+
     fn state_under(&self, leader: Sid, membership: &Membership) -> PeerState {
         if leader == self.me {
             PeerState::Leading
@@ -220,7 +271,8 @@ impl Context {
         let previous = candidate.and_then(|named| membership.previous().iter().find(|old| old.may_lead(named.sid)));
         let (config, second_config) =
             (Some(text(membership.committed())), membership.proposed().or(previous).map(text));
-        let message = Notification { state, vote, version: NOTIFICATION_VERSION, config, second_config };
+        let message =
+            Notification { state, vote, version: NOTIFICATION_VERSION, config, second_config, has_heartbeats: true };
         self.outbox.extend(to.map(|sid| (sid, message.clone())));
     }
 }

@@ -35,8 +35,8 @@ pub use member_card::MemberCard;
 pub use membership::Membership;
 pub use move_message::{MoveMessage, MoveRequest};
 pub use notification::{
-    Candidate, HELLO_ADDRESS_BYTES_MAX, Hello, HelloError, NO_SERVER, NOTIFICATION_BYTES_MAX, Notification, PeerState,
-    Vote,
+    Candidate, ELECTION_HEARTBEAT, HELLO_ADDRESS_BYTES_MAX, Hello, HelloError, NO_SERVER, NOTIFICATION_BYTES_MAX,
+    Notification, PeerState, Vote,
 };
 pub use own_history::{HistoryState, OwnHistory, StateSummary};
 pub use packet::{

@@ -115,7 +115,12 @@ pub struct Notification {
     /// The text of the configuration that is proposed to replace it. Without `reconfigEnabled`: the previous configuration, if
     /// the vote names a voter that only that one has. Only zkd sends this, after everything that Apache servers read.
     pub second_config: Option<Bytes>,
+    /// Whether the sender has heartbeats in every phase of its connections, as zkd has from 0.3.0 on. A mark at the end says so.
+    pub has_heartbeats: bool,
 }
+
+/// That mark. As a message of its own, it is a heartbeat on an election connection.
+pub const ELECTION_HEARTBEAT: &[u8; 4] = b"hbt2";
 
 /// The version with a configuration.
 pub(super) const NOTIFICATION_VERSION: i32 = 2;
@@ -152,16 +157,23 @@ impl Notification {
         let (input, epoch) = if input.is_empty() { (input, i64::from(zxid.epoch())) } else { long(input)? };
         let vote = Vote { leader, zxid, round, epoch };
         if input.len() < 5 {
-            return Ok((input, Self { state, vote, version: 0, config: None, second_config: None }));
+            return Ok((
+                input,
+                Self { state, vote, version: 0, config: None, second_config: None, has_heartbeats: false },
+            ));
         }
         let (input, version) = int(input)?;
         if version < NOTIFICATION_VERSION {
-            return Ok((input, Self { state, vote, version, config: None, second_config: None }));
+            return Ok((
+                input,
+                Self { state, vote, version, config: None, second_config: None, has_heartbeats: false },
+            ));
         }
         let (input, config) = text(whole, input)?;
         // More may follow from newer versions, and is ignored.
-        let second_config = text(whole, input).ok().map(|(_, config)| config);
-        Ok((input, Self { state, vote, version, config: Some(config), second_config }))
+        let (input, second_config) = text(whole, input).map_or((input, None), |(rest, config)| (rest, Some(config)));
+        let has_heartbeats = input.starts_with(ELECTION_HEARTBEAT);
+        Ok((input, Self { state, vote, version, config: Some(config), second_config, has_heartbeats }))
     }
 
     /// Appends the message, with its length before it.
@@ -177,6 +189,9 @@ impl Notification {
             body.buffer(Some(config));
             if let Some(second_config) = &self.second_config {
                 body.buffer(Some(second_config));
+            }
+            if self.has_heartbeats {
+                body.extend_from_slice(ELECTION_HEARTBEAT);
             }
         } else if self.version > 0 {
             body.int(self.version);
@@ -291,10 +306,21 @@ mod tests {
     #[test]
     fn notifications_of_all_versions_are_read() {
         let config = Some(Bytes::from_static(b"version=0"));
-        let today = Notification { state: PeerState::Leading, vote: vote(), version: 2, config, second_config: None };
+        let today = Notification {
+            state: PeerState::Leading,
+            vote: vote(),
+            version: 2,
+            config,
+            second_config: None,
+            has_heartbeats: false,
+        };
         let bytes = encoded(&today);
         assert_eq!(Notification::decode(&bytes), Ok(today.clone()));
-        let pending = Notification { second_config: Some(Bytes::from_static(b"version=7")), ..today.clone() };
+        let pending = Notification {
+            second_config: Some(Bytes::from_static(b"version=7")),
+            has_heartbeats: true,
+            ..today.clone()
+        };
         let both = encoded(&pending);
         assert_eq!(Notification::decode(&both), Ok(pending));
         assert_eq!(Notification::decode(&both.slice(..both.len() - 1)), Ok(today.clone()), "as Apache reads it");

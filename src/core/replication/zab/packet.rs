@@ -11,6 +11,8 @@ use crate::wire::proto::OpCode;
 
 /// The protocol version of Apache servers since 3.4.
 pub const PROTOCOL_VERSION: i32 = 0x1_0000;
+/// What a learner sends in its place from zkd 0.3.0 on. Leaders of any kind accept higher versions.
+const HEARTBEATS_VERSION: i32 = PROTOCOL_VERSION + 1;
 
 /// Ends a snapshot that is sent to a learner, as a jute string: the snapshot is complete (zab.md 4.1).
 pub const SNAPSHOT_SIGNATURE: &[u8; 14] = b"\0\0\0\x0aBenWasHere";
@@ -44,8 +46,10 @@ const DATA_LIMITS: i32 = 0x7a6b_6406;
 const CARDS: i32 = 0x7a6b_6407;
 const MOVE: i32 = 0x7a6b_6408;
 const DIGEST: i32 = 0x7a6b_6410;
+const EXPIRING: i32 = 0x7a6b_6411;
+const UNHEARD: i32 = 0x7a6b_6412;
 
-/// The limit on the data of CARDS and MOVE, which must not depend on `jute.maxbuffer`, bytes.
+/// The limit on the data of CARDS, MOVE and UNHEARD, which must not depend on `jute.maxbuffer`, bytes.
 const OWN_DATA_BYTES_MAX: usize = 512 * 1024;
 
 /// One packet. Leader and learner use some types with different fields; then there is a variant for each.
@@ -183,6 +187,10 @@ pub enum Packet {
     Move(MoveMessage),
     /// Between zkd servers: a comparison of their trees.
     Digest(DigestMessage),
+    /// Leader to zkd learner: this txn, which is not committed yet, ends a session that the learner has reported as active.
+    Expiring(Zxid, SessionId),
+    /// Leader to zkd learner: sessions with ephemerals that have not been active in this epoch, each with its timeout, ms.
+    Unheard(Vec<(SessionId, i32)>),
     /// A packet of an unknown type, which is ignored.
     Unknown(i32),
 }
@@ -232,7 +240,7 @@ pub struct LearnerInfo {
     pub epoch: Epoch,
     /// Its `myid`; `None` if it does not send one.
     pub sid: Option<i64>,
-    /// [`PROTOCOL_VERSION`].
+    /// [`PROTOCOL_VERSION`] or higher.
     pub protocol: i32,
     /// The version of its configuration.
     pub config_version: i64,
@@ -313,19 +321,11 @@ impl Packet {
             Self::Ack(zxid) => put(out, ACK, *zxid, None),
             Self::Commit(zxid) => put(out, COMMIT, *zxid, None),
             Self::Ping(zxid) => put(out, PING, *zxid, None),
-            Self::Pong { zxid, sessions } => {
-                let mut data = Vec::with_capacity(sessions.len() * 12);
-                for (session, timeout_ms) in sessions {
-                    data.long(session.0);
-                    data.int(*timeout_ms);
-                }
-                put(out, PING, *zxid, Some(&data));
-            }
+            Self::Pong { zxid, sessions } => put_sessions(out, PING, *zxid, sessions),
+            Self::Unheard(sessions) => put_sessions(out, UNHEARD, Zxid(-1), sessions),
+            Self::Expiring(zxid, session) => put(out, EXPIRING, *zxid, Some(&session.0.to_be_bytes())),
             Self::Revalidate { session, timeout_ms } => {
-                let mut data = Vec::with_capacity(12);
-                data.long(session.0);
-                data.int(*timeout_ms);
-                put(out, REVALIDATE, Zxid(-1), Some(&data));
+                put_sessions(out, REVALIDATE, Zxid(-1), &[(*session, *timeout_ms)])
             }
             Self::Revalidated { session, valid } => {
                 let mut data = Vec::with_capacity(9);
@@ -436,7 +436,7 @@ fn quorum_packet(input: &[u8], field_bytes_max: usize) -> Result<Option<QuorumPa
         return Ok(None);
     }
     let data_length = length_at(input, HEAD);
-    let is_own = matches!(length_at(input, 0), CARDS | MOVE);
+    let is_own = matches!(length_at(input, 0), CARDS | MOVE | UNHEARD);
     check_length(data_length, if is_own { OWN_DATA_BYTES_MAX } else { field_bytes_max })?;
     let behind = HEAD + 4 + usize::try_from(data_length).unwrap_or(0);
     if input.len() < behind + 4 {
@@ -555,6 +555,8 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
             let numbers = [kind, long(rest)?.1].map(i64::cast_unsigned);
             DigestMessage::from_fields(zxid, numbers).map_or(Packet::Unknown(DIGEST), Packet::Digest)
         }
+        (EXPIRING, _) => Packet::Expiring(zxid, SessionId(long(data)?.1)),
+        (UNHEARD, _) => Packet::Unheard(pairs(data, int)?),
         (unknown, _) => Packet::Unknown(unknown),
     })
 }
@@ -609,17 +611,30 @@ fn put_info(info: &LearnerInfo, out: &mut impl BufMut) {
 
 /// How many packets for a learner these bytes hold, and the last zxid above 0 among them.
 #[must_use]
-pub fn scan_packets(mut bytes: &[u8]) -> (u64, Option<Zxid>) {
-    let (mut count, mut last) = (0, None);
-    // Type, zxid, data and a list of identities, which is always null.
-    while let Some((head, rest)) = bytes.split_first_chunk::<16>() {
+pub fn scan_packets(bytes: &[u8]) -> (u64, Option<Zxid>) {
+    whole_packets(bytes)
+        .fold((0, None), |(count, last), (zxid, _)| (count + 1, (zxid > Zxid::ZERO).then_some(zxid).or(last)))
+}
+
+/// The zxid and the length of each complete packet for a learner.
+pub(super) fn whole_packets(mut bytes: &[u8]) -> impl Iterator<Item = (Zxid, usize)> {
+    std::iter::from_fn(move || {
+        // Type, zxid, data and a list of identities, which is always null.
+        let head = bytes.first_chunk::<16>()?;
         let zxid = head[4..12].try_into().map_or(0, i64::from_be_bytes);
-        let length = head[12..].try_into().map_or(-1, i32::from_be_bytes);
-        let Some(next) = rest.get(usize::try_from(length).unwrap_or(0) + 4..) else { break };
-        (count, bytes) = (count + 1, next);
-        last = Some(Zxid(zxid)).filter(|zxid| *zxid > Zxid::ZERO).or(last);
+        let length = head.len() + usize::try_from(length_at(head, 12)).unwrap_or(0) + 4;
+        bytes = bytes.get(length..)?;
+        Some((Zxid(zxid), length))
+    })
+}
+
+fn put_sessions(out: &mut impl BufMut, kind: i32, zxid: Zxid, sessions: &[(SessionId, i32)]) {
+    let mut data = Vec::with_capacity(sessions.len() * 12);
+    for (session, timeout_ms) in sessions {
+        data.long(session.0);
+        data.int(*timeout_ms);
     }
-    (count, last)
+    put(out, kind, zxid, Some(&data));
 }
 
 fn put(out: &mut impl BufMut, kind: i32, zxid: Zxid, data: Option<&[u8]>) {
@@ -633,7 +648,13 @@ impl LearnerInfo {
     /// The information that a zkd server sends.
     #[must_use]
     pub fn of_zkd(sid: Sid, observer: bool, epoch: Epoch, config_version: i64) -> Self {
-        Self { observer, epoch, sid: Some(sid.0.into()), protocol: PROTOCOL_VERSION, config_version, is_zkd: true }
+        Self { observer, epoch, sid: Some(sid.0.into()), protocol: HEARTBEATS_VERSION, config_version, is_zkd: true }
+    }
+
+    /// Whether the learner accepts PINGs in every phase, and understands [`Packet::Expiring`] and [`Packet::Unheard`].
+    #[must_use]
+    pub const fn has_heartbeats(self) -> bool {
+        self.is_zkd && self.protocol >= HEARTBEATS_VERSION
     }
 }
 

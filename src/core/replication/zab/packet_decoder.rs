@@ -2,7 +2,7 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::packet::{Packet, PacketError, Recipient, SNAPSHOT_SIGNATURE};
+use super::packet::{Packet, PacketError, Recipient, SNAPSHOT_SIGNATURE, whole_packets};
 use crate::database::pipeline::{DatabaseBuilder, NewZnodeLoader, SameThreadLoader};
 use crate::database::storage::snapshot::RECORD_BYTES_MAX;
 use crate::database::storage::snapshot_body::{BodyProgress, SnapshotBodyFault, SnapshotBodyReader};
@@ -115,8 +115,9 @@ impl FromLeaderDecoder {
                 }
             }
             let mut snap = None;
-            // A server keeps txns for long, and each keeps its whole buffer in memory. That is wasteful unless the buffer is full.
-            let is_sparse = buffer.len() < buffer.capacity() / 4 * 3;
+            // A server keeps txns for long, and each keeps its whole buffer in memory. That is wasteful unless they fill it.
+            // An incomplete packet at the end is copied to the next buffer, so it is waste too.
+            let is_sparse = whole_packets(buffer).map(|(_, length)| length).sum::<usize>() < buffer.capacity() / 8 * 7;
             take_packets(buffer, Recipient::Learner, self.field_bytes_max, |mut packet| {
                 match &mut packet {
                     Packet::Snap(zxid) => snap = Some(*zxid),
@@ -203,4 +204,22 @@ fn take_packets(
         Err(rest) => buffer.extend_from_slice(&rest),
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_txn_keeps_its_buffer_only_if_complete_packets_fill_that() {
+        let packet = Packet::Proposal { zxid: Zxid(1), txn: vec![7; 500_000].into() }.to_bytes();
+        let keeps_buffer = |missing: usize| {
+            let (mut buffer, mut messages) =
+                (BytesMut::from(&packet.repeat(2)[..2 * packet.len() - missing]), Vec::new());
+            let memory = buffer.as_ptr_range();
+            FromLeaderDecoder::new(1 << 20, TreeOptions::default()).take(&mut buffer, &mut messages).expect("valid");
+            matches!(&messages[0], LeaderMessage::Packet(Packet::Proposal { txn, .. }) if memory.contains(&txn.as_ptr()))
+        };
+        assert_eq!([0, 1].map(keeps_buffer), [true, false]);
+    }
 }

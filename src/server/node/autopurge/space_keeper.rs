@@ -141,7 +141,7 @@ impl SpaceKeeper {
         }
         let limit = facts.log_limit();
         let Some((committed, applied)) =
-            self.event_loop.inspect(move |peer| peer.limit_log(limit)).ok_or(ServerStopped)?
+            self.event_loop.inspect_files(move |peer| peer.limit_log(limit)).ok_or(ServerStopped)?
         else {
             self.resize_reserve(0);
             return Ok(IDLE_INTERVAL);
@@ -240,7 +240,7 @@ impl SpaceKeeper {
     fn begin_snapshot(&mut self, newest: Option<Zxid>) -> Result<(), ServerStopped> {
         if !self.urgent_snapshot.is_recent(&newest) {
             let after = newest.unwrap_or(Zxid::ZERO);
-            if self.event_loop.inspect(move |peer| peer.snapshot_for_space(after)).ok_or(ServerStopped)? {
+            if self.event_loop.inspect_files(move |peer| peer.snapshot_for_space(after)).ok_or(ServerStopped)? {
                 self.urgent_snapshot.note(newest);
             }
         }

@@ -4,6 +4,7 @@ mod cards;
 mod clients;
 mod data_limit;
 mod divergence;
+mod failure_detector;
 mod held;
 mod log;
 mod members;
@@ -26,6 +27,7 @@ pub use self::repair::RepairState;
 
 use self::clients::ConnectedClients;
 use self::divergence::Provenance;
+use self::failure_detector::FailureDetector;
 use self::log::LogTail;
 use self::members::Members;
 use self::pauses::Pauses;
@@ -68,6 +70,7 @@ pub(super) struct Core {
     pub(super) provenance: Provenance,
     repairs: Repairs,
     pub(super) pauses: Pauses,
+    pub(super) detector: FailureDetector,
     pub(super) epochs: Epochs,
     /// The newest epoch that a voter had accepted while this server led with an older one.
     pub(super) promised: Epoch,
@@ -101,6 +104,7 @@ impl Core {
             ended_roles: 0,
             repairs: Repairs::default(),
             pauses: Pauses::default(),
+            detector: FailureDetector::default(),
             config,
             database,
             epochs,
@@ -137,16 +141,20 @@ impl Core {
         wanted.then(|| self.clients.held.local.take().unwrap_or_else(|| LocalSessions::new(self, false)))
     }
 
-    /// How long a zkd server that sends heartbeats may be silent, ms.
+    /// `peerTimeoutMs`: the least that [`Core::silence_max_ms`] can be.
     pub(super) fn peer_timeout_ms(&self) -> u64 {
         let limit_ms = |config: &EnsembleConfig| config.peer_timeout_ms.min(self.ticks_ms(config.sync_limit));
         self.config.ensemble.as_ref().map_or(HEARTBEATS_PER_TIMEOUT * HEARTBEAT_MAX_MS, limit_ms)
     }
 
+    /// The shortest session timeout for which leases are renewed in time, ms.
+    pub(super) fn shortest_session_ms(&self) -> u64 {
+        u64::try_from(self.config.session_timeouts.min_ms).unwrap_or(0).max(self.config.tick_ms / 4)
+    }
+
     /// The interval between heartbeats, ms.
     pub(super) fn heartbeat_ms(&self) -> u64 {
-        let session_ms = u64::try_from(self.config.session_timeouts.min_ms).unwrap_or(0).max(self.config.tick_ms / 4);
-        (self.peer_timeout_ms().min(session_ms) / HEARTBEATS_PER_TIMEOUT).clamp(1, HEARTBEAT_MAX_MS)
+        (self.peer_timeout_ms().min(self.shortest_session_ms()) / HEARTBEATS_PER_TIMEOUT).clamp(1, HEARTBEAT_MAX_MS)
     }
 
     /// A server that handles no input for longer than this, although it has asked for ticks, was paused, ms.

@@ -140,7 +140,7 @@ impl Core {
 
     /// Writes the epoch files and `ensembleRecord` again, if this server serves in an epoch.
     pub(crate) fn rewrite_epoch_files(&mut self) {
-        if self.role_status.epoch > 0 && self.epochs.current == self.epochs.accepted {
+        if self.role_status.epoch > 0 && self.epochs.current == self.role_status.epoch {
             self.outbox.after_log(Output::WriteEnsembleRecord(Box::new(self.provenance.record.clone())));
             self.disk_work(Output::WriteEpoch(EpochFile::Accepted, self.epochs.accepted));
             self.disk_work(Output::WriteEpoch(EpochFile::Current, self.epochs.current));

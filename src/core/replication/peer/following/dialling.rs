@@ -9,8 +9,10 @@ use crate::wire::ids::{LinkId, Now, Sid};
 /// notice its election slightly later than this server.
 const ROUNDS_MAX: u32 = 12;
 /// A running machine refuses a connection at once. If an attempt has failed after more than this time, ms, no machine has
-/// answered.
+/// answered. On a slow network this time grows, as does the next.
 const REFUSAL_MS: u64 = 500;
+/// How long TCP may take to connect, ms. It covers one lost packet.
+const CONNECT_MS: u64 = 1200;
 
 /// The attempts to connect.
 #[derive(Debug)]
@@ -59,7 +61,7 @@ impl Dialling {
     pub(super) fn dial(&mut self, core: &mut Core, now: Now) -> LinkId {
         let link = core.new_link();
         (self.dialled_ms, self.redial_at_ms) = (now.steady_ms, None);
-        core.outbox.dial_leader(link, self.target(), self.port);
+        core.outbox.dial_leader(link, self.target(), self.port, core.join_timeout_ms(CONNECT_MS));
         link
     }
 
@@ -72,8 +74,11 @@ impl Dialling {
     /// The last attempt has failed. Tries the next server, if there is one. If the leader's machine does not respond at all, it
     /// will not for some time, so an election has to find out whether another server can lead.
     pub(super) fn failed(&mut self, core: &mut Core, now: Now) -> Result<Option<LinkId>, Leave> {
-        if self.port == LearnerPort::Quorum && !self.is_recent(now) {
-            return Err(self.give_up(core, "the leader does not respond"));
+        if now.steady_ms.saturating_sub(self.dialled_ms) >= core.join_timeout_ms(REFUSAL_MS) {
+            core.detector.join_timed_out();
+            if self.port == LearnerPort::Quorum {
+                return Err(self.give_up(core, "the leader does not respond"));
+            }
         }
         self.at += 1;
         if self.at < self.candidates.len() {
@@ -96,11 +101,6 @@ impl Dialling {
         let wait_ms = (5 << self.rounds.min(8)).min(config.connect_retry_ms).max(least_ms);
         self.redial_at_ms = Some(now.steady_ms + wait_ms);
         Ok(None)
-    }
-
-    /// Whether the last attempt began very recently.
-    pub(super) const fn is_recent(&self, now: Now) -> bool {
-        now.steady_ms.saturating_sub(self.dialled_ms) <= REFUSAL_MS
     }
 
     fn give_up(&self, core: &Core, reason: &str) -> Leave {

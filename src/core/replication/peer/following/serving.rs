@@ -36,6 +36,8 @@ pub(super) struct Serving {
     pub(super) has_heartbeats: bool,
     /// When the sync was sent after which the held clients are served again, ms.
     barrier_ms: Option<u64>,
+    /// The last txn that the leader has named in EXPIRING. Observers that learn from this server get no lease before its commit.
+    last_expiry: Zxid,
     digest_doubt: DigestDoubt,
     /// When this server tells the leader next that it is there, even while its disk is behind and it reads no pings.
     speak_at_ms: u64,
@@ -60,6 +62,7 @@ impl Serving {
             observers: None,
             has_heartbeats,
             barrier_ms: None,
+            last_expiry: Zxid::ZERO,
             digest_doubt: DigestDoubt::new(core, upstream == Upstream::Leader),
             speak_at_ms: now.steady_ms + core.heartbeat_ms(),
         }
@@ -156,8 +159,9 @@ impl Serving {
         // Sessions that the leader had expired by then must not get a new lease.
         self.apply(core, now, wake);
         let sent_ms = sent_ms.min(now.steady_ms);
+        core.detector.note_round_trip(sent_ms, now, &core.pauses);
         core.database.read().confirm(sent_ms);
-        if let Some(observers) = &mut self.observers {
+        if let Some(observers) = self.observers.as_mut().filter(|_| self.last_expiry <= core.log.committed) {
             observers.answer_heartbeats(core, sent_ms);
         }
     }
@@ -327,6 +331,11 @@ impl Learner {
                 serving.clients.probe(core, now);
             }
             Packet::Heartbeat(sent_ms) => serving.heartbeat_answered(core, now, sent_ms, wake),
+            Packet::Expiring(zxid, session) => {
+                serving.last_expiry = serving.last_expiry.max(zxid);
+                serving.clients.close_old(core, session, wake);
+            }
+            Packet::Unheard(sessions) => core.detector.note_unheard(now, &sessions),
             Packet::Sync => {
                 // The client that asked has to see everything that was committed before.
                 serving.apply(core, now, wake);

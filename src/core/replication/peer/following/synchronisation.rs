@@ -27,6 +27,7 @@ use crate::wire::ids::{Epoch, Now, Sid, Zxid};
 pub(super) struct Synchronisation {
     epoch: LeaderEpoch,
     step: SyncStep,
+    pub(super) is_by_snapshot: bool,
     /// Txns that are not logged yet.
     received: VecDeque<LoggedTxn>,
     /// The last txn that was received, or that this server had before.
@@ -58,8 +59,13 @@ enum SyncStep {
 
 impl Synchronisation {
     /// Begins after the txn `last`, which this server has or gets with a snapshot.
-    pub(super) fn begin(epoch: LeaderEpoch, last: Zxid) -> Self {
+    fn begin(epoch: LeaderEpoch, last: Zxid) -> Self {
         Self { epoch, last, ..Self::default() }
+    }
+
+    /// SNAP: begins after the snapshot's last txn.
+    pub(super) fn with_snapshot(epoch: LeaderEpoch, last: Zxid) -> Self {
+        Self { is_by_snapshot: true, ..Self::begin(epoch, last) }
     }
 
     /// DIFF: begins after this server's last txn.
@@ -342,6 +348,7 @@ impl Learner {
         let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(self.leader, next));
         core.commit(began_with);
         core.provenance.refusals = 0;
+        core.note_leader(now, self.leader);
         // The epoch is established, so its leader's configuration alone is enough from now on.
         core.write_record(
             epochs,

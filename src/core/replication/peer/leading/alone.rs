@@ -1,5 +1,7 @@
 //! Leading without the other of two voters, while the oracle allows it.
 
+use std::task::Waker;
+
 use super::{Leader, LeaderPhase};
 use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::Outcome;
@@ -31,12 +33,17 @@ impl Leader {
     }
 
     /// The oracle has changed its answer: the quorum that this leader waits for may be complete, or its quorum may be lost.
-    pub(in crate::replication::peer) fn oracle_changed(&mut self, core: &mut Core, now: Now) -> Outcome {
+    pub(in crate::replication::peer) fn oracle_changed(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
         if let LeaderPhase::Broadcast(broadcast) = &mut self.phase {
             broadcast.check_quorum_soon();
         }
-        self.try_agree(core);
-        self.try_join(core);
+        self.try_agree(core, now);
+        self.try_join(core, now, wake);
         self.try_begin(core, now)
     }
 }

@@ -15,7 +15,7 @@ use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::peer::succession::designated_leader;
 use crate::replication::peer::write_coordinator::WriteCoordinator;
 use crate::replication::zab::Packet;
-use crate::wire::ids::{LinkId, Now, Sid, Zxid};
+use crate::wire::ids::{LinkId, Now, SessionId, Sid, Zxid};
 
 /// A txn is applied as soon as it is committed, so both metrics get its age at that moment.
 const LATENCIES: &[AdvancedSummary] = &[AdvancedSummary::propagation_latency, AdvancedSummary::quorum_ack_latency];
@@ -27,6 +27,8 @@ pub(super) struct Broadcast {
     pub(super) coordinator: WriteCoordinator,
     /// When it began.
     pub(super) since_ms: u64,
+    /// The sessions with ephemerals that have not been active since then.
+    pub(super) unheard: Vec<SessionId>,
     /// Proposals up to here have been sent to the followers.
     proposed: Zxid,
     /// When this leader checks next whether a quorum follows it.
@@ -48,7 +50,7 @@ struct Replaced {
 impl Broadcast {
     /// Begins the epoch. Everything in this leader's history is committed.
     pub(super) fn begin(core: &mut Core, now: Now, epoch: NewEpoch) -> Result<Self, Leave> {
-        assert!(core.epochs.current == epoch.number, "epoch {} begins unjoined: {:?}", epoch.number, core.epochs);
+        core.note_leader(now, core.me());
         // A quorum of the previous configurations has joined this epoch, so they can elect nobody with an older history.
         core.write_record(epoch.history.clone(), vec![core.members().clone()]);
         core.provenance.refusals = 0;
@@ -68,6 +70,7 @@ impl Broadcast {
             coordinator: WriteCoordinator::begin(core, now, zxid)?,
             epoch,
             since_ms: now.steady_ms,
+            unheard: core.database.read().tree().ephemeral_sessions().collect(),
             proposed: zxid,
             check_at_ms: now.steady_ms + core.config.tick_ms,
             transfer: Transfer::NotBegun,

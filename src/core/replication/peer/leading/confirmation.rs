@@ -3,7 +3,7 @@
 //! The leader sends PINGs in numbered rounds. A follower that answers one has promised no newer epoch. So once a quorum has
 //! answered, no other leader had committed anything when the round began.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::{Leader, LeaderPhase};
 use crate::database::pipeline::SyncBarrier;
@@ -11,7 +11,7 @@ use crate::database::session::NO_LEASES;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::LearnerHandler;
 use crate::replication::zab::{Oracle, Packet};
-use crate::wire::ids::{LinkId, Now, Sid, Zxid};
+use crate::wire::ids::{LinkId, Now, SessionId, Sid, Zxid};
 
 /// A round's number is at least this multiple of the time at which it began, ms. So the number tells that time.
 const ROUNDS_PER_MS: u64 = 1024;
@@ -28,8 +28,10 @@ pub(super) struct Confirmation {
     /// Whether a quorum may have answered a later round than `confirmed`.
     has_news: bool,
     syncs: VecDeque<(SyncBarrier, LinkId)>,
-    /// Responses that grant leases. They do not wait for writes, except for those that expire sessions.
-    leases: VecDeque<(SyncBarrier, LinkId, Packet)>,
+    /// Responses that grant leases, each with its round.
+    leases: VecDeque<(u64, LinkId, Packet)>,
+    /// Those of them that also wait for the commit of an expiry.
+    after_expiry: BTreeMap<Zxid, Vec<(LinkId, Packet)>>,
 }
 
 impl Confirmation {
@@ -71,11 +73,26 @@ impl Leader {
         self.confirmation.syncs.push_back((barrier, link));
     }
 
-    /// Sends a response that tells a learner that its sessions are alive. It follows the commits of the sessions that are not.
+    /// Sends a response that tells a learner that its sessions are alive.
     pub(super) fn send_confirmed(&mut self, core: &Core, link: LinkId, response: Packet) {
-        let after = self.coordinator().map_or(Zxid::ZERO, |coordinator| coordinator.last_expiry);
-        let barrier = SyncBarrier { after, round: self.round_for(core, link) };
-        self.confirmation.leases.push_back((barrier, link, response));
+        let round = self.round_for(core, link);
+        self.confirmation.leases.push_back((round, link, response));
+    }
+
+    /// A learner reports active sessions. For one that is expiring the report comes too late, and must not extend its lease.
+    pub(super) fn sessions_heard(&mut self, core: &mut Core, now: Now, link: LinkId, sessions: &[(SessionId, i32)]) {
+        let (LeaderPhase::Broadcast(broadcast), Some(learner)) = (&mut self.phase, self.learners.get_mut(&link)) else {
+            return;
+        };
+        broadcast.coordinator.touch(now, sessions);
+        for (&session, &zxid) in sessions.iter().filter_map(|(id, _)| broadcast.coordinator.expiring.get_key_value(id))
+        {
+            if learner.has_heartbeats() {
+                core.outbox.send_to_learner(link, &Packet::Expiring(zxid, session));
+            } else {
+                learner.last_expiry = learner.last_expiry.max(zxid);
+            }
+        }
     }
 
     /// A learner has answered the PING with this zxid.
@@ -99,7 +116,7 @@ impl Leader {
             }
         }
         if std::mem::take(&mut self.confirmation.has_news) && matches!(self.phase, LeaderPhase::Broadcast(_)) {
-            self.count_answers(core);
+            self.count_answers(core, now);
         }
         let (committed, confirmed) = (core.log.committed, self.confirmation.confirmed);
         while let Some((_, link)) =
@@ -107,20 +124,27 @@ impl Leader {
         {
             core.outbox.send_to_learner(link, &Packet::Sync);
         }
-        while let Some((_, link, mut response)) = self
-            .confirmation
-            .leases
-            .pop_front_if(|(barrier, ..)| barrier.after <= committed && barrier.round <= confirmed)
+        while let Some(first) = self.confirmation.after_expiry.first_entry().filter(|first| *first.key() <= committed) {
+            first.remove().iter().for_each(|(link, response)| core.outbox.send_to_learner(*link, response));
+        }
+        while let Some((_, link, mut response)) =
+            self.confirmation.leases.pop_front_if(|(round, ..)| *round <= confirmed)
         {
-            if let Packet::Revalidated { session, valid } = &mut response {
+            let expiry = if let Packet::Revalidated { session, valid } = &mut response {
                 // The session may have ended while the response waited.
                 *valid &= self.coordinator().is_some_and(|coordinator| coordinator.is_alive(*session));
+                self.coordinator().and_then(|coordinator| coordinator.expiring.get(session).copied())
+            } else {
+                self.learners.get(&link).map(|learner| learner.last_expiry)
+            };
+            match expiry.filter(|expiry| *expiry > committed) {
+                Some(expiry) => self.confirmation.after_expiry.entry(expiry).or_default().push((link, response)),
+                None => core.outbox.send_to_learner(link, &response),
             }
-            core.outbox.send_to_learner(link, &response);
         }
     }
 
-    fn count_answers(&mut self, core: &mut Core) {
+    fn count_answers(&mut self, core: &mut Core, now: Now) {
         let me = core.me();
         let answers = || {
             let followers =
@@ -134,6 +158,7 @@ impl Leader {
         let Some(round) = newest else { return };
         self.confirmation.confirmed = round;
         core.log.in_flight.confirm(round);
+        core.detector.note_round_trip(round / ROUNDS_PER_MS, now, &core.pauses);
         let is_only_voter = core.membership().quorums(Oracle::Absent).is_quorum(|sid| sid == me);
         core.database.read().confirm(if is_only_voter { NO_LEASES } else { round / ROUNDS_PER_MS });
     }

@@ -29,7 +29,7 @@ pub(super) type Duplicates = BTreeMap<LinkId, Duplicate>;
 /// One of them.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Duplicate {
-    info: LearnerInfo,
+    pub(super) info: LearnerInfo,
     since_ms: u64,
     /// When the earlier connection was heard last, as of the last check.
     heard_ms: u64,
@@ -51,7 +51,7 @@ impl Leader {
     /// FOLLOWERINFO or OBSERVERINFO.
     pub(super) fn greet(&mut self, core: &mut Core, now: Now, link: LinkId, info: LearnerInfo) -> Outcome {
         if self.earlier(link, info).is_none() {
-            return self.admit(core, link, info);
+            return self.admit(core, now, link, info);
         }
         let later = Duplicate { info, since_ms: now.steady_ms, heard_ms: now.steady_ms, signs_of_life: 0 };
         self.duplicates.insert(link, later);
@@ -83,7 +83,7 @@ impl Leader {
                 if let LeaderPhase::Broadcast(broadcast) = &mut self.phase {
                     broadcast.check_quorum_later(core, now);
                 }
-                self.admit(core, link, later.info)?;
+                self.admit(core, now, link, later.info)?;
             }
         }
         Ok(())

@@ -1,4 +1,6 @@
 //! How a leader begins its epoch (zab.md 3, 4): a quorum agrees on the epoch, accepts it, and gets this leader's history.
+//!
+//! The leader's own disk works at the same time as those of its followers, and is part of a quorum only when it has finished.
 
 use std::collections::BTreeSet;
 use std::task::Waker;
@@ -35,7 +37,7 @@ pub(super) struct NewEpoch {
     pub(super) number: Epoch,
     /// The epochs of this leader's history, the new one included.
     pub(super) history: EpochHistory,
-    /// When this leader joined it. Its quorum acknowledges NEWLEADER after that.
+    /// When this leader claimed it. Its quorum acknowledges NEWLEADER after that.
     pub(super) joined_ms: u64,
 }
 
@@ -59,12 +61,8 @@ pub(super) struct Establishment {
 
 #[derive(Debug)]
 enum EstablishmentStep {
-    /// Until the new epoch is on this server's disk as accepted.
-    Accepting,
     /// Until a quorum has accepted the epoch, and no server of that quorum has a newer history than this leader.
     Comparing { compared: BTreeSet<Sid> },
-    /// Until the new epoch is on this server's disk as current.
-    Joining,
     /// Until a quorum has this leader's history.
     Synchronising { synced: BTreeSet<Sid> },
 }
@@ -83,9 +81,7 @@ impl Establishment {
     /// What this leader waits for.
     pub(super) const fn awaited(&self) -> &'static str {
         match self.step {
-            EstablishmentStep::Accepting => "acceptedEpoch to be written to disk",
             EstablishmentStep::Comparing { .. } => "a quorum to accept its epoch",
-            EstablishmentStep::Joining => "currentEpoch to be written to disk",
             EstablishmentStep::Synchronising { .. } => "a quorum to synchronise with it",
         }
     }
@@ -93,7 +89,7 @@ impl Establishment {
 
 impl Leader {
     /// A learner has said who it is, and no other connection has its `myid`.
-    pub(super) fn admit(&mut self, core: &mut Core, link: LinkId, info: LearnerInfo) -> Outcome {
+    pub(super) fn admit(&mut self, core: &mut Core, now: Now, link: LinkId, info: LearnerInfo) -> Outcome {
         if let Some(reason) = too_new(info, core) {
             self.close(core, link, &reason);
             return Ok(());
@@ -106,7 +102,7 @@ impl Leader {
         debug!(learner = sid.map(|sid| sid.0), observer = info.observer, voter, "a learner has connected");
         if let LeaderPhase::Discovery(discovery) = &mut self.phase {
             discovery.agreement.tell(follower, info.epoch);
-            self.try_agree(core);
+            self.try_agree(core, now);
             return Ok(());
         }
         if voter && self.phase.epoch().is_some_and(|epoch| info.epoch > epoch.number) {
@@ -123,7 +119,7 @@ impl Leader {
     }
 
     /// Begins the new epoch's establishment once a quorum has reported its accepted epochs.
-    pub(super) fn try_agree(&mut self, core: &mut Core) {
+    pub(super) fn try_agree(&mut self, core: &mut Core, now: Now) {
         let LeaderPhase::Discovery(discovery) = &mut self.phase else { return };
         let Some(number) = discovery.agreement.agree(core.quorums()) else { return };
         let mut history = core.provenance.record.epochs.clone();
@@ -131,16 +127,18 @@ impl Leader {
         let epoch = NewEpoch { number, history, joined_ms: 0 };
         name_first_configuration(core, epoch.zxid());
         core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
-        let (own, until_ms) = (core.own_history().reported(), discovery.until_ms);
-        self.phase =
-            LeaderPhase::Establishment(Establishment { epoch, own, until_ms, step: EstablishmentStep::Accepting });
+        let (own, until_ms) =
+            (core.own_history().reported(), now.steady_ms + core.ticks_ms(core.ensemble().init_limit));
+        let step = EstablishmentStep::Comparing { compared: BTreeSet::new() };
+        self.phase = LeaderPhase::Establishment(Establishment { epoch, own, until_ms, step });
+        let introduced = self.learners.values().filter(|learner| learner.stage == LearnerStage::Introduced);
+        for link in introduced.map(|learner| learner.link).collect::<Vec<_>>() {
+            self.send_epoch(core, link);
+        }
     }
 
-    /// Sends a learner LEADERINFO, once this server itself has accepted the epoch.
+    /// Sends a learner LEADERINFO.
     fn send_epoch(&mut self, core: &mut Core, link: LinkId) {
-        if let LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Accepting, .. }) = self.phase {
-            return;
-        }
         let (Some(epoch), Some(learner)) = (self.phase.epoch(), self.learners.get_mut(&link)) else { return };
         let epochs = learner.is_zkd().then(|| epoch.history.clone());
         let (zxid, configurations) = (epoch.zxid(), core.membership().configurations().cloned().collect());
@@ -166,30 +164,27 @@ impl Leader {
     ) -> Outcome {
         let LeaderPhase::Establishment(establishment) = &mut self.phase else { return Ok(()) };
         establishment.extend(core, now);
-        let me = BTreeSet::from([core.me()]);
-        match file {
-            EpochFile::Accepted => {
-                establishment.step = EstablishmentStep::Comparing { compared: me };
-                let introduced = self.learners.values().filter(|learner| learner.stage == LearnerStage::Introduced);
-                for link in introduced.map(|learner| learner.link).collect::<Vec<_>>() {
-                    self.send_epoch(core, link);
-                }
-                self.try_join(core);
+        match (file, &mut establishment.step) {
+            (EpochFile::Accepted, EstablishmentStep::Comparing { compared }) => {
+                compared.insert(core.me());
+                self.try_join(core, now, wake);
                 Ok(())
             }
-            EpochFile::Current => {
-                establishment.step = EstablishmentStep::Synchronising { synced: me };
-                establishment.epoch.joined_ms = now.steady_ms;
-                core.apply_log(now, wake);
-                self.synchronise_waiting(core);
-                self.try_begin(core, now)
-            }
+            (EpochFile::Accepted, EstablishmentStep::Synchronising { .. }) => Ok(()),
+            (EpochFile::Current, _) => self.history_acknowledged(core, now, Some(core.me())),
         }
     }
 
     /// ACKEPOCH: a learner has accepted the epoch. It is part of the quorum if it has made this promise to this leader and to no
     /// other, and its history is not newer. Any other learner waits until there is a quorum without it.
-    pub(super) fn epoch_accepted(&mut self, core: &mut Core, link: LinkId, zxid: Zxid, epoch: Epoch) {
+    pub(super) fn epoch_accepted(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        link: LinkId,
+        (zxid, epoch): (Zxid, Epoch),
+        wake: &mut Vec<Waker>,
+    ) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         learner.stage = LearnerStage::Unsynced(zxid);
         let LeaderPhase::Establishment(Establishment { own, step: EstablishmentStep::Comparing { compared }, .. }) =
@@ -201,7 +196,7 @@ impl Leader {
         if history.is_valid() && history <= *own {
             compared.extend(learner.follower());
         }
-        self.try_join(core);
+        self.try_join(core, now, wake);
     }
 
     /// Whether a learner cannot be part of the quorum that this leader waits for, although it has responded.
@@ -214,20 +209,24 @@ impl Leader {
         learner.stage > LearnerStage::EpochSent && !learner.sid.is_some_and(|sid| compared.contains(&sid))
     }
 
-    /// Joins the epoch once a quorum has accepted it.
-    pub(super) fn try_join(&mut self, core: &mut Core) {
+    /// Once a quorum has accepted the epoch, begins to join it and to synchronise the learners.
+    pub(super) fn try_join(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
         let LeaderPhase::Establishment(establishment) = &mut self.phase else { return };
         if let EstablishmentStep::Comparing { compared } = &establishment.step
             && core.quorums().is_quorum(|sid| compared.contains(&sid))
         {
-            establishment.step = EstablishmentStep::Joining;
+            establishment.step = EstablishmentStep::Synchronising { synced: BTreeSet::new() };
+            establishment.epoch.joined_ms = now.steady_ms;
+            establishment.extend(core, now);
             let configurations = core.membership().configurations().cloned().collect();
             core.write_record(establishment.epoch.history.clone(), configurations);
             core.disk_work(Output::WriteEpoch(EpochFile::Current, establishment.epoch.number));
+            core.apply_log(now, wake);
+            self.synchronise_waiting(core);
         }
     }
 
-    /// A learner has acknowledged NEWLEADER: this leader's history is on its disk.
+    /// This leader's history and epoch are on a server's disk.
     pub(super) fn history_acknowledged(&mut self, core: &mut Core, now: Now, follower: Option<Sid>) -> Outcome {
         if let LeaderPhase::Establishment(Establishment { step: EstablishmentStep::Synchronising { synced }, .. }) =
             &mut self.phase

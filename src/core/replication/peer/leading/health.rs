@@ -6,15 +6,14 @@ use super::{Leader, LeaderPhase};
 use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage};
 use crate::replication::peer::leave::{Leave, Outcome};
-use crate::replication::zab::Oracle;
-use crate::wire::ids::{Now, Sid, Zxid};
+use crate::replication::zab::{Oracle, Packet};
+use crate::wire::ids::{Now, Sid};
 
-/// How long a leader's log may make no progress, ms. If twice `peerTimeoutMs` is longer, that applies instead. The followers
-/// commit without it meanwhile.
+/// How long a leader's log may make no progress if its backlog stops all commits, ms. If twice the allowed silence is longer, that
+/// applies instead.
 const DISK_STALL_MS: u64 = 3000;
-
-/// The end of the leader's flushed log while txns wait for the disk, and since when it has been there, ms.
-pub(super) type DiskStall = Option<(Zxid, u64)>;
+/// UNHEARD names at most this many sessions. The live ones among them soon make room for others.
+const UNHEARD_MAX: usize = 1000;
 
 impl Leader {
     /// Whether the synchronised followers for which `counts` is true form a quorum, with this server or without it.
@@ -29,7 +28,7 @@ impl Leader {
     /// leader goes on without the silent follower instead.
     pub(super) fn check_silence(&mut self, core: &mut Core, now: Now) -> Outcome {
         let LeaderPhase::Broadcast(broadcast) = &self.phase else { return Ok(()) };
-        let timeout_ms = core.peer_timeout_ms();
+        let timeout_ms = core.silence_max_ms();
         let is_recent = |at_ms: u64| now.steady_ms <= at_ms + timeout_ms;
         if broadcast.is_replaced()
             || is_recent(core.pauses.listening_since_ms())
@@ -39,6 +38,7 @@ impl Leader {
             return Ok(());
         }
         let (Oracle::Allows(_), Some(follower)) = (core.oracle(), self.other_voter(core)) else {
+            core.detector.timed_out(now, core.me());
             return Err(Leave::because(format!(
                 "a quorum is connected, but this leader has heard nothing from it for {timeout_ms} ms (peerTimeoutMs)"
             )));
@@ -47,21 +47,39 @@ impl Leader {
         Ok(())
     }
 
-    /// Ends the role if this server's log makes no progress, and a quorum of other servers has flushed more. They elect one of
-    /// themselves, because this server takes part in no election until its log is flushed.
-    pub(super) fn check_disk(&mut self, core: &Core, now: Now) -> Outcome {
-        let durable = core.log.durable.zxid();
-        self.disk_stall.take_if(|(at, _)| *at != durable);
-        if core.is_log_synced() {
+    /// Tells the followers which sessions the next election would renew, although their clients may be dead (F7).
+    pub(super) fn report_unheard(&mut self, core: &mut Core, now: Now) {
+        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
+        let (sessions, since_ms) = (&broadcast.coordinator.sessions, broadcast.since_ms);
+        broadcast
+            .unheard
+            .retain(|id| sessions.get(*id).is_some_and(|session| session.heartbeat.heard_ms() <= since_ms));
+        let with_timeouts = broadcast.unheard.iter().filter_map(|&id| Some((id, sessions.get(id)?.timeout_ms)));
+        let unheard: Vec<_> = with_timeouts.take(UNHEARD_MAX).collect();
+        core.detector.note_unheard(now, &unheard);
+        let packet = Packet::Unheard(unheard);
+        for learner in self.learners.values_mut().filter(|learner| learner.is_serving() && learner.has_heartbeats()) {
+            if !std::mem::replace(&mut learner.knows_all_heard, broadcast.unheard.is_empty()) {
+                core.outbox.send_to_learner(learner.link, &packet);
+            }
+        }
+    }
+
+    /// Ends the role if this server's log makes no progress, and a quorum of other servers is known to be faster. They elect one
+    /// of themselves, because this server takes part in no election until its log is flushed.
+    pub(super) fn check_disk(&self, core: &mut Core, now: Now) -> Outcome {
+        let (durable, stalled_ms) = (core.log.durable.zxid(), core.detector.log_stalled_ms(now));
+        // Then no ACK is read, so nothing is committed, and every follower seems to lag.
+        let is_backlogged = core.detector.backlogged_ms.is_some_and(|at| now.steady_ms <= at + core.peer_timeout_ms());
+        let is_too_long = stalled_ms >= DISK_STALL_MS.max(2 * core.silence_max_ms())
+            && (is_backlogged || stalled_ms >= core.log_stall_max_ms() && !core.has_overdue_session());
+        let is_faster = |learner: &LearnerHandler| {
+            learner.acked > durable && (is_backlogged || learner.lag_ms(now.steady_ms) <= stalled_ms / 4)
+        };
+        if !is_too_long || !self.has_quorum_of(core, false, is_faster) {
             return Ok(());
         }
-        let (_, since_ms) = *self.disk_stall.get_or_insert((durable, now.steady_ms));
-        let stalled_ms = now.steady_ms - since_ms;
-        if stalled_ms < DISK_STALL_MS.max(2 * core.peer_timeout_ms())
-            || !self.has_quorum_of(core, false, |learner| learner.acked > durable)
-        {
-            return Ok(());
-        }
+        core.detector.disk_failed(now);
         Err(Leave::because(format!(
             "its disk has not completed a write for {stalled_ms} ms, and the other servers can go on without it"
         )))

@@ -59,9 +59,13 @@ impl Leader {
         if let LeaderPhase::Broadcast(_) = self.phase {
             return Ok(());
         }
+        let is_early = now.steady_ms < self.elected_ms + election.grace_ms();
         let may_join = |sid| match self.learners.values().find(|learner| learner.sid == Some(sid)) {
             Some(learner) => !learner.is_observer() && !self.is_left_out(learner),
-            None => election.is_supporter(sid) && now.steady_ms < self.expects_until_ms,
+            None => {
+                (election.is_supporter(sid) || is_early && election.is_reachable(sid))
+                    && now.steady_ms < self.expects_until_ms
+            }
         };
         if core.quorums().is_quorum(|sid| sid == core.me() || may_join(sid)) {
             return Ok(());

@@ -14,7 +14,7 @@ pub(super) struct Decision {
     pub(super) vote: Vote,
     supporters: BTreeSet<Sid>,
     /// Whether the last leader has named this one. After a reconfiguration Apache servers close all election connections, so
-    /// the end of one does not mean that the server is gone.
+    /// the end of one means that the server is gone only if it is a successor with heartbeats.
     is_handed_over: bool,
     /// The last vote of each server that was answered, and when, ms.
     answered: BTreeMap<Sid, (Vote, u64)>,
@@ -33,9 +33,9 @@ impl Decision {
         self.supporters.contains(&sid)
     }
 
-    pub(super) fn disconnected(&mut self, sid: Sid) {
+    pub(super) fn disconnected(&mut self, sid: Sid, has_heartbeats: bool) {
         self.answered.remove(&sid);
-        if !self.is_handed_over {
+        if !self.is_handed_over || has_heartbeats && self.vote.leader == i64::from(sid.0) {
             self.supporters.remove(&sid);
         }
     }

@@ -14,7 +14,7 @@ use crate::wire::ids::{Now, Sid};
 
 /// This many consecutive elections may end without waiting for a better vote. Servers that decide and give up at once could
 /// otherwise keep ending each other's attempts.
-const QUICK_ATTEMPTS: u32 = 2;
+pub(super) const QUICK_ATTEMPTS: u32 = 2;
 /// The limit for a candidate's timeout, which has to be able to outgrow the round trip of any network. Otherwise each candidate
 /// would withdraw before its votes arrive.
 const CANDIDACY_TIMEOUT_MAX_MS: u64 = 60_000;
@@ -79,12 +79,13 @@ struct Candidacy {
 }
 
 impl LeaderSearch {
-    pub(super) fn new(now: Now, own: OwnHistory, config: ElectionConfig) -> Self {
+    pub(super) fn new(now: Now, own: OwnHistory, context: &Context) -> Self {
+        let config = context.config;
         Self {
             own,
             heard: BTreeMap::new(),
             choice: None,
-            candidacy: Candidacy::new(now, BTreeSet::new(), config),
+            candidacy: Candidacy::new(now, BTreeSet::new(), context),
             sent: None,
             uninformed: BTreeSet::new(),
             resend_after_ms: config.resend_min_ms,
@@ -220,7 +221,7 @@ impl LeaderSearch {
     /// E3: the best candidate that a voter names in the highest round.
     fn vote(&mut self, context: &mut Context, now: Now, membership: &Membership) -> Vote {
         let voting = || self.heard.iter().filter(|(sid, heard)| heard.is_voting() && membership.is_voter(**sid));
-        self.candidacy.update(now, self.participants(context.me, membership), context.config);
+        self.candidacy.update(now, self.participants(context.me, membership), context);
         let own = match self.own {
             OwnHistory::Known(history) if membership.may_lead(context.me) && !self.candidacy.is_withdrawn => self
                 .is_eligible(context, context.me, history, membership)
@@ -299,21 +300,21 @@ impl LeaderSearch {
 }
 
 impl Candidacy {
-    const fn new(now: Now, participants: BTreeSet<Sid>, config: ElectionConfig) -> Self {
+    fn new(now: Now, participants: BTreeSet<Sid>, context: &Context) -> Self {
         Self {
             is_withdrawn: false,
             participants,
             changed_ms: now.steady_ms,
-            timeout_ms: 2 * config.finalize_ms,
+            timeout_ms: 2 * context.config.finalize_ms + context.grace_ms(),
             waits_since_ms: None,
         }
     }
 
     /// E5: a candidate that gets no quorum withdraws, so that the next best can try. It stands again at once when the
     /// participants change.
-    fn update(&mut self, now: Now, participants: BTreeSet<Sid>, config: ElectionConfig) {
+    fn update(&mut self, now: Now, participants: BTreeSet<Sid>, context: &Context) {
         if participants != self.participants {
-            *self = Self::new(now, participants, config);
+            *self = Self::new(now, participants, context);
         } else if self.turns_at_ms().is_some_and(|at| at <= now.steady_ms) {
             if self.is_withdrawn {
                 self.timeout_ms = (2 * self.timeout_ms).min(CANDIDACY_TIMEOUT_MAX_MS);

@@ -1,0 +1,163 @@
+//! How long this server waits for another one, or for its own disk (rules F3 and F5 to F7 of docs/replication.md).
+
+use std::collections::BTreeMap;
+
+use super::Core;
+use super::pauses::Pauses;
+use crate::wire::ids::{Now, SessionId, Sid, Zxid};
+
+/// An election takes about this many flushes in a row, with that of the first write, and as many round trips.
+const ELECTION_STEPS: u64 = 5;
+/// The network may delay a step of joining a leader by this multiple of a round trip, or of the time that the votes took.
+const JOIN_PER_SEARCH: u64 = 2;
+/// Needless timeouts are forgotten after this multiple of `syncLimit` without any.
+const FORGET_SYNC_LIMITS: u64 = 12;
+/// More doublings would change nothing: `syncLimit` and `initLimit` bound the timeouts.
+const DOUBLINGS_MAX: u32 = 16;
+
+/// The last two measurements of a duration, ms. One alone may be a hiccup, so the shorter one applies.
+#[derive(Debug, Default)]
+struct Latency([u64; 2]);
+
+impl Latency {
+    const fn note(&mut self, since_ms: u64, now: Now) {
+        self.0 = [self.0[1], now.steady_ms.saturating_sub(since_ms)];
+    }
+
+    fn ms(&self) -> u64 {
+        self.0[0].min(self.0[1])
+    }
+}
+
+/// What this server has learned about the speed of its surroundings.
+#[derive(Debug, Default)]
+pub(crate) struct FailureDetector {
+    /// The leader whose epoch a timeout has ended here, until this server serves again.
+    suspect: Option<Sid>,
+    timed_out_ms: u64,
+    /// How many timeouts have led to no quick replacement of the leader.
+    needless_timeouts: u32,
+    /// How many attempts to join a leader have timed out since this server last served.
+    failed_joins: u32,
+    search_began_ms: u64,
+    /// How long the last search for a leader took, ms; 0 after a hand-over.
+    search_ms: u64,
+    /// The end of the flushed log while txns wait for the disk, and since when it has been there, ms.
+    flush: Option<(Zxid, u64)>,
+    flushes: Latency,
+    /// To the leader and back, or from the leader to its quorum.
+    round_trips: Latency,
+    /// When this server last left packets unread because its log was too far behind.
+    pub(crate) backlogged_ms: Option<u64>,
+    /// How often this server has stepped down because of its disk, and when last, ms.
+    disk_failures: (u32, u64),
+    /// The sessions that leaders report as unheard, and since when, ms.
+    unheard: BTreeMap<SessionId, u64>,
+    has_overdue_session: bool,
+}
+
+impl FailureDetector {
+    /// The leader, which may be this server, and its quorum have lost each other by a timeout.
+    pub(crate) const fn timed_out(&mut self, now: Now, leader: Sid) {
+        (self.suspect, self.timed_out_ms) = (Some(leader), now.steady_ms);
+    }
+
+    pub(crate) fn join_timed_out(&mut self) {
+        self.failed_joins = (self.failed_joins + 1).min(DOUBLINGS_MAX);
+    }
+
+    pub(crate) const fn search_began(&mut self, now: Now) {
+        self.search_began_ms = now.steady_ms;
+    }
+
+    pub(crate) const fn search_ended(&mut self, now: Now) {
+        self.search_ms = now.steady_ms.saturating_sub(self.search_began_ms);
+    }
+
+    /// A heartbeat or a round of PINGs that began at `sent_ms` was answered.
+    pub(crate) const fn note_round_trip(&mut self, sent_ms: u64, now: Now, pauses: &Pauses) {
+        if sent_ms >= pauses.listening_since_ms() {
+            self.round_trips.note(sent_ms, now);
+        }
+    }
+
+    pub(crate) fn round_trip_ms(&self) -> u64 {
+        self.round_trips.ms()
+    }
+
+    /// For how long the log has made no progress, ms.
+    pub(crate) fn log_stalled_ms(&self, now: Now) -> u64 {
+        self.flush.map_or(0, |(_, since_ms)| now.steady_ms.saturating_sub(since_ms))
+    }
+
+    pub(crate) fn disk_failed(&mut self, now: Now) {
+        self.disk_failures = ((self.disk_failures.0 + 1).min(DOUBLINGS_MAX), now.steady_ms);
+    }
+
+    /// F7: the leader has not heard of these sessions in its epoch. A live client pings within a third of its timeout.
+    pub(crate) fn note_unheard(&mut self, now: Now, sessions: &[(SessionId, i32)]) {
+        let since_ms = |session| self.unheard.get(session).copied().unwrap_or(now.steady_ms);
+        self.has_overdue_session = sessions
+            .iter()
+            .any(|(session, timeout_ms)| since_ms(session) + u64::from(timeout_ms.unsigned_abs()) / 2 < now.steady_ms);
+        self.unheard = sessions.iter().map(|(session, _)| (*session, since_ms(session))).collect();
+    }
+}
+
+impl Core {
+    /// How long a serving zkd leader, or its quorum, may be silent at present, ms.
+    pub(crate) fn silence_max_ms(&self) -> u64 {
+        let (detector, (_, sync_ms)) = (&self.detector, self.timeout_ms());
+        let grown_ms = self.peer_timeout_ms().saturating_mul(1 << detector.needless_timeouts.saturating_sub(1));
+        let election_ms = ELECTION_STEPS * (detector.flushes.ms() + detector.round_trips.ms());
+        if detector.has_overdue_session { sync_ms } else { grown_ms.max(election_ms).min(sync_ms) }
+    }
+
+    /// The time for a step of joining a leader, if `usual_ms` is enough on a fast network, ms.
+    pub(crate) fn join_timeout_ms(&self, usual_ms: u64) -> u64 {
+        let (init_ms, sync_ms) = self.timeout_ms();
+        let network_ms = self.detector.search_ms.max(self.detector.round_trips.ms());
+        let first_ms = usual_ms + (JOIN_PER_SEARCH * network_ms).min(sync_ms);
+        first_ms.saturating_mul(1 << self.detector.failed_joins).min(init_ms.max(usual_ms))
+    }
+
+    /// How long a leader's log may make no progress while its followers commit without it, ms.
+    pub(crate) fn log_stall_max_ms(&self) -> u64 {
+        let (_, sync_ms) = self.timeout_ms();
+        sync_ms.saturating_mul(2 << self.detector.disk_failures.0)
+    }
+
+    /// Whether an election would renew the session of a client that seems dead, and that has ephemerals.
+    pub(crate) const fn has_overdue_session(&self) -> bool {
+        self.detector.has_overdue_session
+    }
+
+    /// This server begins to serve under `leader`.
+    pub(crate) fn note_leader(&mut self, now: Now, leader: Sid) {
+        let is_late = now.steady_ms > self.detector.timed_out_ms + self.peer_timeout_ms();
+        let detector = &mut self.detector;
+        if detector.suspect.take().is_some_and(|suspect| suspect == leader || is_late) {
+            detector.needless_timeouts = (detector.needless_timeouts + 1).min(DOUBLINGS_MAX);
+        }
+        (detector.failed_joins, detector.search_ms, detector.has_overdue_session) = (0, 0, false);
+    }
+
+    /// Times the flushes, and forgets old timeouts. A member calls it after every input.
+    pub(crate) fn update_detector(&mut self, now: Now) {
+        let (durable, is_synced) = (self.log.durable.zxid(), self.is_log_synced());
+        let (forget_ms, stall_max_ms) = (FORGET_SYNC_LIMITS * self.timeout_ms().1, self.log_stall_max_ms());
+        let detector = &mut self.detector;
+        if let Some((_, since_ms)) = detector.flush.take_if(|(at, _)| *at != durable || is_synced) {
+            detector.flushes.note(since_ms, now);
+        }
+        if !is_synced {
+            detector.flush.get_or_insert((durable, now.steady_ms));
+        }
+        if now.steady_ms.saturating_sub(detector.timed_out_ms) > forget_ms {
+            detector.needless_timeouts = 0;
+        }
+        if now.steady_ms.saturating_sub(detector.disk_failures.1) / FORGET_SYNC_LIMITS > stall_max_ms {
+            detector.disk_failures.0 = 0;
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Carries out one output of the peer that concerns files, and reports the result to the event loop.
+
+use std::fmt::Display;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use tokio::sync::mpsc;
+
+use super::event_loop::EventLoopHandle;
+use super::log_files::LogFiles;
+use super::member_files::MemberFiles;
+use super::snapshot_writer::SnapshotTask;
+use crate::database::storage::disk::is_full;
+use crate::database::storage::epochs::{EpochError, EpochFile, write_epoch};
+use crate::replication::peer::{Input, Output};
+
+/// How long the server waits before it writes an epoch to a full disk again.
+const FULL_DISK_RETRY: Duration = Duration::from_millis(500);
+
+pub(super) struct FileExecutor {
+    pub(super) log: LogFiles,
+    pub(super) snapshots: SnapshotTask,
+    /// `None` without `reconfigEnabled`.
+    pub(super) members: Option<MemberFiles>,
+    pub(super) is_member: bool,
+    pub(super) event_loop: EventLoopHandle,
+    /// Tells the server why it has to stop.
+    pub(super) failures: mpsc::Sender<String>,
+    pub(super) has_failed: bool,
+}
+
+impl FileExecutor {
+    /// After a failure the server stops, and changes no more files: they are in an unknown state.
+    pub(super) fn carry_out(&mut self, output: Output) {
+        if !self.has_failed
+            && let Err(error) = self.try_to_carry_out(output)
+        {
+            self.has_failed = true;
+            let _already_failed = self.failures.try_send(error.to_string());
+        }
+    }
+
+    fn try_to_carry_out(&mut self, output: Output) -> anyhow::Result<()> {
+        let pulse = &self.snapshots.metrics.pulse;
+        match output {
+            Output::Append(txns) => self.log.append(txns),
+            Output::RollLog => self.log.roll(),
+            Output::WriteSnapshot(start) => self.snapshots.write_on_thread(start, &self.event_loop),
+            Output::ReadLog(link, from, until) => self.log.read_on_thread(link, from, until, &self.event_loop),
+            Output::DiscardAbove(zxid) => self.log.discard_above(zxid)?,
+            Output::Repair(step) => {
+                self.log.repair(&step).map_err(|error| anyhow!("cannot replace the damaged files: {error}"))?;
+            }
+            Output::WriteEpoch(file, epoch) => {
+                self.wait_for_space(|| write_epoch(&*self.log.disk, file, epoch), EpochError::is_full)?;
+                if file == EpochFile::Accepted {
+                    self.log.last_logged.write_on_thread();
+                }
+                self.event_loop.send(Input::EpochWritten(file, epoch));
+            }
+            Output::WriteEnsembleRecord(record) => self.wait_for_space(|| record.save(&*self.log.disk), is_full)?,
+            Output::MembershipChanged(membership) => {
+                self.members.iter_mut().for_each(|files| files.update(&membership))
+            }
+            Output::Truncate(zxid) => {
+                let reloaded = pulse.while_loading(|| self.log.truncate(zxid))?;
+                self.event_loop.send(Input::Truncated(reloaded.map(Box::new)));
+            }
+            Output::Reload(last) => {
+                let reloaded = pulse.while_loading(|| self.log.reload(last))?;
+                self.event_loop.send(Input::Truncated(Some(Box::new(reloaded))));
+            }
+            Output::TruncateLog(zxid) => self.event_loop.send(Input::LogTruncated(self.log.truncate_log(zxid)?)),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// A member repeats `write` until its disk has space. Until then it has no role.
+    fn wait_for_space<E: Display>(&self, write: impl Fn() -> Result<(), E>, is_full: fn(&E) -> bool) -> Result<(), E> {
+        let mut written = write();
+        let Some(error) = written.as_ref().err().filter(|error| self.is_member && is_full(error)) else {
+            return written;
+        };
+        tracing::error!(
+            %error,
+            "the disk is full: this server has no role until it can write its epoch; make space on the disk"
+        );
+        while written.as_ref().is_err_and(is_full) {
+            self.report_full(true);
+            thread::sleep(FULL_DISK_RETRY);
+            written = write();
+        }
+        self.report_full(false);
+        written
+    }
+
+    fn report_full(&self, is_full: bool) {
+        self.snapshots.metrics.pulse.set_disk_full(is_full);
+        self.event_loop.send(Input::DiskFull(is_full));
+    }
+}
