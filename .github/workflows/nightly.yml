@@ -32,6 +32,10 @@ jobs:
               tests/compat/run clients/matrix.py --zkd "$zkd" && tests/compat/run clients/matrix.py --zkd "$zkd" --apache
           - name: kazoo's tests over TLS
             command: scripts/install-test-deps && tests/compat/run clients/kazoo_suite.py --tls --zkd "$(scripts/build-static)"
+          - name: Slow disks, DNS and networks, beside Apache
+            command: >-
+              scripts/install-test-deps &&
+              tests/compat/run faults/slow_schedules.py --zkd "$(scripts/build-static)" --first "$((GITHUB_RUN_NUMBER % 5 * 20))" --schedules 20
           - name: New seeds
             command: scripts/simulate --minutes 120 --from "$((GITHUB_RUN_NUMBER * 100000000))"
           - name: Planted bugs

@@ -6,13 +6,14 @@ the servers' TCP sees real delay and loss, and retransmits. The clients' packets
 import collections
 import contextlib
 import fcntl
+import itertools
 import multiprocessing
 import os
 import random
 import select
 import struct
 import time
-from collections.abc import Iterator, MutableSequence
+from collections.abc import Collection, Iterator, MutableSequence
 from pathlib import Path
 
 from support.network_namespaces import RULE_PRIORITY, address, ip, is_inside_router
@@ -38,8 +39,11 @@ def carry(device: int, delay_seconds: float, loss: float, counts: MutableSequenc
 
 
 @contextlib.contextmanager
-def lossy_line(size: int, delay_ms: float, loss_percent: float) -> Iterator[MutableSequence[int]]:
-    """Applies to each direction between any two of `size` servers. Yields the counts of packets: [delayed, dropped]."""
+def lossy_line(size: int, delay_ms: float, loss_percent: float, only: Collection[int] = ()) -> Iterator[MutableSequence[int]]:
+    """Applies to each direction between any two of `size` servers, or `only` to the links of these.
+
+    Yields the counts of packets: [delayed, dropped].
+    """
     assert is_inside_router(), "the test is wrong: this would change the machine's own network"
     with open("/dev/net/tun", "r+b", buffering=0) as device:
         fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", DEVICE.encode(), IFF_TUN | IFF_NO_PI))
@@ -49,13 +53,20 @@ def lossy_line(size: int, delay_ms: float, loss_percent: float) -> Iterator[Muta
             Path("/proc/sys/net/ipv4/conf", name, "rp_filter").write_text("0")
         for number in range(1, size + 1):
             ip("route", "add", address(number), "dev", DEVICE, "table", TABLE)
-            ip("rule", "add", "iif", "s%d" % number, "table", TABLE, "priority", RULE_PRIORITY)
+        rules = [("iif", "s%d" % sender, "to", address(receiver), "table", TABLE, "priority", RULE_PRIORITY)
+                 for sender, receiver in itertools.permutations(range(1, size + 1), 2)
+                 if not only or sender in only or receiver in only]
+        for rule in rules:
+            ip("rule", "add", *rule)
         context = multiprocessing.get_context("fork")
         counts = context.RawArray("q", 2)
         process = context.Process(target=carry, args=(device.fileno(), delay_ms / 1000, loss_percent / 100, counts), daemon=True)
         process.start()
         try:
             yield counts
+            for rule in rules:
+                ip("rule", "del", *rule)
+            time.sleep(1.1 * delay_ms / 1000)       # for the packets that are under way
         finally:
             process.kill()
             process.join()

@@ -15,6 +15,8 @@ class NameServer:
         self.asked = set()
         # {name: (since when it is known, address)}
         self.names = {}
+        # {a client's address: seconds until it gets a response}
+        self.delays = {}
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.socket.bind((address, 53))
         self.thread = threading.Thread(target=self.serve, daemon=True)
@@ -30,7 +32,10 @@ class NameServer:
             if not query:
                 self.socket.close()
                 return
-            self.socket.sendto(self.answer(query), client)
+            if seconds := self.delays.get(client[0]):
+                threading.Timer(seconds, self.socket.sendto, (self.answer(query), client)).start()
+            else:
+                self.socket.sendto(self.answer(query), client)
 
     def close(self):
         """Ends the thread, which would keep the port."""
