@@ -35,6 +35,8 @@ const LAYERS: &[&str] = &[
     "client",
     "terminal",
     "server::recent_events",
+    "server::log_queue",
+    "server::logging",
     "server::admin",
     "server::node",
     "server",

@@ -17,9 +17,9 @@ const DOUBLINGS_MAX: u32 = 16;
 
 /// The last two measurements of a duration, ms. One alone may be a hiccup, so the shorter one applies.
 #[derive(Debug, Default)]
-struct Latency([u64; 2]);
+struct RecentDuration([u64; 2]);
 
-impl Latency {
+impl RecentDuration {
     const fn note(&mut self, since_ms: u64, now: Now) {
         self.0 = [self.0[1], now.steady_ms.saturating_sub(since_ms)];
     }
@@ -44,9 +44,9 @@ pub(crate) struct FailureDetector {
     search_ms: u64,
     /// The end of the flushed log while txns wait for the disk, and since when it has been there, ms.
     flush: Option<(Zxid, u64)>,
-    flushes: Latency,
+    flushes: RecentDuration,
     /// To the leader and back, or from the leader to its quorum.
-    round_trips: Latency,
+    round_trips: RecentDuration,
     /// When this server last left packets unread because its log was too far behind.
     pub(crate) backlogged_ms: Option<u64>,
     /// How often this server has stepped down because of its disk, and when last, ms.
