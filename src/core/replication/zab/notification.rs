@@ -323,7 +323,7 @@ mod tests {
         };
         let both = encoded(&pending);
         assert_eq!(Notification::decode(&both), Ok(pending));
-        assert_eq!(Notification::decode(&both.slice(..both.len() - 1)), Ok(today.clone()), "as Apache reads it");
+        assert_eq!(Notification::decode(&both.slice(..both.len() - 5)), Ok(today.clone()), "as Apache reads it");
         let old = Notification { version: 0, config: None, ..today.clone() };
         assert_eq!(Notification::decode(&bytes.slice(..36)), Ok(old));
         let oldest = Notification::decode(&bytes.slice(..28)).unwrap();
