@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::{Range, RangeInclusive};
 
 use super::disk::{Dir, Disk};
 use super::log_files::{LogFile, files_from, list_logs};
@@ -10,7 +11,7 @@ use super::snapshot::read_snapshot;
 use super::snapshot_body::SnapshotSink;
 use super::snapshot_files::list_snapshots;
 use super::txn_log::{HEADER_LENGTH, LogReader, LogStep, Rest};
-use crate::database::tree::{StoredStat, Tree};
+use crate::database::tree::{StoredStat, Tree, ZnodeRef};
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::AclBytes;
 use crate::wire::txn::{CreateKind, LogEntry, Txn, TxnHeader};
@@ -19,6 +20,10 @@ use crate::wire::txn::{CreateKind, LogEntry, Txn, TxnHeader};
 const SNAPSHOTS_READ_MAX: usize = 3;
 /// How many children of the root are kept.
 const TOP_ZNODES_MAX: usize = 1000;
+/// How many damaged places of the log are kept.
+const HOLES_MAX: usize = 100;
+/// If the log begins with damage, those txns are assumed to be at most this much older than the first intact one, ms.
+const FIRST_HOLE_MS: i64 = 60_000;
 
 /// What the intact parts of the snapshots and logs show.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -29,6 +34,8 @@ pub struct Remains {
     pub before_last_epoch: Zxid,
     /// Persistent children of the root: the path, and the zxid and the time of the creation.
     top_znodes: BTreeSet<(String, i64, i64)>,
+    /// The zxids and the times of unreadable txns, as their neighbours in the log bound them.
+    holes: Vec<(Range<i64>, RangeInclusive<i64>)>,
 }
 
 impl Remains {
@@ -47,10 +54,16 @@ impl Remains {
                 break;
             }
         }
+        let (mut is_after_damage, mut from_ms) = (false, None);
         for file in files_from(&list_logs(disk)?, from) {
-            each_intact_txn(disk, file, body_bytes_max, |LogEntry { header, txn, .. }| {
+            each_txn(disk, file, body_bytes_max, |entry| {
+                let Some(LogEntry { header, txn, .. }) = entry else { return is_after_damage = true };
                 if header.zxid > from {
-                    from = header.zxid;
+                    if std::mem::take(&mut is_after_damage) && remains.holes.len() < HOLES_MAX {
+                        let from_ms = from_ms.unwrap_or(header.time_ms.saturating_sub(FIRST_HOLE_MS));
+                        remains.holes.push((from.0 + 1..header.zxid.0, from_ms..=header.time_ms));
+                    }
+                    (from, from_ms) = (header.zxid, Some(header.time_ms));
                     remains.note_txn(header, txn);
                 }
                 // Below a snapshot, the log may have txns that were never committed.
@@ -71,7 +84,15 @@ impl Remains {
                 .map(|znode| znode.stored_stat())
                 .is_some_and(|stat| (stat.czxid, stat.ctime) == (*czxid, *ctime))
         };
-        !self.top_znodes.is_empty() && !self.top_znodes.iter().any(is_in_tree)
+        !self.top_znodes.is_empty() && !self.top_znodes.iter().any(is_in_tree) && !self.has_hole_for(tree)
+    }
+
+    /// Whether a child of the root was created at the zxid and the time of an unreadable txn.
+    fn has_hole_for(&self, tree: &Tree) -> bool {
+        let names = tree.find("/").into_iter().flat_map(ZnodeRef::children);
+        names
+            .filter_map(|name| Some(tree.find(&format!("/{name}"))?.stored_stat()))
+            .any(|stat| self.holes.iter().any(|(zxids, ms)| zxids.contains(&stat.czxid) && ms.contains(&stat.ctime)))
     }
 
     fn note_txn(&mut self, header: &TxnHeader, txn: &Txn<'_>) {
@@ -112,13 +133,57 @@ impl SnapshotSink for Remains {
     }
 }
 
-fn each_intact_txn(disk: &dyn Disk, file: &LogFile, body_bytes_max: usize, mut each: impl FnMut(&LogEntry<'_>)) {
+/// Calls `each` with the intact txns, and with `None` where it skips damage.
+fn each_txn(disk: &dyn Disk, file: &LogFile, body_bytes_max: usize, mut each: impl FnMut(Option<&LogEntry<'_>>)) {
     let offset = HEADER_LENGTH as u64;
     let Ok(source) = disk.open(Dir::Logs, &file.name, offset) else { return };
     let mut reader = LogReader::continue_at(source, offset, &file.name, body_bytes_max);
-    while matches!(reader.advance(), Ok(LogStep::Record)) || matches!(reader.rest(), Ok(Rest::Records)) {
-        if let Ok(entry) = LogEntry::decode(reader.body()) {
-            each(&entry);
+    loop {
+        if !matches!(reader.advance(), Ok(LogStep::Record)) {
+            if !matches!(reader.rest(), Ok(Rest::Records)) {
+                return;
+            }
+            each(None);
         }
+        each(LogEntry::decode(reader.body()).ok().as_ref());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::pipeline::DatabaseBuilder;
+    use crate::database::storage::MemoryDisk;
+    use crate::database::storage::txn_log::{put_header, put_record};
+    use crate::database::tree::TreeOptions;
+    use crate::wire::proto::{OPEN_ACL, OpCode};
+    use crate::wire::txn::CreateTxn;
+
+    fn create(path: &str, zxid: i64, time_ms: i64) -> LogEntry<'_> {
+        let header = TxnHeader { session: SessionId(1), cxid: 0, zxid: Zxid(zxid), time_ms, op: OpCode::CREATE };
+        let kind = CreateKind::Persistent;
+        let txn = Txn::Create(CreateTxn { path: path.into(), data: None, acl: OPEN_ACL, kind, parent_cversion: -1 });
+        LogEntry { header, txn, digest: None }
+    }
+
+    #[test]
+    fn a_znode_that_fits_the_damaged_record_shows_a_common_origin() {
+        let (disk, mut log) = (MemoryDisk::default(), Vec::new());
+        put_header(&mut log);
+        for entry in [create("/a", 1, 100), create("/lost", 2, 200), create("/b", 3, 300)] {
+            let mut body = Vec::new();
+            entry.encode(&mut body);
+            put_record(&mut log, &body);
+        }
+        let at = log.windows(5).position(|bytes| bytes == b"/lost").expect("the path");
+        log[at] ^= 1;
+        disk.put(Dir::Logs, "log.1", log);
+        let remains = Remains::read(&disk, 1000).expect("memory");
+        let is_unrelated = |(zxid, time_ms)| {
+            let mut load = DatabaseBuilder::new(TreeOptions::default());
+            load.apply(&create("/lost", zxid, time_ms));
+            remains.is_unrelated_to(load.tree().expect("a tree"))
+        };
+        assert_eq!([(2, 200), (2, 99), (2, 301), (3, 200)].map(is_unrelated), [false, true, true, true]);
     }
 }
