@@ -1,16 +1,15 @@
 //! The leader election port: one connection to each other server, initiated by the server with the larger id (election.md 2).
 //!
-//! For each server only the newest unsent message is kept, because a newer vote replaces the older one.
+//! [`ElectionLink`] decides what is sent, and when a connection is made or given up.
 
 mod framing;
-mod heartbeats;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -20,19 +19,17 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 use self::framing::{encode_hello, is_wildcard, read_hello, read_message};
-use self::heartbeats::{Beat, Heartbeats};
 use super::PeerInputSink;
 use super::ensemble_addresses::{EnsembleAddresses, MemberChanges};
 use super::exposure::warn_if_exposed;
 use super::quorum_sasl::QuorumSasl;
 use crate::replication::peer::Input;
-use crate::replication::zab::{ELECTION_HEARTBEAT, Membership, Notification};
+use crate::replication::zab::{ELECTION_HEARTBEAT, ElectionLink, LinkStep, Membership, Notification};
 use crate::security::tls::{QuorumTls, Stream};
 use crate::sockets::connect::connect;
 use crate::sockets::listen::{keep_listening, listen_for_servers, listen_when_moved};
 use crate::sockets::resolve::cache_addresses;
 use crate::wire::ids::Sid;
-use crate::wire::jute::JuteWrite;
 
 /// Delay between attempts to bind an address, up to the configured number of attempts.
 const BIND_RETRY: Duration = Duration::from_secs(1);
@@ -77,13 +74,10 @@ struct ElectionShared {
 /// The connection to another server, and its pending message.
 #[derive(Default)]
 struct RemoteServer {
-    /// The next message to send, on the current connection or on the one that is being made.
-    message: Option<Bytes>,
+    link: ElectionLink,
     connection: Option<ElectionConnection>,
     /// How many connections there have been.
     connections: u64,
-    is_connecting: bool,
-    heartbeats: Heartbeats,
     /// The addresses that the server has sent in its hello. They are used for the next connection only.
     announced: Vec<String>,
 }
@@ -137,33 +131,25 @@ impl ElectionPort {
         let mut servers = shared.servers.lock();
         for sid in left {
             let Some(server) = servers.get_mut(&sid) else { continue };
-            server.message = None;
             server.disconnect();
         }
         for sid in joined {
             let server = servers.entry(sid).or_default();
-            if server.connection.is_none() {
-                shared.start_connecting(sid, server);
-            }
+            shared.carry_out(server.link.require(), sid, server);
         }
     }
 
     /// Sends a message to another server. It replaces an older message that has not been sent yet.
     pub fn notify(&self, sid: Sid, notification: &Notification) {
-        let mut message = BytesMut::new();
-        notification.encode(&mut message);
         let mut servers = self.shared.servers.lock();
         let server = servers.entry(sid).or_default();
-        server.message = Some(message.freeze());
-        match &server.connection {
-            Some(connection) => connection.wake.notify_one(),
-            None => self.shared.start_connecting(sid, server),
-        }
+        self.shared.carry_out(server.link.notify(notification), sid, server);
     }
 }
 
 impl RemoteServer {
     fn disconnect(&mut self) {
+        self.link.closed();
         if let Some(connection) = self.connection.take() {
             connection.task.abort();
         }
@@ -257,21 +243,27 @@ impl ElectionShared {
         let server = servers.entry(sid).or_default();
         server.disconnect();
         server.announced = hello.addresses.into_iter().filter(|address| !is_wildcard(address)).collect();
-        self.start_connecting(sid, server);
+        self.carry_out(server.link.require(), sid, server);
         Ok(())
     }
 
-    /// Connects to a server in the background, unless an attempt is in progress.
-    fn start_connecting(self: &Arc<Self>, sid: Sid, server: &mut RemoteServer) {
-        if std::mem::replace(&mut server.is_connecting, true) {
-            return;
+    fn carry_out(self: &Arc<Self>, step: LinkStep, sid: Sid, server: &mut RemoteServer) {
+        match step {
+            LinkStep::Wait => {}
+            LinkStep::Dial => self.start_connecting(sid, server),
+            LinkStep::Send => server.connection.iter().for_each(|connection| connection.wake.notify_one()),
+            LinkStep::Close => self.connection_lost(sid, server, &io::ErrorKind::TimedOut.into()),
         }
+    }
+
+    /// Connects to a server in the background.
+    fn start_connecting(self: &Arc<Self>, sid: Sid, server: &mut RemoteServer) {
         let shared = Arc::clone(self);
         let announced = std::mem::take(&mut server.announced);
         self.runtime.spawn(async move {
             let connected = shared.connect(sid, announced).await;
             if let Some(server) = shared.servers.lock().get_mut(&sid) {
-                server.is_connecting = false;
+                server.link.dial_ended();
             }
             match connected {
                 Ok(stream) if sid < shared.addresses.me() => shared.keep(sid, stream, Vec::new()),
@@ -313,14 +305,11 @@ impl ElectionShared {
         let mut servers = self.servers.lock();
         let server = servers.entry(sid).or_default();
         server.disconnect();
-        // The waiting message may be a vote of an earlier election. The event loop is told that the server can be reached, and
-        // sends its current vote.
-        server.message = None;
+        server.link.connected();
         server.connections += 1;
         let number = server.connections;
         let wake = Arc::new(Notify::new());
         let (shared, woken) = (Arc::clone(self), Arc::clone(&wake));
-        server.heartbeats.connected();
         // The server may be back with another address.
         for host in self.addresses.hosts() {
             self.runtime.spawn(cache_addresses(host));
@@ -328,15 +317,24 @@ impl ElectionShared {
         let task = self.runtime.spawn(async move {
             shared.inputs.send(Input::Reachable(sid, true));
             let ended = shared.exchange_messages(sid, stream, &received, &woken).await;
-            if let Err(error) = &ended {
-                tracing::debug!(sid = sid.0, %error, "the election connection to a server has ended");
+            let mut servers = shared.servers.lock();
+            let server = servers.entry(sid).or_default();
+            if let Err(error) = ended
+                && server.connection.as_ref().is_some_and(|connection| connection.number == number)
+            {
+                shared.connection_lost(sid, server, &error);
             }
-            shared.connection_ended(sid, number, ended.is_err_and(|error| is_network_failure(error.kind())));
         });
         server.connection = Some(ElectionConnection { number, wake, task: task.abort_handle() });
     }
 
-    async fn exchange_messages(&self, sid: Sid, stream: Stream, received: &[u8], wake: &Notify) -> io::Result<()> {
+    async fn exchange_messages(
+        self: &Arc<Self>,
+        sid: Sid,
+        stream: Stream,
+        received: &[u8],
+        wake: &Notify,
+    ) -> io::Result<()> {
         let (reader, mut writer) = stream.into_split();
         let mut reader = received.chain(reader);
         let receive = async {
@@ -344,11 +342,11 @@ impl ElectionShared {
                 let message = read_message(&mut reader).await?;
                 match Notification::decode(&message) {
                     Ok(notification) => {
-                        self.servers.lock().entry(sid).or_default().heartbeats.heard(notification.has_heartbeats);
+                        self.servers.lock().entry(sid).or_default().link.heard(Some(&notification));
                         self.inputs.send(Input::Notified(sid, notification));
                     }
                     Err(_) if *message == *ELECTION_HEARTBEAT => {
-                        self.servers.lock().entry(sid).or_default().heartbeats.heard(true)
+                        self.servers.lock().entry(sid).or_default().link.heard(None)
                     }
                     Err(error) => tracing::warn!(
                         sid = sid.0,
@@ -359,61 +357,38 @@ impl ElectionShared {
             }
         };
         let send = async {
-            let mut next = self.next_message(sid);
             loop {
-                if let Some(message) = next.take() {
+                while let Some(message) = self.next_message(sid) {
                     writer.write_all(&message).await?;
                     writer.flush().await?;
                 }
-                next = self.next_message(sid);
-                if next.is_none() {
-                    wake.notified().await;
-                    next = self.next_message(sid);
-                }
+                wake.notified().await;
+            }
+        };
+        let beat = async {
+            loop {
+                tokio::time::sleep(self.config.heartbeat).await;
+                let mut servers = self.servers.lock();
+                let server = servers.entry(sid).or_default();
+                self.carry_out(server.link.interval_ended(), sid, server);
             }
         };
         tokio::select! {
             ended = receive => ended,
             ended = send => ended,
-            () = self.beat_until_silent(sid, wake) => Err(io::ErrorKind::TimedOut.into()),
-        }
-    }
-
-    async fn beat_until_silent(&self, sid: Sid, wake: &Notify) {
-        let mut heartbeat = BytesMut::new();
-        heartbeat.buffer(Some(ELECTION_HEARTBEAT));
-        let heartbeat = heartbeat.freeze();
-        loop {
-            tokio::time::sleep(self.config.heartbeat).await;
-            let mut servers = self.servers.lock();
-            let server = servers.entry(sid).or_default();
-            match server.heartbeats.interval_ended() {
-                Beat::Skip => {}
-                Beat::Send => {
-                    server.message.get_or_insert_with(|| heartbeat.clone());
-                    wake.notify_one();
-                }
-                Beat::Close => return,
-            }
+            ended = beat => ended,
         }
     }
 
     fn next_message(&self, sid: Sid) -> Option<Bytes> {
-        self.servers.lock().get_mut(&sid).and_then(|server| server.message.take())
+        self.servers.lock().get_mut(&sid).and_then(|server| server.link.take_message())
     }
 
-    /// Handles the end of a connection. After a network failure the last vote may be lost, so this server reconnects, and the
-    /// event loop then resends its vote.
-    fn connection_ended(self: &Arc<Self>, sid: Sid, number: u64, is_network_failure: bool) {
-        let mut servers = self.servers.lock();
-        let Some(server) = servers.get_mut(&sid) else { return };
-        if server.connection.as_ref().is_some_and(|connection| connection.number == number) {
-            server.connection = None;
-            self.inputs.send(Input::Reachable(sid, false));
-            if server.message.is_some() || is_network_failure {
-                self.start_connecting(sid, server);
-            }
-        }
+    fn connection_lost(self: &Arc<Self>, sid: Sid, server: &mut RemoteServer, error: &io::Error) {
+        tracing::debug!(sid = sid.0, %error, "the election connection to a server has ended");
+        server.disconnect();
+        self.inputs.send(Input::Reachable(sid, false));
+        self.carry_out(server.link.lost(is_network_failure(error.kind())), sid, server);
     }
 }
 

@@ -1,23 +1,19 @@
-//! The election port, as `net::election` has it: one connection to each other server. Only the newest message for a
-//! server is kept. A new connection drops the message that waited for it, because it may belong to an earlier
-//! election.
+//! The election port: one connection to each other server, driven by the same `ElectionLink` as `net::election`.
 
 use zkd_core::replication::peer::Input;
-use zkd_core::replication::zab::Notification;
+use zkd_core::replication::zab::{ELECTION_HEARTBEAT, ElectionLink, LinkStep, Notification};
 use zkd_core::wire::ids::Sid;
 
 use super::plan::{node as node_of, sid};
-use super::schedule::{Event, Purpose};
+use super::schedule::{Event, Purpose, ms};
 use super::support::environment::{ConnId, Environment};
 use super::world::World;
 
 /// The connection to one other server.
 #[derive(Default)]
 pub(crate) struct ElectionPeer {
-    /// The newest message that is not sent yet.
-    message: Option<Vec<u8>>,
+    link: ElectionLink,
     conn: Option<(ConnId, usize)>,
-    dialling: bool,
     /// Whether sending is already scheduled.
     sending: bool,
 }
@@ -29,20 +25,36 @@ impl World {
 
     /// Sends a notification to another server. It replaces an older one that is not sent yet.
     pub(crate) fn send_notification(&mut self, node: usize, to: Sid, notification: &Notification) {
-        let mut bytes = Vec::new();
-        notification.encode(&mut bytes);
+        self.drive_link(node, to, |link| link.notify(notification));
+    }
+
+    fn drive_link(&mut self, node: usize, to: Sid, change: impl FnOnce(&mut ElectionLink) -> LinkStep) {
         let peer = self.election_peer(node, to);
-        peer.message = Some(bytes);
-        if peer.conn.is_some() {
-            self.plan_notify(node, to);
-        } else {
-            self.dial_election(node, to);
+        match change(&mut peer.link) {
+            LinkStep::Wait => {}
+            LinkStep::Dial => self.connect(node, node_of(to), Purpose::Election),
+            LinkStep::Send => self.plan_notify(node, to),
+            LinkStep::Close => {
+                let (conn, end) = peer.conn.take().expect("only a connection has intervals");
+                self.close_end(conn, end);
+                self.link_lost(node, to, true);
+            }
         }
     }
 
-    fn dial_election(&mut self, node: usize, to: Sid) {
-        if !std::mem::replace(&mut self.election_peer(node, to).dialling, true) {
-            self.connect(node, node_of(to), Purpose::Election);
+    fn plan_interval(&mut self, conn: ConnId, end: usize) {
+        let at = self.now + ms(ElectionLink::interval_ms(self.plan.peer_timeout_ms));
+        self.schedule.at(at, Event::ElectionInterval { conn, end });
+    }
+
+    pub(crate) fn election_interval_ended(&mut self, conn: ConnId, end: usize) {
+        let ends = &self.network.conns[conn].ends;
+        let (node, other) = (ends[end].node, sid(ends[1 - end].node));
+        if ends[end].open && self.runs(node, ends[end].boot) {
+            self.plan_interval(conn, end);
+            if !self.servers[node].paused {
+                self.drive_link(node, other, ElectionLink::interval_ended);
+            }
         }
     }
 
@@ -58,8 +70,8 @@ impl World {
         let peer = self.election_peer(node, sid(to));
         peer.sending = false;
         let Some((conn, end)) = peer.conn else { return };
-        if let Some(message) = peer.message.take() {
-            self.send_bytes(conn, end, message);
+        if let Some(message) = peer.link.take_message() {
+            self.send_bytes(conn, end, message.into());
         }
     }
 
@@ -68,9 +80,12 @@ impl World {
             let ends = &self.network.conns[conn].ends;
             let (node, other) = (ends[end].node, sid(ends[1 - end].node));
             let peer = self.election_peer(node, other);
-            peer.dialling &= end != 0;
+            if end == 0 {
+                peer.link.dial_ended();
+            }
             let old = peer.conn.replace((conn, end));
-            peer.message = None;
+            peer.link.connected();
+            self.plan_interval(conn, end);
             if let Some((old, old_end)) = old {
                 self.close_end(old, old_end);
             }
@@ -82,8 +97,12 @@ impl World {
         let ends = &self.network.conns[conn].ends;
         let (node, from) = (ends[end].node, sid(ends[1 - end].node));
         let body = bytes::Bytes::copy_from_slice(&bytes[4..]);
+        if *body == *ELECTION_HEARTBEAT {
+            return self.election_peer(node, from).link.heard(None);
+        }
         let mut notification = Notification::decode(&body).expect("a notification that was just encoded");
         notification.has_heartbeats &= !self.plan.is_older(node) && !self.plan.is_older(node_of(from));
+        self.election_peer(node, from).link.heard(Some(&notification));
         self.give(node, Input::Notified(from, notification));
     }
 
@@ -91,19 +110,19 @@ impl World {
         let ends = &self.network.conns[conn].ends;
         let (node, other) = (ends[end].node, sid(ends[1 - end].node));
         let peer = self.election_peer(node, other);
-        if peer.conn.take_if(|(known, _)| *known == conn).is_none() {
-            return;
+        if peer.conn.take_if(|(known, _)| *known == conn).is_some() {
+            self.link_lost(node, other, false);
         }
-        let again = peer.message.is_some();
+    }
+
+    fn link_lost(&mut self, node: usize, other: Sid, is_network_failure: bool) {
         self.give(node, Input::Reachable(other, false));
-        if again {
-            self.dial_election(node, other);
-        }
+        self.drive_link(node, other, |link| link.lost(is_network_failure));
     }
 
     pub(crate) fn election_refused(&mut self, node: usize, to: usize) {
         if self.servers[node].process.is_some() {
-            self.election_peer(node, sid(to)).dialling = false;
+            self.election_peer(node, sid(to)).link.dial_ended();
             self.give(node, Input::Reachable(sid(to), false));
         }
     }

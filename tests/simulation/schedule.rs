@@ -46,6 +46,8 @@ pub(crate) enum Event {
     Step { node: usize, boot: u32 },
     /// Disk work is complete.
     Work { node: usize, boot: u32, work: Work },
+    /// An election connection has lasted for another interval between heartbeats.
+    ElectionInterval { conn: ConnId, end: usize },
     /// The election port sends its newest message to another server.
     Notify { node: usize, boot: u32, to: usize },
     /// A client acts.

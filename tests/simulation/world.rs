@@ -152,6 +152,7 @@ impl World {
             Event::Work { node, boot, work } if self.runs(node, boot) => self.finish(node, work),
             Event::Notify { node, boot, to } if self.runs(node, boot) => self.notify_now(node, to),
             Event::Step { .. } | Event::Work { .. } | Event::Notify { .. } => {}
+            Event::ElectionInterval { conn, end } => self.election_interval_ended(conn, end),
             Event::Client { client } => self.client_acts(client),
             Event::Start { node } => self.start(node),
             Event::NewLines { node } => self.new_lines(node),

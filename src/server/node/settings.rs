@@ -22,7 +22,7 @@ use crate::net::{
     RequestThrottleConfig, ShownLogin,
 };
 use crate::replication::peer::{EnsembleConfig, ReaperConfig, SnapshotConfig};
-use crate::replication::zab::{ElectionConfig, Ensemble, EnsembleError, Membership};
+use crate::replication::zab::{ElectionConfig, ElectionLink, Ensemble, EnsembleError, Membership};
 use crate::security::{QuorumTls, secret_bytes};
 use crate::server::admin::{AdminServerConfig, user_name};
 use crate::wire::ids::Sid;
@@ -380,7 +380,7 @@ fn ensemble(
             connect: Duration::from_millis(quorum.election_connect_ms),
             hello: Duration::from_millis(quorum.election_greeting_ms.unwrap_or_else(|| ticks_ms(sync_limit))),
             bind_tries: quorum.election_bind_tries,
-            heartbeat: Duration::from_millis((quorum.peer_timeout_ms / 3).clamp(500, 5000)),
+            heartbeat: Duration::from_millis(ElectionLink::interval_ms(quorum.peer_timeout_ms)),
             quorum_tls: QuorumTls::default(),
             sasl: sasl.clone(),
         },

@@ -5,11 +5,14 @@
 //! so that it can give up as soon as the leader can no longer reach a quorum.
 
 mod decision;
+mod heartbeats;
+mod link;
 mod search;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use self::decision::Decision;
+pub use self::link::{ElectionLink, LinkStep};
 use self::search::{LeaderSearch, QUICK_ATTEMPTS};
 use super::notification::{NOTIFICATION_VERSION, Notification, PeerState, Vote};
 use super::{Ensemble, Membership, OwnHistory, Quorums};

@@ -26,7 +26,7 @@ pub use acks::Acks;
 pub use auth_packet::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
 pub use digest_message::DigestMessage;
 pub use discovery::EpochAgreement;
-pub use election::{Election, ElectionConfig};
+pub use election::{Election, ElectionConfig, ElectionLink, LinkStep};
 pub use ensemble::{Ensemble, EnsembleError};
 pub use ensemble_record::EnsembleRecord;
 pub use epoch_history::{EpochHistory, EpochStart};
