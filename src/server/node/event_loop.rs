@@ -270,7 +270,7 @@ impl EventLoop {
             queries.drain(..).for_each(|query| query(&mut self.peer));
             self.carry_out();
         }
-        if !self.executor.files.is_idle() {
+        if !self.executor.files.are_current() {
             return None;
         }
         self.announce_history();

@@ -70,6 +70,10 @@ impl FileQueue {
     }
 
     /// Whether the files are as the peer assumes, except for the end of the log.
+    pub(super) fn are_current(&self) -> bool {
+        self.is_idle() && !self.shared.executor.lock().has_failed
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.shared.queued.lock().outputs == 0
     }
