@@ -65,7 +65,9 @@ class Result(NamedTuple):
     expired_sessions: int
 
     def is_worse_than(self, other: "Result") -> bool:
-        return (any(own > theirs + max(1, theirs / 5) for own, theirs in zip(self[:3], other[:3]))
+        # A server that expires every session also frees the lock early.
+        times = 2 if self.expired_sessions < other.expired_sessions == 2 * SIZE else 3
+        return (any(own > theirs + max(1, theirs / 5) for own, theirs in zip(self[:times], other[:times]))
                 or any(own > theirs for own, theirs in zip(self[3:], other[3:])))
 
 

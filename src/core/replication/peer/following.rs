@@ -58,6 +58,8 @@ pub(super) struct Learner {
     link: LinkId,
     /// When the last packet of the leader came.
     heard_ms: u64,
+    /// See [`Core::excused_until_ms`].
+    excused_until_ms: u64,
     /// Whether both sides send heartbeats before UPTODATE.
     has_early_heartbeats: bool,
     /// When this server sends the next of those, and when it stops unless it has joined the epoch, ms.
@@ -148,6 +150,7 @@ impl Learner {
             speaks_until_ms: 0,
             dialling,
             heard_ms: now.steady_ms,
+            excused_until_ms: 0,
             inbox: VecDeque::new(),
             early_bytes: 0,
             asked: None,
@@ -302,10 +305,12 @@ impl Learner {
         if link != self.link {
             return Ok(());
         }
-        self.heard_ms = now.steady_ms;
-        if self.serving().is_none() {
+        if self.serving().is_some() {
+            self.excused_until_ms = self.excused_until_ms.max(core.excused_until_ms(self.heard_ms, now));
+        } else {
             self.early_bytes += messages.iter().map(txn_bytes).sum::<usize>();
         }
+        self.heard_ms = now.steady_ms;
         self.inbox.extend(messages);
         self.handle_inbox(core, now, wake)
     }
@@ -618,7 +623,7 @@ impl Learner {
             _ if self.has_early_heartbeats => core.join_timeout_ms(core.silence_max_ms()),
             _ => return until_ms,
         };
-        until_ms.min(self.heard_ms.max(core.pauses.listening_since_ms()) + timeout_ms)
+        until_ms.min(self.excused_until_ms.max(self.heard_ms.max(core.pauses.listening_since_ms()) + timeout_ms))
     }
 
     /// When [`Learner::tick`] is due.

@@ -308,6 +308,9 @@ impl Leader {
         }
         let has_acks = packets.iter().any(|packet| matches!(packet, Packet::Ack(_)));
         if let Some(learner) = self.learners.get_mut(&link) {
+            if learner.is_serving() {
+                learner.excused_until_ms = learner.excused_until_ms.max(core.excused_until_ms(learner.heard_ms, now));
+            }
             learner.heard_ms = now.steady_ms;
         }
         for packet in packets {
@@ -499,6 +502,7 @@ impl Leader {
             self.ping_at_ms = now.steady_ms + core.heartbeat_ms();
             self.report_unheard(core, now);
             self.check_disk(core, now)?;
+            self.excuse_common_stall(core, now);
             self.ping(core, now);
             self.digests.check_own(core);
             self.check_silence(core, now)?;

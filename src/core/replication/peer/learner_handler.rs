@@ -49,6 +49,8 @@ pub(super) struct LearnerHandler {
     pub(super) sid: Option<Sid>,
     /// When its last packet came.
     pub(super) heard_ms: u64,
+    /// See [`Core::excused_until_ms`].
+    pub(super) excused_until_ms: u64,
     /// The last txn that it has acknowledged.
     pub(super) acked: Zxid,
     /// The last committed txn that it was sent before NEWLEADER. For these it sends no ACK.
@@ -77,6 +79,8 @@ pub(super) struct LearnerHandler {
 struct MissingAck {
     zxid: Zxid,
     since_ms: u64,
+    /// From when the delay counts towards `syncLimit`.
+    blamed_ms: u64,
 }
 
 impl LearnerHandler {
@@ -87,6 +91,7 @@ impl LearnerHandler {
             info: None,
             sid: None,
             heard_ms: now_ms,
+            excused_until_ms: 0,
             acked: Zxid::ZERO,
             synced_upto: Zxid::ZERO,
             synced_by: SyncMethod::Txns,
@@ -166,23 +171,34 @@ impl LearnerHandler {
         if now_ms.saturating_sub(self.heard_ms) > silence_max_ms {
             return Some("it has sent nothing for too long");
         }
-        (self.lag_ms(now_ms) > timeout_ms).then_some("it does not acknowledge proposals")
+        let is_overdue = self.owed_ack().is_some_and(|missing| now_ms > missing.blamed_ms + timeout_ms);
+        is_overdue.then_some("it does not acknowledge proposals")
+    }
+
+    fn owed_ack(&self) -> Option<MissingAck> {
+        self.missing_ack.filter(|missing| self.settled_upto() < missing.zxid)
+    }
+
+    /// Restarts the time for its ACK if no quorum has that txn either.
+    pub(super) fn excuse_uncommitted(&mut self, now_ms: u64, committed: Zxid) {
+        if let Some(missing) = self.missing_ack.as_mut().filter(|missing| missing.zxid > committed) {
+            missing.blamed_ms = now_ms;
+        }
     }
 
     /// For how long it has owed an ACK, ms.
     pub(super) fn lag_ms(&self, now_ms: u64) -> u64 {
-        let missing = self.missing_ack.filter(|missing| self.settled_upto() < missing.zxid);
-        missing.map_or(0, |missing| now_ms.saturating_sub(missing.since_ms))
+        self.owed_ack().map_or(0, |missing| now_ms.saturating_sub(missing.since_ms))
     }
 
     /// Notes that the ACK of `last`, the last proposal of this epoch, is missing, unless an older one still is.
     pub(super) fn note_missing_ack(&mut self, now_ms: u64, last: Option<Zxid>) {
-        if self.missing_ack.is_some_and(|missing| self.settled_upto() < missing.zxid) {
+        if self.owed_ack().is_some() {
             return;
         }
         let acknowledges = self.stage >= LearnerStage::Synced && !self.is_observer();
         let missing = last.filter(|last| acknowledges && *last > self.settled_upto());
-        self.missing_ack = missing.map(|zxid| MissingAck { zxid, since_ms: now_ms });
+        self.missing_ack = missing.map(|zxid| MissingAck { zxid, since_ms: now_ms, blamed_ms: now_ms });
     }
 }
 

@@ -10,6 +10,9 @@ use crate::wire::ids::{Now, SessionId, Sid, Zxid};
 const ELECTION_STEPS: u64 = 5;
 /// The network may delay a step of joining a leader by this multiple of a round trip, or of the time that the votes took.
 const JOIN_PER_SEARCH: u64 = 2;
+/// A gap in a peer's packets excuses silence for this multiple of its length. If the latency jumps, TCP takes that for a loss, and
+/// sends nothing new for a round trip: a second gap follows that is twice as long.
+const EXCUSE_PER_GAP: u64 = 3;
 /// Needless timeouts are forgotten after this multiple of `syncLimit` without any.
 const FORGET_SYNC_LIMITS: u64 = 12;
 /// More doublings would change nothing: `syncLimit` and `initLimit` bound the timeouts.
@@ -111,6 +114,12 @@ impl Core {
         let grown_ms = self.peer_timeout_ms().saturating_mul(1 << detector.needless_timeouts.saturating_sub(1));
         let election_ms = ELECTION_STEPS * (detector.flushes.ms() + detector.round_trips.ms());
         if detector.has_overdue_session { sync_ms } else { grown_ms.max(election_ms).min(sync_ms) }
+    }
+
+    /// A peer that was last heard at `heard_ms` is heard again. Returns until when its silence is no sign of failure, ms.
+    pub(crate) fn excused_until_ms(&self, heard_ms: u64, now: Now) -> u64 {
+        let gap_ms = now.steady_ms.saturating_sub(heard_ms.max(self.pauses.listening_since_ms()));
+        now.steady_ms + (EXCUSE_PER_GAP * gap_ms).min(self.timeout_ms().1)
     }
 
     /// The time for a step of joining a leader, if `usual_ms` is enough on a fast network, ms.

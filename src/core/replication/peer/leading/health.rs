@@ -30,9 +30,11 @@ impl Leader {
         let LeaderPhase::Broadcast(broadcast) = &self.phase else { return Ok(()) };
         let timeout_ms = core.silence_max_ms();
         let is_recent = |at_ms: u64| now.steady_ms <= at_ms + timeout_ms;
+        let is_heard =
+            |learner: &LearnerHandler| is_recent(learner.heard_ms) || now.steady_ms <= learner.excused_until_ms;
         if broadcast.is_replaced()
             || is_recent(core.pauses.listening_since_ms())
-            || self.has_quorum_of(core, true, |learner| is_recent(learner.heard_ms) || !learner.is_zkd())
+            || self.has_quorum_of(core, true, |learner| is_heard(learner) || !learner.is_zkd())
             || !self.has_quorum_of(core, true, |_| true)
         {
             return Ok(());
@@ -45,6 +47,21 @@ impl Leader {
         };
         self.close(core, follower, "it is silent, and the oracle allows this leader to serve alone");
         Ok(())
+    }
+
+    /// If all voters are connected and no quorum can flush, no other leader could commit either. So this one keeps its followers,
+    /// and reads go on (F9). An Apache follower may have lost an ACK, which only a new connection repairs.
+    pub(super) fn excuse_common_stall(&mut self, core: &Core, now: Now) {
+        let follows =
+            |sid| self.learners.values().any(|one| one.follower() == Some(sid) && one.is_serving() && one.is_zkd());
+        if core.oracle() == Oracle::Absent
+            && core.membership().pending().is_none()
+            && core.members().voters().all(|sid| sid == core.me() || follows(sid))
+        {
+            self.learners
+                .values_mut()
+                .for_each(|learner| learner.excuse_uncommitted(now.steady_ms, core.log.committed));
+        }
     }
 
     /// Tells the followers which sessions the next election would renew, although their clients may be dead (F7).
