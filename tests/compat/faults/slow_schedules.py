@@ -6,14 +6,15 @@ A schedule is one fault or two, for the leader, a follower or all three servers,
 its seed. The first schedules have each fault alone. Each server has a reader and a writer with sessions of 10 s, and the holder
 of a lock dies just before the faults begin. The same schedule runs against both kinds of servers.
 
-zkd is worse if a time is longer by more than a second and a fifth, or if it loses more connections or sessions. Then the schedule
-runs again for both, because TCP's retransmissions and the clients' pauses are random. If zkd is still worse, it runs with
+zkd is worse if a time is longer by more than a second and a fifth, or if it loses more connections or sessions. Then the medians of
+three runs decide, because TCP's retransmissions and the clients' pauses are random. If zkd is still worse, it runs with
 peerTimeoutMs as long as syncLimit. The test fails unless that helps: the setting is what a quick failover costs.
 """
 import argparse
 import itertools
 import json
 import random
+import statistics
 import struct
 import subprocess
 import sys
@@ -65,10 +66,10 @@ class Result(NamedTuple):
     expired_sessions: int
 
     def is_worse_than(self, other: "Result") -> bool:
-        # A server that expires every session also frees the lock early.
-        times = 2 if self.expired_sessions < other.expired_sessions == 2 * SIZE else 3
-        return (any(own > theirs + max(1, theirs / 5) for own, theirs in zip(self[:times], other[:times]))
-                or any(own > theirs for own, theirs in zip(self[3:], other[3:])))
+        # A server that expires every session frees the lock early, and keeps no client.
+        compared = 2 if self.expired_sessions < other.expired_sessions == 2 * SIZE else len(self)
+        limits = [*(seconds + max(1, seconds / 5) for seconds in other[:3]), *other[3:]]
+        return any(own > limit for own, limit in zip(self[:compared], limits))
 
 
 def schedule(number: int) -> tuple[list[Fault], bool]:
@@ -170,11 +171,15 @@ def compare(binary: str, number: int, tls: dict[str, str]) -> str:
         assert done.returncode == 0, "schedule %d fails for %s:\n%s%s" % (number, kind, done.stdout, done.stderr)
         return Result(*json.loads(done.stdout))
 
+    def median(kind: str, *earlier: Result, **more: str) -> Result:
+        results = [*earlier, *(run(kind, **more) for _ in range(3 - len(earlier)))]
+        return Result(*map(statistics.median, zip(*results)))
+
     apaches, ours, verdict = run("apache"), run("zkd"), "not worse"
     if ours.is_worse_than(apaches):
-        apaches, ours, verdict = run("apache"), run("zkd"), "not worse in a second run"
+        apaches, ours, verdict = median("apache", apaches), median("zkd", ours), "not worse in the median"
     if ours.is_worse_than(apaches):
-        verdict = "WORSE" if run("zkd", peerTimeoutMs="10000").is_worse_than(apaches) else "price of peerTimeoutMs"
+        verdict = "WORSE" if median("zkd", peerTimeoutMs="10000").is_worse_than(apaches) else "price of peerTimeoutMs"
     figures = " | ".join("%g / %g" % (round(theirs, 1), round(own, 1)) for theirs, own in zip(apaches, ours))
     print("| %d | %s%s | %s | %s |" % (number, ", ".join(map(str, faults)), ", TLS" * has_tls, figures, verdict), flush=True)
     return verdict

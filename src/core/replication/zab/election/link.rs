@@ -32,10 +32,11 @@ pub struct ElectionLink {
 }
 
 impl ElectionLink {
-    /// The time between two calls of [`ElectionLink::interval_ended`], ms.
+    /// The time between two calls of [`ElectionLink::interval_ended`], ms. It stays short, because a new connection costs
+    /// little, and an old one waits for TCP's back-off after a partition.
     #[must_use]
     pub fn interval_ms(peer_timeout_ms: u64) -> u64 {
-        (peer_timeout_ms / 3).clamp(500, 5000)
+        (peer_timeout_ms / 3).clamp(500, 1000)
     }
 
     /// Queues a notification.
