@@ -1,4 +1,4 @@
-# Prometheus alert rules for zkd. Name the scrape job "zookeeper", or change the name in ZooKeeperMemberDown.
+# Prometheus alert rules for zkd. Each ensemble needs a scrape job of its own, with an interval of at most a minute.
 # What to do about each alert: docs/monitoring.md, "Alerts".
 groups:
   - name: zookeeper
@@ -9,17 +9,26 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: no server is serving clients"
-      - alert: ZooKeeperQuorumAtRisk
-        # The voters that are up, minus those that a majority needs.
+      - alert: ZooKeeperAllMembersDown
+        # Kubernetes removes the targets of deleted pods, so not even `up` may remain.
         expr: |
-          (1 + synced_followers - synced_non_voting_followers) - (floor(quorum_size / 2) + 1) < 1
-          and quorum_size > 2
+          group by (job) (last_over_time(serving[1d]) or up{job="zookeeper"})
+          unless on (job) (serving or up == 1)
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: no server can be scraped"
+      - alert: ZooKeeperQuorumAtRisk
+        # Apache and zkd 0.2.0 lack the metric. For them: the voters that are up, minus those that a majority needs.
+        expr: |
+          (failures_tolerated or (synced_followers - synced_non_voting_followers - floor(quorum_size / 2))) < 1
+          and synced_followers > 0 and quorum_size > 2
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: one more failure would lose the quorum"
       - alert: ZooKeeperMemberDown
-        expr: up{job="zookeeper"} == 0
+        expr: up == 0 and on (job) (last_over_time(serving[1d]) or up{job="zookeeper"})
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -31,11 +40,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is running but not serving clients, while other members of {{ $labels.job }} are"
       - alert: ZooKeeperFollowerBehind
-        expr: max by (job) (last_processed_zxid) - on (job) group_right () last_processed_zxid > 10000
+        # Members are scraped at different moments, so each is compared with where the others were before its last scrape.
+        expr: max by (job) (last_processed_zxid offset 1m) - on (job) group_right () last_processed_zxid > 10000
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is {{ $value }} transactions behind: its clients read stale data"
+          summary: "{{ $labels.instance }} is at least {{ $value }} transactions behind: its clients read stale data"
       - alert: ZooKeeperElectsOften
         expr: increase(looking_count[15m]) > 3
         labels: {severity: warning}

@@ -29,6 +29,7 @@ tests:
       - {series: 'snapshot_error_count{job="zookeeper",instance="a"}', values: '0x80'}
     alert_rule_test:
       - {eval_time: 15m, alertname: ZooKeeperQuorumLost}
+      - {eval_time: 15m, alertname: ZooKeeperAllMembersDown}
       - {eval_time: 15m, alertname: ZooKeeperQuorumAtRisk}
       - {eval_time: 15m, alertname: ZooKeeperMemberDown}
       - {eval_time: 15m, alertname: ZooKeeperMemberNotServing}
@@ -78,6 +79,52 @@ tests:
     alert_rule_test:
       - {eval_time: 10m, alertname: ZooKeeperQuorumAtRisk}
 
+  - name: with groups or weights, the leader's own count decides
+    interval: 15s
+    input_series:
+      - {series: 'quorum_size{job="zk",instance="a"}', values: '9x80'}
+      - {series: 'synced_followers{job="zk",instance="a"}', values: '5x80'}
+      - {series: 'synced_non_voting_followers{job="zk",instance="a"}', values: '0x80'}
+      - {series: 'failures_tolerated{job="zk",instance="a"}', values: '0x80'}
+      - {series: 'quorum_size{job="zk",instance="follower"}', values: '9x80'}
+      - {series: 'failures_tolerated{job="zk",instance="follower"}', values: '0x80'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: ZooKeeperQuorumAtRisk
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zk, instance: a}
+            exp_annotations: {summary: 'zk: one more failure would lose the quorum'}
+
+  - name: all members are down or deleted, and so is another service
+    interval: 15s
+    input_series:
+      - {series: 'up{job="down",instance="a"}', values: '1x20 0x60'}
+      - {series: 'serving{job="down",instance="a"}', values: '1x20 stale'}
+      - {series: 'up{job="deleted",instance="b"}', values: '1x20 stale'}
+      - {series: 'serving{job="deleted",instance="b"}', values: '1x20 stale'}
+      - {series: 'up{job="web",instance="c"}', values: '0x80'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: ZooKeeperAllMembersDown
+        exp_alerts:
+          - exp_labels: {severity: critical, job: down}
+            exp_annotations: {summary: 'down: no server can be scraped'}
+          - exp_labels: {severity: critical, job: deleted}
+            exp_annotations: {summary: 'deleted: no server can be scraped'}
+      - eval_time: 15m
+        alertname: ZooKeeperMemberDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: down, instance: a}
+            exp_annotations: {summary: 'a cannot be scraped: the server or its host is down'}
+
+  - name: members are in step at 1,000 writes a second, but b's samples are 45 s older
+    interval: 1m
+    input_series:
+      - {series: 'last_processed_zxid{job="zookeeper",instance="a"}', values: '45000+60000x20'}
+      - {series: 'last_processed_zxid{job="zookeeper",instance="b"}', values: '0+60000x20'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: ZooKeeperFollowerBehind}
+
   - name: two of three are away
     interval: 15s
     input_series:
@@ -112,7 +159,7 @@ tests:
         alertname: ZooKeeperFollowerBehind
         exp_alerts:
           - exp_labels: {severity: warning, job: zookeeper, instance: b}
-            exp_annotations: {summary: 'b is 60000 transactions behind: its clients read stale data'}
+            exp_annotations: {summary: 'b is at least 56000 transactions behind: its clients read stale data'}
       - eval_time: 15m
         alertname: ZooKeeperElectsOften
         exp_alerts:

@@ -27,7 +27,8 @@ PROMETHEUS = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
 PROMTOOL = shutil.which("promtool") or os.path.expanduser("~/.cache/zkd-tests/prometheus/usr/bin/promtool")
 # Words of PromQL, and labels.
 NO_METRICS = {"by", "on", "and", "or", "sum", "max", "min", "rate", "increase", "floor", "scalar", "group_right", "job", "instance",
-              "zookeeper", "quantile", "__rate_interval", "m", "h", "s", "e", "time", "max_over_time", "changes"}
+              "zookeeper", "quantile", "__rate_interval", "m", "h", "s", "e", "time", "max_over_time", "changes",
+              "group", "last_over_time", "unless", "offset"}
 
 
 def rules_pass():
