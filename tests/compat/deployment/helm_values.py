@@ -116,6 +116,7 @@ REFUSED = {
     "{replicaCount: three}": "want integer",
     "{podManagementPolicy: OrderedReady}": "podManagementPolicy",
     "{service: {port: 2181}}": "'port' not allowed",
+    "{settings: {forceSync: no}}": 'Write "no", with the quotes',
     "{minServerId: 254}": "up to 255",
     "{fullnameOverride: %s}" % ("a" * 53): "set fullnameOverride",
     "{configuration: clientPort=2181}": "Set replicaCount=1",

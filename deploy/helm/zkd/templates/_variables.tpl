@@ -114,6 +114,9 @@
 {{- define "zkd.settingVariables" -}}
 {{- range $key, $value := .settings }}
 {{- $name := printf "%s_%s" $.prefix (replace "." "_" $key) }}
+{{- with get (dict "forceSync=false" "no" "leaderServes=false" "no" "skipACL=true" "yes") (printf "%s=%v" $key $value) }}
+{{- fail (printf "settings.%s: %v has no effect. Write %q, with the quotes" $key $value .) }}
+{{- end }}
 {{- if kindIs "map" $value }}
 {{- include "zkd.settingVariables" (dict "prefix" $name "settings" $value) }}
 {{- else if not (kindIs "invalid" $value) }}
