@@ -16,4 +16,4 @@ mod sockets;
 mod terminal;
 pub mod tools;
 
-pub use zkd_core::{config, database, metrics, replication, wire};
+pub use zkd_core::{config, database, events, metrics, operations, replication, wire};

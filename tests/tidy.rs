@@ -17,6 +17,7 @@ const LAYERS: &[&str] = &[
     "wire::proto",
     "wire::txn",
     "wire::kerberos",
+    "events",
     "metrics",
     "config",
     "database::tree",
@@ -27,6 +28,7 @@ const LAYERS: &[&str] = &[
     "database::pipeline",
     "replication::zab",
     "replication::peer",
+    "operations",
     FIRST_WITH_IO,
     "sockets",
     "security",
@@ -222,7 +224,9 @@ fn the_core_uses_no_io_clock_or_randomness() {
 fn the_core_logs_with_the_targets_that_filters_name() {
     let mut complaints = Vec::new();
     for source in sources().iter().filter(|source| layer(&source.module) < layer(FIRST_WITH_IO)) {
-        for (number, _) in source.lines().filter(|(_, line)| line.contains("tracing::") && !line.contains("target:")) {
+        for (number, _) in source.lines().filter(|(_, line)| {
+            line.contains("tracing::") && !line.contains("target:") && *line != "use tracing::Level;"
+        }) {
             complaints.push(format!("{}:{number}", source.path.display()));
         }
     }
@@ -299,4 +303,25 @@ fn the_edits_of_planted_bugs_apply_to_the_source() {
         }
     }
     complain("planted bugs whose edits do not apply", &complaints);
+}
+
+#[test]
+fn a_workflow_runs_every_test_program() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let read = |path: &str| fs::read_to_string(root.join(path)).unwrap_or_default();
+    let list = |folder: &str| -> Vec<String> {
+        let entries = fs::read_dir(root.join(folder)).into_iter().flatten();
+        entries.map(|entry| format!("{folder}/{}", entry.unwrap().file_name().to_string_lossy())).collect()
+    };
+    let runners = [".ci/run", ".github/workflows/nightly.yml", "scripts/test-peers", "scripts/test-upgrades"].map(read);
+    let commands: String =
+        runners.iter().flat_map(|text| text.lines()).filter(|line| !line.trim_start().starts_with('#')).collect();
+    let folders = list("tests/compat").into_iter().filter(|folder| !folder.ends_with("/support"));
+    let mut programs: Vec<_> =
+        folders.flat_map(|folder| list(&folder)).filter(|file| read(file).contains("__main__")).collect();
+    assert!(programs.len() > 50, "{programs:?}");
+    programs.extend(list("scripts").into_iter().filter(|script| script.starts_with("scripts/test-")));
+    programs.extend(["instructions", "simulate", "planted-bugs", "fuzz"].map(|name| format!("scripts/{name}")));
+    programs.retain(|program| !commands.contains(program.trim_start_matches("tests/compat/")));
+    complain("test programs that neither CI nor the nightly workflow runs", &programs);
 }

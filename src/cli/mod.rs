@@ -5,13 +5,14 @@ mod manual;
 mod reference;
 mod serve;
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
 use crate::apache::{container, migrate, script, script_names, shell};
 use crate::server::hidden_settings;
-use crate::terminal::{INVOCATION_ERROR, exit_code};
+use crate::terminal::{INVOCATION_ERROR, exit_code, print_error_line};
 use crate::tools::{
     backup, bench, init, leader, log, member, probe, rebalance, recover, reload, restore, session, snapshot, status,
     top, trace, transfer,
@@ -110,6 +111,16 @@ pub fn main() -> ExitCode {
     hidden_settings::hide_secrets_of_command_line();
     if let Some(code) = script_names::run_as_called() {
         return code;
+    }
+    // Clap would take a misspelt subcommand for the configuration file.
+    if let Some(word) = std::env::args_os().nth(1).filter(|word| !Path::new(word).exists())
+        && let Some(name) = word
+            .to_str()
+            .filter(|word| !word.starts_with('-') && !Tool::has_subcommand(word))
+            .and_then(serve::similar_command)
+    {
+        print_error_line(format!("zkd: there is no command or file {word:?}; did you mean `zkd {name}`?"));
+        return ExitCode::from(INVOCATION_ERROR);
     }
     match Cli::try_parse() {
         Ok(Cli { tool: Some(tool), .. }) => run_tool(tool),

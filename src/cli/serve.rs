@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::Args;
+use clap::{Args, CommandFactory};
 
 use crate::config::{Config, NoteLevel, key_value};
 use crate::server::config_files::{load, load_again};
@@ -49,7 +49,10 @@ pub(super) fn run(args: &ServeArgs) -> ExitCode {
         None if args.own_session => ProcessKind::Daemon,
         None => ProcessKind::Foreground,
     };
-    process::run(&kind, || logging::start(&args.log).and_then(|()| configure(args, &kind)))
+    process::run(&kind, || {
+        logging::start(&args.log);
+        configure(args, &kind)
+    })
 }
 
 fn configure(args: &ServeArgs, kind: &ProcessKind) -> anyhow::Result<(Config, ConfigSource)> {
@@ -80,6 +83,14 @@ fn configure(args: &ServeArgs, kind: &ProcessKind) -> anyhow::Result<(Config, Co
         }
     }
     Ok((config, Box::new(move || load_again(file.as_deref(), &overrides))))
+}
+
+/// The subcommand that a word may be a misspelling of.
+pub(super) fn similar_command(word: &str) -> Option<String> {
+    let names: Vec<_> = super::Cli::command().get_subcommands().map(|command| command.get_name().to_owned()).collect();
+    let (distance, name) =
+        names.into_iter().map(|name| (strsim::osa_distance(&word.to_lowercase(), &name), name)).min()?;
+    (distance <= name.len() / 3).then_some(name)
 }
 
 #[cfg(test)]

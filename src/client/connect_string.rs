@@ -43,7 +43,8 @@ impl FromStr for ConnectString {
     }
 }
 
-/// `host`, `host:port`, `[address]` or `[address]:port`; the brackets are for IPv6.
+/// `host`, `host:port`, `[address]` or `[address]:port`; the brackets are for IPv6. Unlike in `HostPort::parse`, the last
+/// colon of `::1:2181` precedes the port, because Apache's client reads it so.
 fn host_and_port(text: &str) -> Option<(String, u16)> {
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => match rest.split_once(']')? {

@@ -32,6 +32,7 @@
 //! [`Security`] adds TLS and a login with SASL to both.
 
 pub mod admin;
+pub mod api;
 mod connect_string;
 mod connection;
 mod error;

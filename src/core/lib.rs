@@ -7,6 +7,8 @@ mod logging;
 
 pub mod config;
 pub mod database;
+pub mod events;
 pub mod metrics;
+pub mod operations;
 pub mod replication;
 pub mod wire;

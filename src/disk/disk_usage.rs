@@ -1,4 +1,4 @@
-//! How much space the snapshots and logs take, and which of them have to go if a volume is full nevertheless.
+//! How much space the snapshots and logs take.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,17 +8,8 @@ use std::path::Path;
 use super::real_disk::names;
 use super::volume::{Volume, allocated_bytes};
 use crate::database::storage::log_files::LogFile;
-use crate::database::storage::retention::{Purge, purge_before};
-use crate::database::storage::snapshot::read_snapshot;
-use crate::database::storage::snapshot_body::SnapshotSink;
-use crate::database::storage::snapshot_files::{SnapshotFile, looks_complete};
-use crate::database::storage::{Dir, Disk};
-use crate::database::tree::StoredStat;
-use crate::wire::ids::{SessionId, Zxid};
-use crate::wire::proto::AclBytes;
-
-/// Retention is not given up to free less than this many bytes.
-const GAIN_BYTES_MIN: u64 = 1 << 20;
+use crate::database::storage::snapshot_files::SnapshotFile;
+use crate::operations::purge::DataFiles;
 
 /// The files of a server and their volumes at one moment.
 #[derive(Clone, Debug)]
@@ -27,16 +18,10 @@ pub struct DiskUsage {
     pub snapshot_volume: Volume,
     /// The volume of the logs, which may be the same.
     pub log_volume: Volume,
-    /// The snapshots, oldest first.
-    pub snapshots: Vec<SnapshotFile>,
-    /// The logs, oldest first.
-    pub logs: Vec<LogFile>,
-    /// The first txn of a log that has been created and is still empty. The logs before it are closed.
-    pub next_log: Option<Zxid>,
     /// The space that the snapshot in progress takes, bytes.
     pub unfinished_snapshot_bytes: u64,
-    /// The space that each snapshot and log takes, by name.
-    allocated: BTreeMap<String, u64>,
+    /// The snapshots and logs.
+    pub files: DataFiles,
 }
 
 impl DiskUsage {
@@ -71,54 +56,12 @@ impl DiskUsage {
         logs.sort_by_key(|file| file.zxid);
         let next_log = next_log.filter(|next| logs.last().is_none_or(|last| last.zxid < *next));
         let (snapshot_volume, log_volume) = (Volume::of(snapshot_dir), Volume::of(log_dir));
-        Ok(Self { snapshot_volume, log_volume, snapshots, logs, next_log, unfinished_snapshot_bytes, allocated })
-    }
-
-    /// The space that these snapshots and logs take, bytes.
-    pub fn bytes_of<'n>(&self, names: impl IntoIterator<Item = &'n String>) -> u64 {
-        names.into_iter().filter_map(|name| self.allocated.get(name)).sum()
-    }
-
-    /// The space that the newest snapshot takes, bytes.
-    #[must_use]
-    pub fn newest_snapshot_bytes(&self) -> u64 {
-        self.bytes_of(self.snapshots.last().map(|file| &file.name))
-    }
-
-    /// The next step below the configured retention: the oldest snapshot, and the logs that only it needs. `None` if there is
-    /// little left to gain.
-    ///
-    /// What stays must be enough for recovery, so one of the remaining snapshots is read in full first. It must also be
-    /// committed, since a leader may tell this server to remove any other.
-    #[must_use]
-    pub fn next_to_give_up(&self, disk: &dyn Disk, is_committed: impl Fn(Zxid) -> bool) -> Option<Purge> {
-        let before = |file: &SnapshotFile| purge_before(&self.snapshots, &self.logs, self.next_log, file.zxid);
-        let gain = |old: Purge| self.bytes_of(old.logs.iter().chain(&old.snapshots));
-        let newest_first = self.snapshots.iter().rev().filter(|file| is_committed(file.zxid));
-        let base =
-            newest_first.take_while(|file| gain(before(file)) >= GAIN_BYTES_MIN).find(|file| is_intact(disk, file))?;
-        let usable = self.snapshots.iter().filter(|file| file.zxid <= base.zxid);
-        usable
-            .filter(|file| looks_complete(disk, file).unwrap_or(false))
-            .map(before)
-            .find(|old| *old != Purge::default())
-    }
-}
-
-fn is_intact(disk: &dyn Disk, file: &SnapshotFile) -> bool {
-    let source = disk.open(Dir::Snapshots, &file.name, 0);
-    source.is_ok_and(|source| read_snapshot(source, file.compression, &file.name, &mut ChecksumsOnly).is_ok())
-}
-
-struct ChecksumsOnly;
-
-impl SnapshotSink for ChecksumsOnly {
-    fn session(&mut self, _: SessionId, _: i32) {}
-
-    fn acl(&mut self, _: i64, _: AclBytes<'_>) {}
-
-    fn znode(&mut self, _: &str, _: Option<&[u8]>, _: i64, _: &StoredStat) -> Result<(), String> {
-        Ok(())
+        Ok(Self {
+            snapshot_volume,
+            log_volume,
+            unfinished_snapshot_bytes,
+            files: DataFiles { snapshots, logs, next_log, allocated },
+        })
     }
 }
 
@@ -129,7 +72,9 @@ mod tests {
     use crate::database::storage::snapshot::Trailer;
     use crate::database::storage::snapshot_body::{put_count, put_terminator};
     use crate::database::storage::snapshot_files::write_snapshot;
+    use crate::database::storage::{Dir, Disk};
     use crate::disk::{Directories, RealDisk};
+    use crate::wire::ids::Zxid;
 
     /// Snapshots at 0, 10 and 20, each followed by a log of 1 MiB.
     fn database(root: &Path) -> RealDisk {
@@ -156,7 +101,7 @@ mod tests {
     fn steps(disk: &RealDisk, committed: i64) -> Vec<String> {
         let next = || {
             let usage = DiskUsage::measure(disk.snapshot_dir(), disk.log_dir()).expect("lists");
-            let old = usage.next_to_give_up(disk, |zxid| zxid <= Zxid(committed))?;
+            let old = usage.files.next_to_give_up(disk, |zxid| zxid <= Zxid(committed))?;
             let names = [old.logs, old.snapshots].concat();
             names.iter().for_each(|name| disk.remove(Dir::Logs, name).expect("removes"));
             Some(names.join(" "))

@@ -205,11 +205,11 @@ mod tests {
     fn an_older_snapshot_is_loaded_if_a_znode_of_the_newest_does_not_fit() {
         let last = 10 * BATCH_ZNODES + 2;
         for (place, path, reason) in [
-            (10, "/b/orphan", "znode \"/b/orphan\" comes before its parent"),
-            (50, "noslash", "znode \"noslash\" comes before its parent"),
-            (5 * BATCH_ZNODES, "/a/7", "znode \"/a/7\" appears twice"),
-            (last, "/a/9", "znode \"/a/9\" appears twice"),
-            (last, "/b/orphan", "znode \"/b/orphan\" comes before its parent"),
+            (10, "/b/orphan", "a znode comes before its parent"),
+            (50, "noslash", "a znode comes before its parent"),
+            (5 * BATCH_ZNODES, "/a/7", "a znode appears twice"),
+            (last, "/a/9", "a znode appears twice"),
+            (last, "/b/orphan", "a znode comes before its parent"),
         ] {
             let disk = MemoryDisk::new();
             put_snapshot(&disk, 4, &paths(3000));

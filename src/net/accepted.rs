@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::connection::ConnectionIo;
 use super::connection_group::ConnectionGroup;
-use super::own_connections::{OWN_ADDRESS, OwnRights};
+use super::own_connections::OwnRights;
 use super::word_thread::WordThread;
 use super::{ClientContext, ConnectionLimits};
 use crate::database::pipeline::{ClientConnection, ClientPortKind, logged_in};
@@ -89,10 +89,10 @@ fn begin_own(
     let stream = Stream::Local(Box::new(UnixStream::from_std(socket).ok()?));
     let limits = context.limits.get().connections;
     let limits = match rights {
-        OwnRights::Anonymous => limits,
+        OwnRights::Client(..) => limits,
         OwnRights::Super { .. } => ConnectionLimits { per_address_max: 0, total_max: 0, ..limits },
     };
-    let connection = admit(context, &limits, ClientPortKind::Plain, OWN_ADDRESS)?;
+    let connection = admit(context, &limits, ClientPortKind::Plain, rights.address())?;
     let identities = rights.identities(context.database.read().auth());
     connection.secure(identities);
     Some(ConnectionIo::new(Arc::clone(context), Arc::clone(group), connection, stream))

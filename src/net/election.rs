@@ -18,11 +18,12 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-use self::framing::{encode_hello, is_wildcard, read_hello, read_message};
+use self::framing::{encode_hello, read_hello, read_message};
 use super::PeerInputSink;
 use super::ensemble_addresses::{EnsembleAddresses, MemberChanges};
 use super::exposure::warn_if_exposed;
 use super::quorum_sasl::QuorumSasl;
+use crate::config::{HostPort, is_wildcard};
 use crate::replication::peer::Input;
 use crate::replication::zab::{ELECTION_HEARTBEAT, ElectionLink, LinkStep, Membership, Notification};
 use crate::security::tls::{QuorumTls, Stream};
@@ -242,7 +243,8 @@ impl ElectionShared {
         let mut servers = self.servers.lock();
         let server = servers.entry(sid).or_default();
         server.disconnect();
-        server.announced = hello.addresses.into_iter().filter(|address| !is_wildcard(address)).collect();
+        server.announced =
+            hello.addresses.into_iter().filter(|address| !is_wildcard(HostPort::host_of(address))).collect();
         self.carry_out(server.link.require(), sid, server);
         Ok(())
     }

@@ -11,14 +11,11 @@ use tokio::sync::mpsc;
 use super::accepted::IncomingConnection;
 use crate::database::auth::{AuthConfig, Identity};
 
-/// The client address of these connections. [`is_own_connection`](super::is_own_connection) recognises its port.
-pub(super) const OWN_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-
 /// What a connection of the server to itself may do.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OwnRights {
-    /// What any client on this host may do before it authenticates.
-    Anonymous,
+    /// What a client at this address may do, with the id of its certificate, before it authenticates.
+    Client(IpAddr, Option<String>),
     /// Everything, for an action that is already authorised. Connection limits do not apply.
     Super {
         /// Who has asked for the action, for the audit log.
@@ -27,9 +24,17 @@ pub enum OwnRights {
 }
 
 impl OwnRights {
+    /// The client address of the connection. [`is_own_connection`](super::is_own_connection) recognises its port.
+    pub(super) fn address(&self) -> SocketAddr {
+        SocketAddr::new(if let Self::Client(ip, _) = self { *ip } else { Ipv4Addr::LOCALHOST.into() }, 0)
+    }
+
     /// The identities that the connection has in addition to its address.
     pub(super) fn identities(&self, auth: &AuthConfig) -> Vec<Identity> {
-        let Self::Super { user } = self else { return Vec::new() };
+        let user = match self {
+            Self::Client(_, id) => return id.iter().flat_map(|id| auth.certificate_identities(id)).collect(),
+            Self::Super { user } => user,
+        };
         // The name in a digest id ends at the first colon. Without a hash, the id matches no password.
         let name = Identity::new("digest", &format!("{}:", user.replace(':', "_")));
         let required = auth.enforced_schemes.iter().map(|scheme| Identity::new(scheme, ""));
@@ -73,6 +78,6 @@ mod tests {
         let identities = OwnRights::Super { user: "ann".to_owned() }.identities(&auth);
         assert!(auth.admits(&identities));
         assert_eq!(auth.users(&identities), "ann");
-        assert!(!auth.admits(&OwnRights::Anonymous.identities(&auth)));
+        assert!(!auth.admits(&OwnRights::Client(Ipv4Addr::LOCALHOST.into(), None).identities(&auth)));
     }
 }

@@ -30,6 +30,7 @@ use super::quorum_sasl::QuorumSasl;
 use crate::database::pipeline::SharedDatabase;
 use crate::database::tree::TreeOptions;
 use crate::disk::LoaderThreads;
+use crate::events::Event;
 use crate::metrics::{LearnerMetrics, Metrics, ObserverConnection};
 use crate::replication::peer::{Input, LearnerPort, SnapshotStart};
 use crate::replication::zab::{FromLeaderDecoder, scan_packets};
@@ -217,9 +218,8 @@ impl QuorumPort {
         let walk = start.walk;
         let is_queued = match self.learners.links.lock().get(&link) {
             Some(learner) => {
-                let address = learner.learner.map(tracing::field::display);
                 let paces_writes = learner.is_follower() && self.pacing.begin(link);
-                tracing::info!(learner = address, zxid = %start.zxid, paces_writes, "sending the whole database to a learner");
+                Event::SendsSnapshot { learner: learner.learner, zxid: start.zxid, paces_writes }.report();
                 learner.queue.send(Outgoing::Snapshot(start)).is_ok()
             }
             None => false,

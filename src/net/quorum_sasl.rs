@@ -14,6 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
 use super::ensemble_addresses::EnsembleAddresses;
+use crate::config::HostPort;
 use crate::config::SaslCredentials;
 use crate::database::auth::sasl::{
     LoginContext, LoginExchange, LoginStep, SaslError, SaslLogins, SaslMechanism, SaslService, SaslUser, TicketLogin,
@@ -290,8 +291,8 @@ fn service_at(service: &str, addresses: &[String], conf: &Krb5Conf) -> Result<Pr
     let name = service.split('@').next().unwrap_or_default();
     let (service, host) = name.split_once('/').unwrap_or((name, "_HOST"));
     // Apache takes the last address of a server, too.
-    let other = addresses.last().and_then(|address| address.rsplit_once(':')).map_or("", |(host, _)| host);
-    let host = if host == "_HOST" { other.trim_matches(['[', ']']) } else { host };
+    let other = addresses.last().map_or("", |address| HostPort::host_of(address));
+    let host = if host == "_HOST" { other } else { host };
     let host = host.to_lowercase();
     let realm = conf.realm_of_host(&host).ok_or(PrincipalError::NoRealm)?.to_owned();
     Principal::new(vec![service.to_owned(), host], realm)

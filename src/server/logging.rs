@@ -14,6 +14,8 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
+use crate::config::{LOG_FILTERS, log_filter};
+use crate::events::TIMELINE;
 use crate::server::log_queue::LogQueue;
 use crate::server::recent_events::{RecentEvents, is_kept};
 use crate::terminal::safe_text::{Safe, is_harmful};
@@ -33,7 +35,7 @@ pub(crate) struct LoggingArgs {
     log_format: LogFormat,
     /// Lowest level that is logged: error, warn, info, debug or trace; or a filter like info,zkd::net=debug. The environment
     /// variable RUST_LOG overrides it, and a server's setting logLevel overrides both.
-    #[arg(long, default_value = "info", global = true)]
+    #[arg(long, default_value = "info", global = true, value_parser = parse_level)]
     log_level: String,
 }
 
@@ -43,14 +45,20 @@ enum LogFormat {
     Json,
 }
 
+fn parse_level(text: &str) -> Result<String, String> {
+    log_filter(text).ok_or_else(|| format!("expected {LOG_FILTERS}"))
+}
+
+/// A quieter log must not switch off the audit log by accident. A later directive for the same target takes precedence.
+fn filter_for(level: &str) -> EnvFilter {
+    EnvFilter::new(format!("{AUDIT}=info,{level},{TIMELINE}=off"))
+}
+
 /// Starts logging.
-///
-/// # Errors
-/// When the filter is invalid.
-pub(crate) fn start(args: &LoggingArgs) -> anyhow::Result<()> {
-    let level = std::env::var("RUST_LOG").ok().filter(|filter| !filter.is_empty());
-    let level = level.unwrap_or_else(|| args.log_level.clone());
-    let (filter, handle) = reload::Layer::new(EnvFilter::try_new(&level)?);
+pub(crate) fn start(args: &LoggingArgs) {
+    let variable = std::env::var("RUST_LOG").ok().filter(|filter| !filter.is_empty()).map(|text| parse_level(&text));
+    let level = variable.clone().and_then(Result::ok).unwrap_or_else(|| args.log_level.clone());
+    let (filter, handle) = reload::Layer::new(filter_for(&level));
     let _first_call = FILTER.set((handle, level));
     let output = LogOutput { format: args.log_format, is_terminal: io::stderr().is_terminal() };
     // If a line cannot be written, because the disk is full or the reader is gone, it is lost: an error could not be written
@@ -62,7 +70,10 @@ pub(crate) fn start(args: &LoggingArgs) -> anyhow::Result<()> {
     };
     let recent = RecentEvents.with_filter(filter_fn(is_kept).with_max_level_hint(LevelFilter::INFO));
     tracing_subscriber::registry().with(lines.with_filter(filter)).with(recent).init();
-    Ok(())
+    // It may be meant for another program.
+    if let Some(Err(reason)) = variable {
+        tracing::warn!(reason, "ignoring RUST_LOG");
+    }
 }
 
 /// From now on logging does not block. [`flush`] has to follow before the process exits.
@@ -84,9 +95,7 @@ pub(super) fn dropped_lines() -> u64 {
 /// Applies the setting `logLevel`; with `None`, `RUST_LOG` or `--log-level` applies again.
 pub(crate) fn set_level(level: Option<&str>) {
     let Some((handle, at_start)) = FILTER.get() else { return };
-    // A quieter log must not switch off the audit log by accident. A later directive for the same target takes precedence.
-    let filter = level.map_or_else(|| at_start.clone(), |level| format!("{AUDIT}=info,{level}"));
-    let _subscriber_is_global = handle.reload(EnvFilter::new(filter));
+    let _subscriber_is_global = handle.reload(filter_for(level.unwrap_or(at_start)));
 }
 
 /// Standard error.

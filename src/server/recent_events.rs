@@ -1,7 +1,5 @@
-//! What has happened to this server recently, for the timeline of the web console: log lines about roles, disks, other servers
-//! and operators' actions, as sentences. The console shows them without a login, so they name no client and no znode.
-
-mod sentences;
+//! What has happened to this server recently, for the timeline of the web console: its events, and other warnings about its role,
+//! its disks and other servers. The console shows them without a login, so they name no client and no znode.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -14,16 +12,16 @@ use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-pub use self::sentences::without_paths;
-use self::sentences::{EventSentence, EventTopic, LoggedFields, sentence};
+use crate::events::{MODULE, TIMELINE};
 
+/// Longer sentences are cut, in characters.
+const TEXT_MAX: usize = 600;
+const OTHER: &str = "other";
 const EVENTS_MAX: usize = 200;
 /// An event that recurs within this time is counted instead of listed again, ms.
 const FOLD_WITHIN_MS: u64 = 10 * 60 * 1000;
-/// Its warnings can quote the configuration file, so only its lines with a sentence of their own are shown.
-const RELOADS: &str = "zkd::server::reload";
-const SOURCES: [&str; 8] = [
-    RELOADS,
+/// The modules whose warnings are quoted.
+const SOURCES: [&str; 7] = [
     "zkd::replication",
     "zkd::server::node",
     "zkd::server::admin::actions",
@@ -36,7 +34,8 @@ const SOURCES: [&str; 8] = [
 static EVENTS: Mutex<EventTimeline> = Mutex::new(EventTimeline(VecDeque::new()));
 
 /// Something that has happened once, or several times in a row.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct RecentEvent {
     /// When it last happened, ms since 1970.
     time_ms: u64,
@@ -44,7 +43,7 @@ pub struct RecentEvent {
     first_ms: u64,
     count: u64,
     level: &'static str,
-    topic: EventTopic,
+    topic: String,
     /// Continues the name of the server: "became the leader."
     text: String,
     /// Equal for repetitions of an event, even if their figures differ.
@@ -56,8 +55,8 @@ pub struct RecentEvent {
 struct EventTimeline(VecDeque<RecentEvent>);
 
 impl EventTimeline {
-    fn add(&mut self, time_ms: u64, level: &'static str, EventSentence { topic, text, key }: EventSentence) {
-        let mut event = RecentEvent { time_ms, first_ms: time_ms, count: 1, level, topic, text, key };
+    fn add(&mut self, time_ms: u64, mut event: RecentEvent) {
+        (event.time_ms, event.first_ms, event.count) = (time_ms, time_ms, 1);
         if let Some(earlier) = self.repeated_by(&event).and_then(|at| self.0.remove(at)) {
             (event.first_ms, event.count) = (earlier.first_ms, earlier.count + 1);
         }
@@ -70,7 +69,7 @@ impl EventTimeline {
     /// The position of the event that this one repeats. Nothing is folded across a change of role or an action, because their
     /// order tells what happened.
     fn repeated_by(&self, event: &RecentEvent) -> Option<usize> {
-        let at = self.0.iter().rposition(|other| other.key == event.key || other.topic != EventTopic::Other)?;
+        let at = self.0.iter().rposition(|other| other.key == event.key || other.topic != OTHER)?;
         let other = self.0.get(at)?;
         (other.key == event.key && event.time_ms.saturating_sub(other.time_ms) < FOLD_WITHIN_MS).then_some(at)
     }
@@ -88,7 +87,10 @@ pub fn is_kept(metadata: &Metadata<'_>) -> bool {
     let module = metadata.target();
     let is_below =
         |source: &str| module.strip_prefix(source).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
-    *metadata.level() <= Level::INFO && SOURCES.into_iter().any(is_below)
+    module == TIMELINE
+        || *metadata.level() <= Level::WARN
+            && metadata.module_path() != Some(MODULE)
+            && SOURCES.into_iter().any(is_below)
 }
 
 /// A tracing layer that records events. [`is_kept`] is its filter.
@@ -97,27 +99,37 @@ pub struct RecentEvents;
 
 impl<S: Subscriber> Layer<S> for RecentEvents {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let mut fields = LoggedFields::default();
-        event.record(&mut fields);
-        let level = match *event.metadata().level() {
-            Level::ERROR => "error",
-            Level::WARN => "warn",
-            _ => "info",
+        let metadata = event.metadata();
+        let level = if *metadata.level() == Level::ERROR { "error" } else { "warn" };
+        let mut recent =
+            RecentEvent { level, topic: OTHER.into(), key: metadata.name().into(), ..RecentEvent::default() };
+        event.record(&mut recent);
+        let text = if metadata.target() == TIMELINE { recent.text } else { format!("reports: {}", recent.text) };
+        recent.text = match text.char_indices().nth(TEXT_MAX) {
+            Some((end, _)) => format!("{} …", &text[..end]),
+            None => format!("{}.", text.trim_end_matches('.')),
         };
-        if let Some(sentence) = sentence(&fields, !event.metadata().target().starts_with(RELOADS)) {
-            let time_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64);
-            EVENTS.lock().add(time_ms, level, sentence);
-        }
+        EVENTS
+            .lock()
+            .add(SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as u64), recent);
     }
 }
 
-impl Visit for LoggedFields {
+/// Other fields can have clients' text. The message comes first.
+impl Visit for RecentEvent {
     fn record_str(&mut self, field: &Field, value: &str) {
-        self.0.push((field.name(), value.to_owned()));
+        match field.name() {
+            "message" => self.text = value.trim_end_matches('.').to_owned(),
+            "reason" | "error" | "why" => self.text.extend([" (", value, ")"]),
+            "topic" => self.topic = value.to_owned(),
+            "key" => self.key = value.to_owned(),
+            "is_warning" if value == "false" => self.level = "info",
+            _ => {}
+        }
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-        self.0.push((field.name(), format!("{value:?}")));
+        self.record_str(field, &format!("{value:?}"));
     }
 }
 
@@ -132,11 +144,11 @@ mod tests {
     fn log_lines_become_sentences_without_clients_or_paths() {
         let subscriber = tracing_subscriber::registry().with(RecentEvents.with_filter(filter_fn(is_kept)));
         tracing::subscriber::with_default(subscriber, || {
-            tracing::info!(target: "zkd::replication::peer", epoch = 3, "this server leads the ensemble");
+            crate::events::Event::Leads { epoch: 3 }.report();
             tracing::warn!(target: "zkd::net::connection", "a client is lost");
             tracing::debug!(target: "zkd::replication::peer", "a detail");
             tracing::warn!(target: "zkd::server::node", subtree = "/secret", error = "no space", "cannot write");
-            tracing::warn!(target: "zkd::replication::peer", reason = "it is silent", "this server stops following its leader");
+            crate::events::Event::StoppedFollowing { reason: "it is silent" }.report();
         });
         let texts: Vec<_> = recent_events().into_iter().map(|event| (event.level, event.text)).collect();
         let expected = [
@@ -150,12 +162,15 @@ mod tests {
     #[test]
     fn repetitions_are_folded_but_not_across_a_change_of_role() {
         let mut timeline = EventTimeline(VecDeque::new());
-        let (role, other) = (EventTopic::Role, EventTopic::Other);
+        let (role, other) = ("role", OTHER);
         let late = FOLD_WITHIN_MS + 5;
         for (time_ms, topic, key) in
             [(1, other, "a"), (2, other, "b"), (3, other, "a"), (4, role, "c"), (5, other, "a"), (late, other, "a")]
         {
-            timeline.add(time_ms, "info", EventSentence { topic, text: key.to_owned(), key: key.to_owned() });
+            timeline.add(
+                time_ms,
+                RecentEvent { topic: topic.into(), text: key.into(), key: key.into(), ..RecentEvent::default() },
+            );
         }
         let seen: Vec<_> = timeline.0.iter().map(|event| (&*event.text, event.first_ms, event.count)).collect();
         assert_eq!(seen, [("b", 2, 1), ("a", 1, 2), ("c", 4, 1), ("a", 5, 1), ("a", late, 1)]);

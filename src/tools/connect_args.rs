@@ -10,14 +10,16 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 
 use super::client_args::{configuration_file, flags_of_environment, print_warnings, read};
+use super::client_ports::ClientPorts;
 use super::remote::Remote;
 use super::values;
 use crate::client::Security;
 use crate::client::admin::{Connector, Credentials};
-use crate::client::overview::{Route, Targets};
+use crate::client::overview::{NoResponse, Reached, Route, Targets, ask};
 use crate::config::{ClientConfig, Config, ConfiguredFile, SettingSource, StoreConfig, StoreType};
 use crate::security::ClientTls;
 use crate::server::config_files::load;
+use crate::terminal::report_error;
 
 /// The server that is asked if no other is named.
 pub(super) const LOCAL_SERVER: &str = "localhost:2181";
@@ -85,37 +87,74 @@ impl ConnectArgs {
     /// # Errors
     /// If an option, a variable or a file is invalid.
     pub(crate) fn open(&self) -> anyhow::Result<Remote> {
-        self.open_with_default(LOCAL_SERVER)
+        self.open_with(LOCAL_SERVER, &flags_without_sasl(), false)
     }
 
-    /// The same, with another server for the case that none is named.
-    ///
-    /// # Errors
-    /// See [`Self::open`].
-    pub(crate) fn open_with_default(&self, default: &str) -> anyhow::Result<Remote> {
+    /// The same for a command that opens sessions, and so uses SASL. `default` applies if no server is named.
+    pub(crate) fn open_for_sessions(&self, default: &str) -> anyhow::Result<Remote> {
+        self.open_with(default, &flags_of_environment(), true)
+    }
+
+    /// The same for a command that runs unattended. The JVM flags in its environment may be meant for zkCli.sh alone, and for
+    /// another port, so it does without them if they lead nowhere.
+    pub(super) fn open_for_check(&self) -> anyhow::Result<Remote> {
+        self.open_despite_flags(LOCAL_SERVER)
+    }
+
+    /// The same, but it prefers the default admin port, which also responds while a server loads its data.
+    pub(super) fn open_for_admin_port(&self) -> anyhow::Result<Remote> {
+        let mut remote = self.open_despite_flags("http://localhost:8080")?;
+        let is_there = |answer| matches!(answer, Ok(_) | Err(NoResponse::Loading | NoResponse::Late(_)));
+        if !self.names_server() && !answers(&remote).any(is_there) {
+            let admin_port = std::mem::replace(&mut remote.targets, self.targets(LOCAL_SERVER)?.0);
+            remote.connector.guards_password |= remote.connector.requires_tls;
+            if !answers(&remote).any(is_there) {
+                remote.targets = admin_port;
+            }
+        }
+        Ok(remote)
+    }
+
+    fn open_despite_flags(&self, default: &str) -> anyhow::Result<Remote> {
+        let flags = flags_without_sasl();
+        let has_tls =
+            |one: Reached| one.client.is_some_and(|at| at.tls.is_some()) || one.admin.is_some_and(|url| url.secure);
+        match self.open_with(default, &flags, false) {
+            opened if flags.is_empty() => opened,
+            Ok(remote) if !remote.connector.requires_tls || answers(&remote).flatten().any(has_tls) => Ok(remote),
+            Ok(remote) => {
+                let Ok(mut plain) = self.open_with(default, &[], false) else { return Ok(remote) };
+                if answers(&plain).flatten().next().is_none() {
+                    return Ok(remote);
+                }
+                // Other members may need it.
+                (plain.connector.client_tls, plain.connector.admin_tls) =
+                    (remote.connector.client_tls, remote.connector.admin_tls);
+                Ok(plain)
+            }
+            Err(error) => {
+                self.open_with(default, &[], false).inspect(|_| report_error(&error.context("ignoring the JVM flags")))
+            }
+        }
+    }
+
+    fn open_with(&self, default: &str, flags: &[(String, String)], uses_sasl: bool) -> anyhow::Result<Remote> {
         let (targets, config) = self.targets(default)?;
-        let mut client = self.client_config(false)?;
+        let mut client = self.client_config(flags, false)?;
+        client.sasl.file.take_if(|_| !uses_sasl);
         let security = Security::load(&mut client)?;
         // A URL with https:// asks for TLS to admin servers only, so the stores apply there without zookeeper.client.secure.
         let is_https = |route: &Route| matches!(route, Route::Admin(url) if url.secure);
         let names_https = targets.servers.iter().any(|server| server.routes.iter().all(is_https));
         if names_https && !client.secure {
-            client = self.client_config(true)?;
+            client = self.client_config(flags, true)?;
         }
         print_warnings(&mut client);
         let logins = self.logins()?;
         let mut connector = match (security.tls(), config) {
             (Some(tls), _) => {
-                let is_plain = |route: &Route| matches!(route, Route::Admin(url) if !url.secure);
-                let allows_http = targets.servers.iter().any(|server| server.routes.iter().all(is_plain));
                 let (client_tls, admin_tls) = (Some(Arc::clone(&tls)), Some(tls));
-                Connector {
-                    client_tls,
-                    admin_tls,
-                    requires_tls: true,
-                    guards_password: !allows_http,
-                    ..Connector::default()
-                }
+                Connector { client_tls, admin_tls, requires_tls: true, ..Connector::default() }
             }
             (None, Some(config)) => match Connector::of_server(&config.tls) {
                 (_, Some(error)) if config.client_port.is_none() => {
@@ -135,6 +174,10 @@ impl ConnectArgs {
             print_warnings(&mut client);
             connector.admin_tls = Some(Arc::new(tls));
         }
+        let is_plain = |route: &Route| matches!(route, Route::Admin(url) if !url.secure);
+        let allows_http = targets.servers.iter().any(|server| server.routes.iter().all(is_plain));
+        let has_https = targets.servers.iter().flat_map(|server| &server.routes).any(is_https);
+        connector.guards_password = (security.has_tls() || has_https) && !allows_http;
         connector.login = logins.last().cloned();
         connector.timeout = match self.timeout {
             None => variable("ZKD_TIMEOUT").map(|text| timeout(&text)).transpose().context("ZKD_TIMEOUT")?,
@@ -148,7 +191,7 @@ impl ConnectArgs {
     /// # Errors
     /// If the environment variable is invalid.
     pub(crate) fn json(&self) -> anyhow::Result<bool> {
-        Ok(self.json || switch("ZKD_JSON")?)
+        wants_json(self.json)
     }
 
     /// Whether an option, the environment or the client configuration names a server.
@@ -202,13 +245,13 @@ impl ConnectArgs {
     }
 
     /// The settings for TLS and SASL. With `is_secure`, those for TLS apply even if nothing else asks for it.
-    fn client_config(&self, is_secure: bool) -> anyhow::Result<ClientConfig> {
+    fn client_config(&self, flags: &[(String, String)], is_secure: bool) -> anyhow::Result<ClientConfig> {
         let file = |option: &Option<PathBuf>, name| option.clone().or_else(|| variable(name).map(PathBuf::from));
         let (cacert, cert, key) =
             (file(&self.cacert, "ZKD_CACERT"), file(&self.cert, "ZKD_CERT"), file(&self.key, "ZKD_KEY"));
         ensure!(key.is_none() || cert.is_some(), "--key needs --cert");
         let wants_tls = is_secure || self.tls || switch("ZKD_TLS")? || cacert.is_some() || cert.is_some();
-        let mut flags = flags_of_environment();
+        let mut flags = flags.to_vec();
         flags.extend(wants_tls.then(|| ("zookeeper.client.secure".to_owned(), "true".to_owned())));
         let mut config = read(configuration_file(self.client_configuration.as_deref()).as_deref(), flags)?;
         config.secure |= wants_tls;
@@ -238,6 +281,28 @@ impl ConnectArgs {
         }
         Ok(logins)
     }
+}
+
+/// Whether `--json` or the environment asks for JSON.
+pub(super) fn wants_json(has_option: bool) -> anyhow::Result<bool> {
+    Ok(has_option || switch("ZKD_JSON")?)
+}
+
+/// The connection string for the servers in `ZKD_SERVER`, if that is set.
+pub(crate) fn server_of_environment() -> anyhow::Result<Option<String>> {
+    let Some(_) = variable("ZKD_SERVER") else { return Ok(None) };
+    let remote = ConnectArgs::default().open()?;
+    Ok(Some(format!("{}{}", ClientPorts::named(&remote)?, remote.targets.path)))
+}
+
+fn flags_without_sasl() -> Vec<(String, String)> {
+    flags_of_environment().into_iter().filter(|(name, _)| !name.starts_with("java.security.")).collect()
+}
+
+/// Asks the named ports, one after the other.
+fn answers(remote: &Remote) -> impl Iterator<Item = Result<Reached, NoResponse>> {
+    let routes = remote.targets.servers.iter().flat_map(|server| &server.routes);
+    routes.map(|route| remote.block_on(ask(&remote.connector, route, &remote.targets.path)))
 }
 
 /// Whether the user means a file, although there is none: then the error should say so.

@@ -9,6 +9,7 @@ use clap::Args;
 use super::connect_args::ConnectArgs;
 use super::remote::member_with_id;
 use super::values;
+use crate::client::api::{DrainMember, ResumeMember};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -53,17 +54,10 @@ pub(crate) fn run(args: &DrainArgs) -> anyhow::Result<ExitCode> {
     let configured = if let [server] = &*remote.targets.servers { server.id } else { None };
     let id = args.id.or(configured).context("name the member by its ID, or by its zoo.cfg in --server")?;
     let overview = remote.overview()?;
-    let mut parameters = vec![("force", args.force.to_string()), ("dry_run", args.dry_run.to_string())];
-    parameters.extend(args.over.map(over_parameter));
-    parameters.extend(args.within.map(|within| ("within", format!("{}ms", within.as_millis()))));
-    let result = remote.act(member_with_id(&overview, id)?, "drain", &parameters)?;
-    remote.finish(&result)?;
-    Ok(if args.dry_run || result["may_stop"] == true { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// `--over` as the routes take it.
-pub(super) fn over_parameter(over: Duration) -> (&'static str, String) {
-    ("over", format!("{}ms", over.as_millis()))
+    let DrainArgs { over, within, force, dry_run, .. } = *args;
+    let (drained, json) = remote.act(member_with_id(&overview, id)?, &DrainMember { over, within, force, dry_run })?;
+    remote.finish(&json)?;
+    Ok(if dry_run || drained.may_stop { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 #[derive(Debug, Args)]
@@ -81,6 +75,5 @@ pub(crate) struct ResumeArgs {
 pub(crate) fn resume(args: &ResumeArgs) -> anyhow::Result<ExitCode> {
     let remote = args.connect.open()?;
     let overview = remote.overview()?;
-    let parameters = [("dry_run", args.dry_run.to_string())];
-    remote.finish(&remote.act(member_with_id(&overview, args.id)?, "resume", &parameters)?)
+    remote.finish(&remote.act(member_with_id(&overview, args.id)?, &ResumeMember { dry_run: args.dry_run })?.1)
 }

@@ -61,6 +61,7 @@ pub(super) const fn exit_code(level: Level) -> u8 {
         Level::Degraded => 3,
         Level::AtRisk => 4,
         Level::Unknown => 5,
+        Level::SplitBrain => 6,
     }
 }
 
@@ -85,7 +86,7 @@ fn row(member: &Member) -> [String; 9] {
     [
         id,
         member.address.clone(),
-        info.role.clone(),
+        info.role.name().to_owned(),
         member.behind.map_or_else(none, |behind| behind.to_string()),
         info.clients.to_string(),
         format!("{:.1} ms", info.latency_ms),
@@ -125,7 +126,7 @@ mod tests {
     #[test]
     fn members_are_shown_in_columns_above_the_verdict() {
         let info = MemberInfo {
-            role: "leader".into(),
+            role: crate::replication::peer::Mode::Leader,
             clients: 12,
             latency_ms: 0.44,
             disk_free_bytes: Some(81_000_000_000),
@@ -150,6 +151,6 @@ SERVER  ADDRESS             ROLE       BEHIND  CLIENTS  LATENCY  DISK FREE  VERS
 
 Writable, but one more failure would lose the quorum.
 ";
-        assert_eq!(table(&Overview { verdict, members }), expected);
+        assert_eq!(table(&Overview { verdict, members, known: Vec::new() }), expected);
     }
 }

@@ -6,6 +6,8 @@ use clap::{Args, Subcommand};
 
 use super::connect_args::ConnectArgs;
 use super::remote::any_member;
+use crate::client::api::MoveLeader;
+use crate::wire::ids::Sid;
 
 #[derive(Debug, Args)]
 pub(crate) struct LeaderArgs {
@@ -23,7 +25,7 @@ enum LeaderCommand {
     /// The move is refused if the member is an observer, is down, behind or draining, or runs Apache ZooKeeper or an earlier
     /// release of zkd. It is also refused if a member with a higher leaderPriority would take the leadership from it.
     ///
-    /// This needs all permissions on /.
+    /// This needs operator rights.
     #[command(after_help = "\
         Examples:\n  \
         zkd leader move -s zk1:2181               Move it to the best other voter.\n  \
@@ -47,7 +49,6 @@ pub(crate) fn run(args: &LeaderArgs) -> anyhow::Result<ExitCode> {
     let LeaderCommand::Move(args) = &args.command;
     let remote = args.connect.open()?;
     let overview = remote.overview()?;
-    let to = args.id.map(|id| ("to", id.to_string()));
-    let parameters: Vec<_> = to.into_iter().chain(args.dry_run.then(|| ("dry_run", "true".to_owned()))).collect();
-    remote.finish(&remote.act(any_member(&overview, None)?, "leader_move", &parameters)?)
+    let request = MoveLeader { to: args.id.map(Sid), dry_run: args.dry_run };
+    remote.finish(&remote.act(any_member(&overview, None)?, &request)?.1)
 }

@@ -4,11 +4,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use serde_json::Value;
 
 use super::connect_args::ConnectArgs;
 use super::remote::any_member;
 use super::{drain, values};
+use crate::client::api::{AddMember, ChangeOutcome, ListMembers, ListedMember, RemoveMember, ReplaceMember};
+use crate::operations::member_entry::parse_id;
 use crate::terminal::{align, print_text};
 
 /// The exit status if the operator has to make the change by hand.
@@ -124,7 +125,7 @@ struct MemberChangeArgs {
     /// Check the change and print its steps, but change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Proceed even if one more failure would then lose the quorum. A change that loses it is always refused.
+    /// Proceed even if members are down and one more failure would then lose the quorum. A change that loses it is always refused.
     ///
     /// Also accept an entry with a plaintext client port in an ensemble that has only TLS.
     #[arg(long)]
@@ -139,64 +140,57 @@ struct MemberChangeArgs {
 pub(crate) fn run(args: &MemberArgs) -> anyhow::Result<ExitCode> {
     match &args.command {
         MemberCommand::List(args) => list(&args.connect),
-        MemberCommand::Add(args) => change("member_add", None, Some(&args.new), &args.change),
-        MemberCommand::Remove(args) => change("member_remove", Some(&args.id), None, &args.change),
-        MemberCommand::Replace(args) => change("member_replace", Some(&args.id), Some(&args.new), &args.change),
+        MemberCommand::Add(args) => change(None, Some(&args.new), &args.change),
+        MemberCommand::Remove(args) => change(Some(&args.id), None, &args.change),
+        MemberCommand::Replace(args) => change(Some(&args.id), Some(&args.new), &args.change),
         MemberCommand::Drain(args) => drain::run(args),
         MemberCommand::Resume(args) => drain::resume(args),
     }
 }
 
-fn change(
-    route: &str,
-    old: Option<&str>,
-    new: Option<&NewMemberArgs>,
-    args: &MemberChangeArgs,
-) -> anyhow::Result<ExitCode> {
-    let mut parameters = Vec::from_iter(old.map(|id| ("id", id.to_owned())));
-    if let Some(new) = new {
-        parameters.extend([("entry", new.entry.join(" ")), ("wait", new.wait.as_secs().to_string())]);
-    }
-    let flags = [("observer", new.is_some_and(|new| new.observer)), ("force", args.force), ("dry_run", args.dry_run)];
-    parameters.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(name, _)| (name, "true".to_owned())));
-    parameters.extend(args.if_version.clone().map(|version| ("version", version)));
-
+fn change(old: Option<&str>, new: Option<&NewMemberArgs>, args: &MemberChangeArgs) -> anyhow::Result<ExitCode> {
+    let (force, dry_run, version) = (args.force, args.dry_run, args.if_version.clone());
+    let old = old.map(parse_id).transpose().map_err(anyhow::Error::msg)?;
+    let (entry, observer, wait) =
+        new.map(|new| (new.entry.join(" "), new.observer, Some(new.wait.as_secs()))).unwrap_or_default();
     let remote = args.connect.open()?;
     let overview = remote.overview()?;
     // The leaving member could do it too, but it may be stopped at any moment.
-    let leaving = old.and_then(|id| id.trim_start_matches("server.").parse().ok());
-    let result = remote.act(any_member(&overview, leaving)?, route, &parameters)?;
-    let status = remote.finish(&result)?;
-    Ok(if result["outcome"] == "manual" { ExitCode::from(MANUAL_STEPS) } else { status })
+    let member = any_member(&overview, old.map(|sid| sid.0))?;
+    let (changed, json) = match (old, new) {
+        (None, _) => remote.act(member, &AddMember { entry, observer, wait, force, version, dry_run }),
+        (Some(id), None) => remote.act(member, &RemoveMember { id, force, version, dry_run }),
+        (Some(id), _) => remote.act(member, &ReplaceMember { id, entry, observer, wait, force, version, dry_run }),
+    }?;
+    let status = remote.finish(&json)?;
+    Ok(if changed.outcome == ChangeOutcome::Manual { ExitCode::from(MANUAL_STEPS) } else { status })
 }
 
 fn list(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
     let remote = connect.open()?;
     let overview = remote.overview()?;
-    let result = remote.act(any_member(&overview, None)?, "members", &[])?;
-    if let Some(members) = result["members"].as_array().filter(|members| !members.is_empty() && !remote.json) {
+    let (list, result) = remote.act(any_member(&overview, None)?, &ListMembers {})?;
+    if !list.members.is_empty() && !remote.json {
         let head = ["ID", "TYPE", "STATE", "QUORUM", "ELECTION", "CLIENTS", "ADMIN", "PRIORITY"].map(str::to_owned);
-        let lines: Vec<_> = std::iter::once(head.to_vec()).chain(members.iter().map(row)).collect();
+        let lines: Vec<_> = std::iter::once(head.to_vec()).chain(list.members.into_iter().map(row)).collect();
         print_text(&format!("{}\n", align(&lines)));
     }
     remote.finish(&result)
 }
 
-fn row(member: &Value) -> Vec<String> {
-    let texts = |name: &str| member[name].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let election_ports: Vec<_> = texts("election_addresses").filter_map(|address| address.rsplit(':').next()).collect();
-    let secure = member["secure_client_address"].as_str().map(|address| format!("{address} (TLS)"));
-    let clients: Vec<_> = member["client_address"].as_str().map(str::to_owned).into_iter().chain(secure).collect();
-    let draining = if member["draining"] == true { ", draining" } else { "" };
+fn row(member: ListedMember) -> Vec<String> {
+    let election_ports: Vec<_> =
+        member.election_addresses.iter().filter_map(|address| address.rsplit(':').next()).collect();
+    let secure = member.secure_client_address.map(|address| format!("{address} (TLS)"));
     let cells = [
-        member["id"].to_string(),
-        if member["voter"] == true { "voter" } else { "observer" }.to_owned(),
-        format!("{}{draining}", member["state"].as_str().unwrap_or_default()),
-        texts("quorum_addresses").collect::<Vec<_>>().join("|"),
+        member.id.to_string(),
+        if member.voter { "voter" } else { "observer" }.to_owned(),
+        member.state + if member.draining == Some(true) { ", draining" } else { "" },
+        member.quorum_addresses.join("|"),
         election_ports.join("|"),
-        clients.join(", "),
-        member["admin"].as_str().unwrap_or_default().to_owned(),
-        member["leader_priority"].as_u64().map(|priority| priority.to_string()).unwrap_or_default(),
+        member.client_address.into_iter().chain(secure).collect::<Vec<_>>().join(", "),
+        member.admin.unwrap_or_default(),
+        member.leader_priority.map(|priority| priority.to_string()).unwrap_or_default(),
     ];
     cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell }).to_vec()
 }

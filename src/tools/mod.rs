@@ -5,7 +5,7 @@ pub mod backup;
 pub mod bench;
 pub(crate) mod client_args;
 mod client_ports;
-mod connect_args;
+pub(crate) mod connect_args;
 mod drain;
 mod ensemble_status;
 pub(crate) mod init;

@@ -10,11 +10,14 @@ use super::connect_args::ConnectArgs;
 use super::remote::Remote;
 use crate::client::admin::AdminUrl;
 use crate::client::overview::{NoResponse, Route, ask};
+use crate::operations::health::Trouble;
 use crate::terminal::print_text;
 use crate::terminal::safe_text::json_document;
 
 #[derive(Debug, Args)]
-#[command(after_help = "The exit status is 0 if all checks pass, otherwise 1. The default server is localhost:8080.")]
+#[command(
+    after_help = "The exit status is 0 if all checks pass, otherwise 1. The default server is localhost:8080, or else localhost:2181."
+)]
 pub(crate) struct ProbeArgs {
     /// The probe: live fails if the server should be restarted, ready fails if it should not receive clients.
     #[arg(value_enum)]
@@ -31,7 +34,7 @@ enum Kind {
 
 /// Prints the checks.
 pub(crate) fn run(args: &ProbeArgs) -> anyhow::Result<ExitCode> {
-    let remote = args.connect.open_with_default("http://localhost:8080")?;
+    let remote = args.connect.open_for_admin_port()?;
     let [server] = &*remote.targets.servers else {
         bail!("a probe checks one server; name only that one with --server")
     };
@@ -75,10 +78,11 @@ fn ask_port(kind: Kind, remote: &Remote, route: &Route) -> anyhow::Result<(bool,
     if let Some(url) = reached.admin.filter(|_| info.ports.is_some()) {
         return ask_admin(kind, remote, &url);
     }
+    let trouble = info.state().unready().next();
     Ok(match (kind, info.hangs) {
         (_, Some(why)) => (false, why),
         (Kind::Live, None) => (true, "ok".to_owned()),
-        (Kind::Ready, None) if info.draining => (false, "drained".to_owned()),
-        (Kind::Ready, None) => (info.serves && !info.disk_full, info.role),
+        (Kind::Ready, None) if trouble == Some(Trouble::Draining) => (false, "drained".to_owned()),
+        (Kind::Ready, None) => (trouble.is_none(), info.role.name().to_owned()),
     })
 }

@@ -1,6 +1,5 @@
 //! `zkd rebalance`: has every member with too many clients send some away, until all have their share.
 
-use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -10,17 +9,13 @@ use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::connect_args::ConnectArgs;
-use super::drain::over_parameter;
-use super::remote::Remote;
 use super::values;
 use crate::client::admin::ActionEvent;
+use crate::client::api::Rebalance;
+use crate::client::api::rebalance::{ClientShare, RebalancePasses, balanced_clients, overloaded};
 use crate::client::overview::{Member, Overview};
-use crate::server::admin::actions::rebalance::{ClientShare, balanced_clients};
 use crate::terminal::safe_text::Safe;
 use crate::terminal::{align, print_error_line};
-
-/// Clients that one member sends away can give another too many, so the members are called up to this often.
-const PASSES_MAX: u32 = 6;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -53,35 +48,25 @@ pub(crate) fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
         "there is nothing to rebalance: fewer than two members are known to take clients. {}",
         before.verdict.text
     );
-    let mut after = before.clone();
-    // By member: why it has stopped, or its plan. Such a member is not called again.
-    let (mut notes, mut has_failed, mut lost) = (BTreeMap::new(), false, 0u64);
-    for _ in 0..PASSES_MAX {
-        let mut members = overloaded(&after);
-        members.retain(|member| !notes.contains_key(&member.id));
-        if members.is_empty() {
-            break;
+    let (mut after, mut passes) = (before.clone(), RebalancePasses::default());
+    let request = Rebalance { over: args.over, dry_run: args.dry_run };
+    let print = |event| {
+        if let ActionEvent::Progress(text) = event {
+            print_error_line(Safe(&text).to_string());
         }
-        for (member, result) in members.iter().zip(call_all(&remote, &members, args)) {
-            has_failed |= result.is_err();
-            let lost_here = result.as_ref().ok().and_then(|result| result["lost"].as_u64()).unwrap_or(0);
-            lost = lost.saturating_add(lost_here);
-            let note = match result {
-                Ok(result) if result["even"] == true && lost_here == 0 => continue,
-                Ok(result) => result["message"].as_str().unwrap_or_default().to_owned(),
-                Err(error) => format!("{} has not rebalanced: {error:#}.", member.name()),
-            };
-            notes.insert(member.id, note);
+    };
+    while let Some(members) = passes.next(&after) {
+        let results = remote.block_on(join_all(members.iter().map(|member| remote.call(member, &request, print))));
+        for (member, result) in members.iter().zip(results) {
+            let failed = |error| format!("{} has not rebalanced: {error:#}.", member.name());
+            passes.note(member.id, result.map(|(done, _)| done).map_err(failed));
         }
         if args.dry_run {
             break;
         }
         after = remote.overview()?;
-        // Such a client may have opened its new session at a member that would close it again.
-        if lost > 0 {
-            break;
-        }
     }
+    let RebalancePasses { notes, has_failed, lost, .. } = passes;
     let is_even = overloaded(&after).is_empty();
     let verdict = match (is_even, overloaded(&before).is_empty(), args.dry_run) {
         (true, true, _) => "Nothing to do: the clients are spread evenly.",
@@ -95,24 +80,6 @@ pub(crate) fn run(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     let message = format!("{}\n{notes}{verdict}", table(&rows, args.dry_run));
     remote.finish(&json!({ "message": message, "even": is_even, "lost": lost, "members": rows }))?;
     Ok(if is_even || args.dry_run && !has_failed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// The members with more than their share.
-fn overloaded(overview: &Overview) -> Vec<&Member> {
-    let share = ClientShare::of(overview);
-    let has_surplus = |member: &&Member| balanced_clients(member).is_some_and(|clients| share.surplus(clients) > 0);
-    overview.members.iter().filter(has_surplus).collect()
-}
-
-fn call_all(remote: &Remote, members: &[&Member], args: &RebalanceArgs) -> Vec<anyhow::Result<Value>> {
-    let mut parameters = vec![("dry_run", args.dry_run.to_string())];
-    parameters.extend(args.over.map(over_parameter));
-    let print = |event| {
-        if let ActionEvent::Progress(text) = event {
-            print_error_line(Safe(&text).to_string());
-        }
-    };
-    remote.block_on(join_all(members.iter().map(|member| remote.call(member, "rebalance", &parameters, print))))
 }
 
 fn row(member: &Member, before: &Overview, after: &Overview) -> Value {

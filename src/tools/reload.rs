@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::process::ExitCode;
 
-use anyhow::{Context, anyhow};
+use anyhow::anyhow;
 use clap::Args;
 use futures_util::future::join_all;
 use serde::Serialize;
@@ -12,9 +12,9 @@ use serde_json::json;
 use super::connect_args::ConnectArgs;
 use super::remote::{Remote, admin_of, member_with_id};
 use crate::client::admin::AdminError;
+use crate::client::api::{ReloadConfig, ReloadReport};
 use crate::client::overview::Member;
 use crate::config::{SettingChange, is_secret};
-use crate::server::admin::ReloadReport;
 use crate::server::reload::socket;
 use crate::terminal::safe_text::{Safe, json_document};
 use crate::terminal::signals::runtime;
@@ -139,11 +139,9 @@ async fn ask(remote: &Remote, member: &Member, dry_run: bool) -> ServerReload {
     if let Err(error) = admin_of(member) {
         return ended(ReloadState::Skipped, Err(error));
     }
-    match remote.call(member, "reload", &[("dry_run", dry_run.to_string())], |_| ()).await {
-        Ok(result) => {
-            let report = serde_json::from_value(result).context("cannot read the response");
-            ended(if report.is_ok() { ReloadState::of_success(dry_run) } else { ReloadState::Unknown }, report)
-        }
+    match remote.call(member, &ReloadConfig { dry_run }, drop).await {
+        Ok((done, _)) => ended(ReloadState::of_success(dry_run), Ok(done.report)),
+        Err(error) if error.is::<serde_json::Error>() => ended(ReloadState::Unknown, Err(error)),
         Err(error) => match error.downcast_ref() {
             Some(AdminError::Connection { .. }) if !dry_run => ended(ReloadState::Unknown, Err(error)),
             Some(AdminError::Connection { .. } | AdminError::Unsupported { .. }) => {

@@ -3,15 +3,18 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use anyhow::{anyhow, bail};
+use anyhow::{Context, anyhow, bail};
 use hyper::StatusCode;
+use serde::Deserialize;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use crate::client::Security;
 use crate::client::admin::{ActionEvent, AdminError, AdminUrl, Connector, Credentials};
+use crate::client::api::Action;
+use crate::client::api::parameters::ZnodePath;
 use crate::client::overview::{Absence, Member, Overview, Targets, collect};
-use crate::terminal::safe_text::{SafeLines, json_document};
+use crate::terminal::safe_text::{Safe, SafeLines, json_document};
 use crate::terminal::signals::runtime;
 use crate::terminal::{print_error_line, print_text};
 
@@ -65,15 +68,20 @@ impl Remote {
             let advice = if is_absent { "; name a running member with --server" } else { "" };
             bail!("no server answers ({}){advice}", reasons.join("; "));
         }
+        if let Some(root) = self.chroot(&overview).map(Safe) {
+            print_error_line(format!(
+                "zkd: the chroot {root} applies only to paths that you name; all else concerns the whole ensemble"
+            ));
+        }
         Ok(overview)
     }
 
-    /// Runs an action on a member, and prints its progress to standard error. Returns its result.
+    /// Runs an action on a member, and prints its progress to standard error. Returns its result, also as the server has sent it.
     ///
     /// # Errors
     /// If the member cannot be reached, refuses, or fails.
-    pub(crate) fn act(&self, member: &Member, action: &str, parameters: &[(&str, String)]) -> anyhow::Result<Value> {
-        self.block_on(self.call(member, action, parameters, |event| {
+    pub(crate) fn act<A: Action>(&self, member: &Member, request: &A) -> anyhow::Result<(A::Response, Value)> {
+        self.block_on(self.call(member, request, |event| {
             if let ActionEvent::Progress(text) = event {
                 print_error_line(SafeLines(&text).to_string());
             }
@@ -84,27 +92,41 @@ impl Remote {
     ///
     /// # Errors
     /// See [`Self::act`].
-    pub(crate) async fn call(
+    pub(crate) async fn call<A: Action>(
         &self,
         member: &Member,
-        action: &str,
-        parameters: &[(&str, String)],
+        request: &A,
         on_event: impl FnMut(ActionEvent),
-    ) -> anyhow::Result<Value> {
-        let result = self.connector.act((admin_of(member)?, member.id), action, parameters, on_event).await;
+    ) -> anyhow::Result<(A::Response, Value)> {
+        let result = self.connector.act((admin_of(member)?, member.id), A::NAME, &request.parameters(), on_event).await;
         let has_password = self.connector.login.as_ref().is_some_and(|login| !login.data.is_empty());
-        result.map_err(|error| match &error {
-            AdminError::Refused { status: StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, .. } if has_password => anyhow!(
-                "{} refuses the login: the name or the password is wrong, or that user is neither the superuser nor listed with \
-                 all permissions in the ACL of /",
-                member.name()
-            ),
-            AdminError::Refused { status: StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, why } => anyhow!(
-                "{} refuses the login ({why}). This needs all permissions on /, for example with --auth digest:super:PASSWORD",
-                member.name()
-            ),
+        let advice = if has_password {
+            "Check the name and the password"
+        } else {
+            "Log in, for example with --auth digest:super:PASSWORD"
+        };
+        let json = result.map_err(|error| match &error {
+            AdminError::Refused { status: StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, why } => {
+                anyhow!("{} refuses the login ({why}). {advice}", member.name())
+            }
             _ => error.into(),
-        })
+        })?;
+        Ok((A::Response::deserialize(&json).context("cannot read the response")?, json))
+    }
+
+    /// The chroot in the connection string, if there is one. After an admin port, a path is `admin.commandURL` instead.
+    pub(crate) fn chroot(&self, overview: &Overview) -> Option<&str> {
+        let path = &*self.targets.path;
+        let is_of_commands = |member: &Member| member.admin.as_ref().is_some_and(|url| url.commands == path);
+        Some(path).filter(|path| !path.is_empty() && !overview.members.iter().any(is_of_commands))
+    }
+
+    /// The full path of a znode that the user has named.
+    pub(crate) fn znode(&self, overview: &Overview, path: &str) -> ZnodePath {
+        ZnodePath(
+            self.chroot(overview)
+                .map_or_else(|| path.to_owned(), |root| format!("{root}{}", path.trim_end_matches('/'))),
+        )
     }
 
     /// Prints the result of an action: its message, or all of it as JSON.

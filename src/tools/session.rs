@@ -3,10 +3,10 @@
 mod members;
 mod text;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::process::ExitCode;
 
-use anyhow::anyhow;
+use anyhow::{anyhow, bail};
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -15,10 +15,9 @@ use self::members::{MemberResponses, ask_all, find_session};
 use super::connect_args::ConnectArgs;
 use super::remote::{Remote, any_member, member_with_id};
 use super::values;
-use crate::client::overview::Overview;
-use crate::server::admin::actions::sessions::report::{
-    IDS_MAX, LIMIT_MAX, LockContender, LockQueue, SessionList, SessionOrder, parse_session_id,
-};
+use crate::client::api::parameters::{Parameter, UpTo};
+use crate::client::api::sessions::{IDS_MAX, LIMIT_MAX, LockContender, SessionOrder, ShownSession, parse_session_id};
+use crate::client::api::{EndSession, ListSessions, ShowSession};
 use crate::terminal::safe_text::{Safe, json_document};
 use crate::terminal::{print_error_line, print_text};
 use crate::wire::ids::SessionId;
@@ -57,7 +56,7 @@ struct SessionListArgs {
     sort: SessionOrder,
     /// List at most this many sessions.
     #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = limit())]
-    limit: usize,
+    limit: u64,
     /// Only sessions that own an ephemeral at or below this path.
     #[arg(long, value_parser = values::path)]
     path: Option<String>,
@@ -88,7 +87,7 @@ struct SessionShowArgs {
     subject: ShownSubject,
     /// List at most this many ephemerals, watched paths or contenders for the lock.
     #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = limit())]
-    limit: usize,
+    limit: u64,
     #[command(flatten)]
     connect: ConnectArgs,
 }
@@ -117,8 +116,8 @@ struct SessionCloseArgs {
     connect: ConnectArgs,
 }
 
-fn limit() -> RangedU64ValueParser<usize> {
-    RangedU64ValueParser::new().range(1..=LIMIT_MAX as u64)
+fn limit() -> RangedU64ValueParser<u64> {
+    RangedU64ValueParser::new().range(1..=LIMIT_MAX)
 }
 
 fn subject(text: &str) -> anyhow::Result<ShownSubject> {
@@ -141,31 +140,30 @@ pub(crate) fn run(args: &SessionArgs) -> anyhow::Result<ExitCode> {
 
 fn list(remote: &Remote, args: &SessionListArgs) -> anyhow::Result<ExitCode> {
     let overview = remote.overview()?;
-    let mut parameters = vec![("sort", format!("{:?}", args.sort).to_lowercase()), ("limit", args.limit.to_string())];
-    for (name, value) in [("path", &args.path), ("address", &args.address), ("user", &args.user)] {
-        parameters.extend(value.clone().map(|value| (name, value)));
-    }
+    let request = ListSessions {
+        sort: Some(args.sort),
+        limit: Some(UpTo(args.limit)),
+        path: args.path.as_ref().map(|path| remote.znode(&overview, path)),
+        address: args
+            .address
+            .as_deref()
+            .map(Parameter::parse)
+            .transpose()
+            .map_err(|why| anyhow!("--address: {why}"))?,
+        user: args.user.clone(),
+        ids: Vec::new(),
+        detached: false,
+    };
     let (members, surveyor) = match args.member {
         Some(id) => (vec![member_with_id(&overview, id)?], None),
         None => (overview.members.iter().collect(), Some(any_member(&overview, None)?)),
     };
-    let MemberResponses { responses, mut gaps } = ask_all::<SessionList>(remote, &members, "sessions", |member| {
-        let is_surveyor = surveyor.is_some_and(|surveyor| std::ptr::eq(surveyor, member));
-        parameters.iter().cloned().chain(is_surveyor.then(|| ("detached", "true".to_owned()))).collect()
+    let MemberResponses { responses, mut gaps } = ask_all(remote, &members, |member| ListSessions {
+        detached: surveyor.is_some_and(|surveyor| std::ptr::eq(surveyor, member)),
+        ..request.clone()
     })?;
     let answered: Vec<_> = responses.iter().filter_map(|(member, _)| member.id).collect();
-    let mut all = SessionList::default();
-    for (_, list) in responses {
-        all.matching += list.matching;
-        all.sessions.extend(list.sessions);
-        all.unasked.extend(list.unasked);
-    }
-    // A session that has just moved, or whose member the surveyor could not ask, has two rows.
-    let (rows, mut seen) = (all.sessions.len(), HashSet::new());
-    all.sessions.sort_by_key(|row| (!row.connected, row.age_ms));
-    all.sessions.retain(|row| seen.insert(row.id));
-    all.matching = all.matching.saturating_sub(rows - all.sessions.len());
-    args.sort.keep_first(&mut all.sessions, args.limit);
+    let all = request.merge(responses.into_iter().map(|(_, list)| list));
     if all.sessions.iter().any(|row| !row.connected) {
         let unseen = all.unasked.iter().filter(|id| answered.contains(id));
         gaps.extend(unseen.map(|id| format!("another member could not ask server {id} which sessions it has")));
@@ -174,21 +172,25 @@ fn list(remote: &Remote, args: &SessionListArgs) -> anyhow::Result<ExitCode> {
     print(remote, document, &text::list(&all, gaps.is_empty()), &gaps)
 }
 
-fn show_session(remote: &Remote, id: SessionId, limit: usize) -> anyhow::Result<ExitCode> {
+fn show_session(remote: &Remote, id: SessionId, limit: u64) -> anyhow::Result<ExitCode> {
     let overview = remote.overview()?;
     let (_, details, gaps) = find_session(remote, &overview, id, limit)?;
     print(remote, json!(details), &text::session(&details, gaps.is_empty()), &gaps)
 }
 
-fn show_lock(remote: &Remote, path: &str, limit: usize) -> anyhow::Result<ExitCode> {
+fn show_lock(remote: &Remote, path: &str, limit: u64) -> anyhow::Result<ExitCode> {
     let overview = remote.overview()?;
-    let parameters = [("path", path.to_owned()), ("limit", limit.to_string())];
-    let queue: LockQueue = serde_json::from_value(remote.act(any_member(&overview, None)?, "session", &parameters)?)?;
+    let request = ShowSession { id: None, path: Some(remote.znode(&overview, path)), limit: Some(UpTo(limit)) };
+    let (ShownSession::Lock(queue), _) = remote.act(any_member(&overview, None)?, &request)? else {
+        bail!("the response is not about a lock")
+    };
     let contenders = || queue.holders.iter().chain(&queue.waiters);
-    let ids: Vec<_> = contenders().filter_map(|contender| Some(contender.session?.0.to_string())).collect();
+    let ids: Vec<_> = contenders().filter_map(|contender| Some(contender.session?.0)).collect();
     let (mut clients, mut gaps) = (HashMap::new(), Vec::new());
     for ids in ids.chunks(IDS_MAX) {
-        let found = ask_for_ids(remote, &overview, ids)?;
+        let (ids, limit) = (ids.to_vec(), Some(UpTo(LIMIT_MAX)));
+        let request = ListSessions { sort: None, limit, path: None, address: None, user: None, ids, detached: false };
+        let found = ask_all(remote, &Vec::from_iter(&overview.members), |_| request.clone())?;
         clients.extend(found.responses.into_iter().flat_map(|(_, list)| list.sessions).map(|row| (row.id, row)));
         gaps.extend(found.gaps);
     }
@@ -203,17 +205,9 @@ fn show_lock(remote: &Remote, path: &str, limit: usize) -> anyhow::Result<ExitCo
         contenders.iter().map(one).collect()
     };
     let (holders, waiters) = (with_clients(&queue.holders), with_clients(&queue.waiters));
-    let document = json!({ "path": path, "contenders": queue.contenders, "holders": holders, "waiters": waiters });
+    let document =
+        json!({ "path": queue.path, "contenders": queue.contenders, "holders": holders, "waiters": waiters });
     print(remote, document, &text::lock(&queue, &clients, gaps.is_empty()), &gaps)
-}
-
-fn ask_for_ids<'o>(
-    remote: &Remote,
-    overview: &'o Overview,
-    ids: &[String],
-) -> anyhow::Result<MemberResponses<'o, SessionList>> {
-    let members: Vec<_> = overview.members.iter().collect();
-    ask_all(remote, &members, "sessions", |_| vec![("ids", ids.join(",")), ("limit", IDS_MAX.to_string())])
 }
 
 fn close(remote: &Remote, args: &SessionCloseArgs) -> anyhow::Result<ExitCode> {
@@ -221,8 +215,7 @@ fn close(remote: &Remote, args: &SessionCloseArgs) -> anyhow::Result<ExitCode> {
     // Only its own member can close a local session.
     let (member, details, gaps) = find_session(remote, &overview, args.id, 1)?;
     print_error_line(text::summary(&details.session, gaps.is_empty()));
-    let parameters = [("id", args.id.to_string()), ("dry_run", args.dry_run.to_string())];
-    remote.finish(&remote.act(member, "session_close", &parameters)?)
+    remote.finish(&remote.act(member, &EndSession { id: args.id, dry_run: args.dry_run })?.1)
 }
 
 /// Prints a result. `gaps` are the reasons why it may be incomplete.

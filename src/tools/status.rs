@@ -29,7 +29,8 @@ use crate::terminal::{INVOCATION_ERROR, exit_code, print_text, report_error};
     2  The command line is invalid.\n  \
     3  Writable, but degraded.\n  \
     4  Writable, but one more failure would stop writes.\n  \
-    5  Cannot tell: too few members answer from here.")]
+    5  Cannot tell: too few members answer from here.\n  \
+    6  Split brain: there are two leaders with different databases.")]
 pub(crate) struct StatusArgs {
     /// Members of the ensemble, in any form that --server accepts.
     #[arg(value_name = "SERVER")]
@@ -54,7 +55,7 @@ pub(crate) fn run(args: &StatusArgs) -> ExitCode {
     let mut connect = args.connect.clone();
     connect.servers.extend(args.targets.iter().cloned());
     connect.overrides.clone_from(&args.overrides);
-    let remote = match connect.open() {
+    let remote = match connect.open_for_check() {
         Ok(remote) => remote,
         Err(error) => {
             report_error(&error);

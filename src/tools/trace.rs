@@ -19,8 +19,10 @@ use super::connect_args::ConnectArgs;
 use super::remote::{Remote, member_with_id};
 use super::values;
 use crate::client::admin::ActionEvent;
+use crate::client::api::parameters::{Parameter, UpTo};
+use crate::client::api::{TRACE_MS_MAX, TRACE_RATE_MAX, TracePath};
 use crate::client::overview::Member;
-use crate::server::admin::actions::trace::{DURATION_MAX, LIMIT_DEFAULT, RATE_DEFAULT, RATE_MAX, TraceLine};
+use crate::server::admin::actions::trace::{LIMIT_DEFAULT, RATE_DEFAULT, TraceLine};
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::safe_text::{Safe, json_line};
 use crate::terminal::{align, display_width, print_error_line};
@@ -86,7 +88,7 @@ pub(crate) struct TraceArgs {
     #[arg(long, value_name = "COUNT", default_value_t = LIMIT_DEFAULT, value_parser = value_parser!(u64).range(1..))]
     limit: u64,
     /// Show at most this many events per second from each member; up to 5000.
-    #[arg(long, value_name = "COUNT", default_value_t = RATE_DEFAULT, value_parser = value_parser!(u64).range(1..=RATE_MAX))]
+    #[arg(long, value_name = "COUNT", default_value_t = RATE_DEFAULT, value_parser = value_parser!(u64).range(1..=TRACE_RATE_MAX))]
     rate: u64,
     #[command(flatten)]
     connect: ConnectArgs,
@@ -94,7 +96,10 @@ pub(crate) struct TraceArgs {
 
 fn duration(text: &str) -> anyhow::Result<Duration> {
     let duration = values::seconds_or_duration(text)?;
-    ensure!((Duration::from_millis(1)..=DURATION_MAX).contains(&duration), "expected a duration from 1ms to 1h");
+    ensure!(
+        (Duration::from_millis(1)..=Duration::from_millis(TRACE_MS_MAX)).contains(&duration),
+        "expected a duration from 1ms to 1h"
+    );
     Ok(duration)
 }
 
@@ -105,13 +110,21 @@ pub(crate) fn run(args: &TraceArgs) -> anyhow::Result<ExitCode> {
         Some(id) => vec![member_with_id(&overview, id)?],
         None => overview.members.iter().collect(),
     };
+    let request = TracePath {
+        path: remote.znode(&overview, &args.path),
+        duration_ms: Some(UpTo(args.duration.as_millis() as u64)),
+        limit: Some(UpTo(args.limit)),
+        rate: Some(UpTo(args.rate)),
+        only: args.only.iter().filter_map(|kind| Parameter::parse(kind).ok()).collect(),
+        session: args.session.map(|session| session.to_string()),
+    };
     let mut interrupt = Interrupt::listen()?;
     let output = RefCell::new(TraceOutput { json: remote.json, limit: args.limit, ..TraceOutput::default() });
     let has_ended = Cell::new(false);
     let mut has_timed_out = false;
     let receive = async {
         has_timed_out = tokio::select! {
-            _ = join_all(members.iter().map(|member| follow(&remote, member, args, &output))) => true,
+            _ = join_all(members.iter().map(|member| follow(&remote, member, &request, &output))) => true,
             () = interrupt.wait() => false,
         };
         has_ended.set(true);
@@ -150,15 +163,7 @@ async fn print(output: &RefCell<TraceOutput>, has_ended: &Cell<bool>) {
 }
 
 /// Traces one member until it ends the trace.
-async fn follow(remote: &Remote, member: &Member, args: &TraceArgs, output: &RefCell<TraceOutput>) {
-    let mut parameters = vec![
-        ("path", args.path.clone()),
-        ("duration_ms", args.duration.as_millis().to_string()),
-        ("limit", args.limit.to_string()),
-        ("rate", args.rate.to_string()),
-    ];
-    parameters.extend((!args.only.is_empty()).then(|| ("only", args.only.join(","))));
-    parameters.extend(args.session.map(|session| ("session", session.to_string())));
+async fn follow(remote: &Remote, member: &Member, request: &TracePath, output: &RefCell<TraceOutput>) {
     let on_event = |event| match event {
         ActionEvent::Progress(text) => {
             output.borrow_mut().begun += 1;
@@ -168,7 +173,7 @@ async fn follow(remote: &Remote, member: &Member, args: &TraceArgs, output: &Ref
     };
     let why = match &member.info {
         None => format!("it does not answer ({})", member.error.as_deref().unwrap_or_default()),
-        Some(_) => match remote.call(member, "trace", &parameters, on_event).await {
+        Some(_) => match remote.call(member, request, on_event).await {
             Ok(_) => return,
             Err(error) => format!("{error:#}"),
         },

@@ -12,9 +12,10 @@ use std::time::Instant;
 use serde_json::Value;
 use zkd::database::auth::digest_id;
 use zkd::wire::ids::Sid;
+use zkd::wire::proto::OPEN_ACL;
 
 use crate::support::{
-    ADMIN_SERVER, Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, command, eventually, succeed, zkd,
+    ADMIN_SERVER, EPHEMERAL, Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, command, eventually, succeed, zkd,
 };
 
 const SHORT_LOAD: &str = "--connections 2 --count 5 --znodes 2 --warmup 0";
@@ -238,5 +239,44 @@ impl Drop for KilledAtEnd {
     fn drop(&mut self) {
         let _ended = self.0.kill();
         let _ended = self.0.wait();
+    }
+}
+
+#[test]
+fn a_misspelt_command_or_log_level_is_refused_with_the_right_words() {
+    for (arguments, hint) in [(&["staus"][..], "`zkd status`"), (&["--log-level", "verbose", "zoo.cfg"], "debug")] {
+        let output = zkd(arguments);
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && said.contains(hint), "{said}");
+    }
+}
+
+#[test]
+fn the_shell_and_the_commands_use_the_server_and_chroot_of_the_environment() {
+    let server = Server::standalone(ADMIN_SERVER);
+    let mut client = server.connect();
+    client.create("/app", "").unwrap();
+    client.create_with("/app/owner", "value", EPHEMERAL, OPEN_ACL).unwrap();
+    let run = |arguments| {
+        let output = command(arguments).env("ZKD_SERVER", format!("{}/app", server.client_address())).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    };
+    assert_eq!(run(&["cli", "-quiet", "get", "/owner"][..]), "value\n");
+    assert!(run(&["session", "show", "/owner", "--timeout", "20s"]).contains("/app/owner"));
+}
+
+#[test]
+fn checks_work_beside_jvm_flags_that_are_meant_for_zkcli() {
+    let server = Server::standalone(ADMIN_SERVER);
+    let address = server.client_address().to_string();
+    let missing_store = "-Dzookeeper.client.secure=true -Dzookeeper.ssl.trustStore.location=/missing.jks";
+    for flags in ["-Djava.security.auth.login.config=/missing.conf", missing_store] {
+        for arguments in [&["probe", "ready"][..], &["status"]] {
+            let mut check = command(arguments);
+            let output =
+                check.args(["--timeout", "20s", "--server", &address]).env("CLIENT_JVMFLAGS", flags).output().unwrap();
+            assert!(output.status.success(), "{arguments:?} {flags}: {}", String::from_utf8_lossy(&output.stderr));
+        }
     }
 }

@@ -38,6 +38,7 @@ mod misread_directories;
 mod monitoring;
 mod offline_reports;
 mod operation_counts;
+mod operator_rights;
 mod overload;
 mod releases;
 mod reload;

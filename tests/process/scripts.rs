@@ -203,6 +203,10 @@ fn zkd_refuses_to_start_beside_java_data_whose_directory_name_is_encoded_differe
 
 /// Runs the entry point of the container image with temporary directories, and with the command `env`.
 fn container(root: &Path, variables: &[(&str, &str)]) -> Output {
+    in_container(root, variables, &["env"])
+}
+
+fn in_container(root: &Path, variables: &[(&str, &str)], words: &[&str]) -> Output {
     let mut command = zkd();
     command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
     for name in ["CONF", "DATA", "DATA_LOG", "LOG"] {
@@ -210,7 +214,7 @@ fn container(root: &Path, variables: &[(&str, &str)]) -> Output {
         fs::create_dir_all(&dir).expect("a directory");
         command.env(format!("ZOO_{name}_DIR"), dir);
     }
-    command.envs(variables.iter().copied()).args(["container", "env"]).output().expect("zkd runs")
+    command.envs(variables.iter().copied()).arg("container").args(words).output().expect("zkd runs")
 }
 
 #[test]
@@ -242,20 +246,26 @@ fn container_passwords_also_apply_to_a_mounted_zoo_cfg() {
         ("zoo.cfg", "java.security.auth.login.config=/mine", false),
         ("java.env", "JVMFLAGS=-Djava.security.auth.login.config=/mine", false),
         ("java.env", "# JVMFLAGS=-Djava.security.auth.login.config=/mine", true),
+        ("java.env", "SERVER_JVMFLAGS=-Xmx1g", true),
         ("zookeeper-env.sh", "SERVER_JVMFLAGS=-Djava.security.auth.login.config=/mine", false),
     ] {
         let root = tempfile::tempdir().expect("a directory");
         let conf = root.path().join("CONF");
         fs::create_dir(&conf).expect("a directory");
-        fs::write(conf.join("zoo.cfg"), "authProvider.1=x\nsessionRequireClientSASLAuth=true\n").expect("written");
+        let (config, provider) = (conf.join("zoo.cfg"), "org.apache.zookeeper.server.auth.SASLAuthenticationProvider");
+        fs::write(&config, format!("dataDir=/none\nauthProvider.1={provider}\nsessionRequireClientSASLAuth=true\n"))
+            .expect("written");
         let earlier = fs::read_to_string(conf.join(file)).unwrap_or_default();
         fs::write(conf.join(file), earlier + own).expect("written");
         let started = container(root.path(), &user);
         assert!(started.status.success(), "{started:?}");
         let jaas = conf.join("zoo_jaas.conf");
-        let flag = format!("SERVER_JVMFLAGS= -Djava.security.auth.login.config={}\n", jaas.display());
-        assert_eq!(text(&started.stdout).contains(&flag), is_used, "{file}: {own}: {started:?}");
-        assert_eq!(fs::read_to_string(jaas).is_ok_and(|jaas| jaas.contains("s3cret")), is_used);
+        assert!(!is_used || fs::read_to_string(&jaas).expect("written").contains("s3cret"));
+        // The error names the file that applies.
+        fs::write(jaas, "broken").expect("written");
+        let checked =
+            in_container(root.path(), &user, &["zkd", "migrate", "check", "--config", config.to_str().unwrap()]);
+        assert!(text(&checked.stdout).contains(if is_used { "zoo_jaas.conf" } else { "/mine" }), "{own}: {checked:?}");
     }
 }
 

@@ -218,8 +218,14 @@ impl World {
             return;
         }
         let reconfigures = self.plan.reconfigures && self.phase == Phase::Faults && self.random.u32(0..20) == 0;
+        let changes_members = self.plan.reconfigures
+            && self.plan.operator_every.is_some()
+            && self.phase == Phase::Faults
+            && self.random.u32(0..4) == 0;
         let request = if needs_anchor {
             Request::Create { path: ANCHOR.to_owned(), data: String::new(), flags: 0 }
+        } else if changes_members && let Some(request) = self.continue_change() {
+            request
         } else if reconfigures {
             draw_reconfig(&mut self.random, &self.plan, &self.invariants.members.in_force)
         } else if workload == Workload::Pipelines && self.random.bool() {

@@ -60,6 +60,14 @@ impl World {
         }
     }
 
+    /// Closes the connection of one client. Returns whether there was one.
+    pub(crate) fn dismiss_client(&mut self, node: usize) -> bool {
+        let Some(conn) = self.process(node).client_port.ids().pop().map(conn_of) else { return false };
+        self.close_end(conn, SERVER_END);
+        self.server_lost_client(conn);
+        true
+    }
+
     pub(crate) fn server_lost_client(&mut self, conn: ConnId) {
         let node = self.network.conns[conn].ends[SERVER_END].node;
         if let Some(input) = self.process(node).client_port.close(id_of(conn)) {

@@ -242,7 +242,7 @@ impl World {
         self.stop_one(node);
     }
 
-    fn stop_one(&mut self, node: usize) {
+    pub(crate) fn stop_one(&mut self, node: usize) {
         if self.servers[node].process.is_some() && !self.servers[node].paused {
             self.trace(|world| format!("an operator stops {}", world.name(node)));
             self.process(node).stopping = true;

@@ -23,6 +23,11 @@ impl World {
         if !self.is_operated(node) {
             return;
         }
+        if !self.servers[node].paused {
+            self.continue_drain(node);
+            self.continue_purge(node);
+            self.plan_step(node);
+        }
         let input = match self.random.u32(0..10) {
             0..2 => Input::MoveLeader(None),
             // One id is no member's.

@@ -11,6 +11,8 @@ use zkd_core::database::session::SessionTimeoutBounds;
 use zkd_core::database::storage::recovery::RecoveryOptions;
 use zkd_core::database::storage::repair::RepairHistory;
 use zkd_core::database::tree::{TreeOptions, TtlEncoding};
+use zkd_core::operations::drain::DrainSteps;
+use zkd_core::operations::purge::PurgeSteps;
 use zkd_core::replication::peer::{
     EnsembleConfig, Input, MemberCard, OracleAnswer, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState,
     RepairState, SnapshotConfig, StateMachine,
@@ -84,6 +86,8 @@ pub(crate) struct Process {
     pub(crate) quorum_port: QuorumPort,
     pub(crate) client_port: ClientPort,
     pub(crate) election: BTreeMap<Sid, ElectionPeer>,
+    pub(crate) drain: Option<DrainSteps>,
+    pub(crate) purge: PurgeSteps,
     /// The last zxid of a received database that is not on disk yet.
     pub(crate) installing: Option<Zxid>,
 }
@@ -262,6 +266,8 @@ impl World {
             quorum_port: QuorumPort::default(),
             client_port,
             election: BTreeMap::new(),
+            drain: None,
+            purge: PurgeSteps::default(),
             installing: None,
         }));
         self.announce_card(node);

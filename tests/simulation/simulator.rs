@@ -20,6 +20,7 @@ mod locks;
 mod model;
 mod network;
 mod older_peers;
+mod operations;
 mod operator;
 mod oracle;
 mod plan;

@@ -9,6 +9,7 @@ use super::client::{Client, Kept};
 use super::invariants::Invariants;
 use super::locks::Locks;
 use super::network::{ConnectionKind, Network};
+use super::operations::RunningChange;
 use super::oracle::Oracle;
 use super::plan::{Plan, sid};
 use super::requests::ANCHOR;
@@ -49,6 +50,7 @@ pub(crate) struct World {
     pub(crate) kept: Kept,
     /// How often a server has replaced its damaged database.
     pub(crate) repairs: u64,
+    pub(crate) change: Option<RunningChange>,
     pub(crate) oracle: Oracle,
     pub(crate) survival: Survival,
     pub(crate) slowness: Slowness,
@@ -90,6 +92,7 @@ impl World {
             survival: Survival::default(),
             slowness: Slowness::default(),
             recovering: None,
+            change: None,
             repairs: 0,
             phase: Phase::Faults,
             phase_since: 0,

@@ -23,7 +23,7 @@ use clap::Args;
 
 use self::image::{Image, container_config, line_protects};
 use self::variables::{ContainerConfig, Variables};
-use super::script::{setting, settings_beside};
+use super::script::{DEFAULT_JAAS, setting};
 use super::script_names;
 
 #[derive(Debug, Args)]
@@ -98,10 +98,7 @@ fn write_files_and_execute(command: &[OsString]) -> anyhow::Result<std::convert:
     if let Some(flags) = settings.flags {
         command.env("JVMFLAGS", format!("{} {flags}", variables.get("JVMFLAGS").unwrap_or_default()));
     }
-    if let Some(file) = jaas_file {
-        let others = variables.get("SERVER_JVMFLAGS").unwrap_or_default();
-        command.env("SERVER_JVMFLAGS", format!("{others} -D{JAAS_KEY}={}", file.display()));
-    }
+    command.envs(jaas_file.map(|file| (DEFAULT_JAAS, file)));
     // The image sets ZOOCFGDIR to its own directory.
     if env::var_os("ZOOCFGDIR").is_none() || conf_dir != variable("ZOO_CONF_DIR") {
         command.env("ZOOCFGDIR", conf_dir);
@@ -171,16 +168,13 @@ fn complete_config(
     if !settings.client_lines.is_empty() {
         write_missing(CLIENT_FILE, &(settings.client_lines.join("\n") + "\n"))?;
     }
-    let logins = settings.logins.as_ref().filter(|_| !names_jaas_file(config, text, variables));
-    logins.map(|logins| write_missing(JAAS_FILE, logins)).transpose()
-}
-
-/// Whether zoo.cfg, the environment, zookeeper-env.sh or java.env names a JAAS configuration. If the last two cannot be read,
-/// they may do so; the server then refuses to start and says why.
-fn names_jaas_file(config: &Path, text: &str, variables: &Variables) -> bool {
-    setting(text, JAAS_KEY).is_some()
-        || variables.all.values().any(|value| value.contains(JAAS_KEY))
-        || settings_beside(config).map_or(true, |(_, properties)| properties.get(JAAS_KEY).is_some())
+    let is_named = setting(text, JAAS_KEY).is_some() || variables.all.values().any(|value| value.contains(JAAS_KEY));
+    let Some(logins) = settings.logins.as_ref().filter(|_| !is_named) else { return Ok(None) };
+    // java.env may name another. If it does not, the server refuses to start without this one.
+    if let Err(error) = write_missing(JAAS_FILE, logins) {
+        crate::terminal::report_error(&error);
+    }
+    Ok(Some(config.with_file_name(JAAS_FILE)))
 }
 
 fn write_private(path: &Path, text: &str) -> anyhow::Result<()> {

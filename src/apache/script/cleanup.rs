@@ -11,7 +11,8 @@ use anyhow::Context;
 use super::{ScriptEnv, print_error_line, print_text};
 use crate::database::storage::retention::{Purge, SNAPSHOTS_MIN};
 use crate::disk::{Directories, DiskUsage, ReadOnlyDisk, VERSION_DIR, Volume, free_padding};
-use crate::server::node::{old_files, read_committed_zxid};
+use crate::operations::purge::old_files;
+use crate::server::node::read_committed_zxid;
 use crate::wire::ids::Zxid;
 
 /// A volume with this many free bytes does not count as full, however large it is.
@@ -78,18 +79,18 @@ fn make_room(disk: &ReadOnlyDisk, logs: &Path, snapshots: &Path, keep: usize) ->
         return Ok(());
     }
     // A server may be writing the last log.
-    free_padding(logs, &usage.logs[..usage.logs.len().saturating_sub(1)]);
+    free_padding(logs, &usage.files.logs[..usage.files.logs.len().saturating_sub(1)]);
     usage = measure()?;
-    let (committed, before) = (read_committed_zxid(disk).context("read committedZxid")?, usage.snapshots.len());
+    let (committed, before) = (read_committed_zxid(disk).context("read committedZxid")?, usage.files.snapshots.len());
     // The beginning of an epoch is not a txn, and the history before it is committed.
     let is_committed = |zxid: Zxid| zxid <= committed || zxid.counter() == 0;
     while is_full(&usage)
-        && let Some(old) = usage.next_to_give_up(disk, is_committed)
+        && let Some(old) = usage.files.next_to_give_up(disk, is_committed)
         && remove(logs, snapshots, &old)
     {
         usage = measure()?;
     }
-    let kept = usage.snapshots.len();
+    let kept = usage.files.snapshots.len();
     if kept < before.min(keep) {
         print_error_line(format!(
             "zkd: the disk was still nearly full, so the number of snapshots kept is {kept}, not {keep}"
@@ -105,7 +106,7 @@ fn make_room(disk: &ReadOnlyDisk, logs: &Path, snapshots: &Path, keep: usize) ->
 
 fn is_full(usage: &DiskUsage) -> bool {
     // A log that waits for space shows that the server has spent its reserve, or has stopped. It will reserve that space again.
-    let reserve = if usage.next_log.is_some() { usage.newest_snapshot_bytes() } else { 0 };
+    let reserve = if usage.files.next_log.is_some() { usage.files.newest_snapshot_bytes() } else { 0 };
     let lacks = |volume: Volume, more: u64| volume.free < (volume.total / 16).min(ENOUGH_BYTES) + more;
     lacks(usage.log_volume, 0) || lacks(usage.snapshot_volume, reserve)
 }

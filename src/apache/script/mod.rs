@@ -18,6 +18,9 @@ use crate::server::config_files::server_properties;
 use crate::terminal::{print_error_line, print_text};
 use crate::tools::client_args::FLAGS;
 
+/// The variable in which `zkd container` names the JAAS configuration that applies unless another is named.
+pub(crate) const DEFAULT_JAAS: &str = "ZKD_DEFAULT_JAAS_FILE";
+
 /// The variables and paths that zkEnv.sh sets for all scripts.
 #[derive(Debug)]
 struct ScriptEnv {
@@ -96,6 +99,7 @@ impl ScriptEnv {
         }
         let directories = ["dataDir", "dataLogDir"].into_iter();
         settings.extend(directories.filter_map(|key| Some((key.to_owned(), self.directory(text, key)?))));
+        settings.extend(self.variable(DEFAULT_JAAS).map(|file| ("java.security.auth.login.config".to_owned(), file)));
         for name in ["SERVER_JVMFLAGS", "JVMFLAGS"] {
             settings.extend(jvm_properties(&self.variable(name).unwrap_or_default()));
         }

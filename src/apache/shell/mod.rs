@@ -39,7 +39,8 @@ use crate::tools::client_args::flags_of_environment;
 #[command(disable_help_flag = true)]
 pub(crate) struct ShellArgs {
     /// The options of zkCli.sh, then a command. Without a command, commands are read from standard input. Options: -server
-    /// HOST:PORT[,...][/CHROOT], -timeout MS, -r (also use read-only servers), -waitforconnection, -client-configuration FILE.
+    /// HOST:PORT[,...][/CHROOT], -timeout MS, -r (also use read-only servers), -waitforconnection, -client-configuration FILE,
+    /// -quiet (print only results). Without -server, ZKD_SERVER applies.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub(crate) words: Vec<OsString>,
 }
@@ -85,11 +86,14 @@ pub(crate) fn run_with_flags(words: &[String], flags: Vec<(String, String)>) -> 
         print_error_line(commands::usage());
         return ExitCode::SUCCESS;
     }
-    print_line(format!("Connecting to {}", settings.server));
+    if !settings.quiet {
+        print_line(format!("Connecting to {}", settings.server));
+    }
     let events = match EventPrinter::start() {
         Ok(events) => events,
         Err(error) => return refuse(&no_thread(&error)),
     };
+    events.switch(!settings.quiet);
     let mut shell = Shell {
         host: settings.server.clone(),
         settings,
@@ -163,16 +167,21 @@ impl Shell {
     }
 
     fn read_commands(&mut self) {
-        print_line("Welcome to ZooKeeper!");
+        let greet = |line| {
+            if !self.settings.quiet {
+                print_line(line)
+            }
+        };
+        greet("Welcome to ZooKeeper!");
         // These lines are Apache's, and programs wait for them. JLine is its library for line editing.
         if io::stdin().is_terminal()
             && io::stdout().is_terminal()
             && let Ok(editor) = CommandEditor::new()
         {
-            print_line("JLine support is enabled");
+            greet("JLine support is enabled");
             return self.edit_commands(editor);
         }
-        print_line("JLine support is disabled");
+        greet("JLine support is disabled");
         let prompts = io::stdin().is_terminal();
         let mut input = io::stdin().lock();
         let mut line = Vec::new();

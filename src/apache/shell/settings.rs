@@ -8,6 +8,7 @@ use crate::client::{DEFAULT_PORT, InvalidConnectString, Options};
 use crate::config::ClientConfig;
 use crate::terminal::print_error_line;
 use crate::tools::client_args;
+use crate::tools::connect_args::server_of_environment;
 
 /// The options before the command.
 #[derive(Clone, Debug)]
@@ -18,6 +19,8 @@ pub(super) struct ShellOptions {
     /// Whether the shell waits for a connection before it runs a command.
     pub(super) wait: bool,
     pub(super) help: bool,
+    /// Whether it prints only the results of commands.
+    pub(super) quiet: bool,
     client: ClientConfig,
 }
 
@@ -36,22 +39,27 @@ pub(super) fn parse(
         read_only: false,
         wait: false,
         help: false,
+        quiet: false,
         client: ClientConfig::default(),
     };
     let (mut command, mut file, mut server) = (Vec::new(), None, None);
     let mut words = words.iter();
     while let Some(word) = words.next() {
         match word.as_str() {
-            "-server" | "-timeout" | "-client-configuration" => {
+            "-server" | "--server" | "-timeout" | "-client-configuration" => {
                 let Some(value) = words.next() else {
                     print_error_line(format!("Error: no argument found for option {word}"));
                     break;
                 };
                 match word.as_str() {
-                    "-server" => server = Some(value.clone()),
+                    "-server" | "--server" => server = Some(value.clone()),
                     "-timeout" => settings.timeout = milliseconds(value)?,
                     _ => file = Some(Path::new(value)),
                 }
+            }
+            "-quiet" | "--quiet" => settings.quiet = true,
+            option if let Some(("-server" | "--server", value)) = option.split_once('=') => {
+                server = Some(value.to_owned())
             }
             "-r" => settings.read_only = true,
             "-waitforconnection" => settings.wait = true,
@@ -67,6 +75,10 @@ pub(super) fn parse(
     settings.help &= command.is_empty();
     settings.client = client_args::read(client_args::configuration_file(file).as_deref(), flags)
         .map_err(|error| CommandError::Configuration(format!("{error:#}")))?;
+    if server.is_none() && !settings.help {
+        server =
+            server_of_environment().map_err(|error| CommandError::Configuration(format!("ZKD_SERVER: {error:#}")))?;
+    }
     settings.server = server.or_else(|| settings.client.servers.clone()).unwrap_or(settings.server);
     Ok((settings, command))
 }

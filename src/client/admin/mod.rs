@@ -18,10 +18,12 @@ use tokio::time::timeout;
 pub use credentials::{Credentials, DIGEST_IN_BASE64};
 pub use url::{ADMIN_PORT, AdminUrl};
 
-use super::overview::{Endpoint, NoResponse, is_loopback, open};
-use crate::config::{TlsConfig, TlsSettings};
+use super::overview::{Endpoint, NoResponse, open};
+use crate::config::{TlsConfig, TlsSettings, is_loopback};
 use crate::security::{ClientTls, TlsError};
 
+/// The response of an admin server that answers only probes so far.
+pub(crate) const LOADING: &str = "the server is loading its data\n";
 /// How long an admin server may be silent by default. The first `top` request on a large tree takes several seconds.
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// A server that runs an action is never silent for this long.
@@ -126,21 +128,39 @@ impl Connector {
     /// # Errors
     /// If there is no response.
     pub async fn page(&self, url: &AdminUrl, path: &str) -> Result<(StatusCode, String), AdminError> {
+        self.read_all(url, exchange(self, url, Request::get(path), self.admin_timeout()).await?).await
+    }
+
+    async fn read_all(&self, url: &AdminUrl, response: Response<Incoming>) -> Result<(StatusCode, String), AdminError> {
         let limit = self.admin_timeout();
-        let response = exchange(self, url, Request::get(path), limit).await?;
         let status = response.status();
         let (mut body, mut text) = (response.into_body(), BytesMut::new());
         while read_more(url, &mut body, &mut text, limit).await? {}
         Ok((status, String::from_utf8_lossy(&text).into_owned()))
     }
 
-    /// Runs a command that needs no login, such as `top`, and returns its JSON.
+    /// Runs a command that needs no login, such as `info`, and returns its JSON.
     ///
     /// # Errors
     /// See [`AdminError`].
     pub async fn get(&self, url: &AdminUrl, command: &str) -> Result<Value, AdminError> {
         let (status, text) = self.page(url, &format!("{}/{command}", url.commands)).await?;
         result(url, command, status, text.as_bytes())
+    }
+
+    /// The same for a command that shows more to a caller with rights.
+    pub(crate) async fn get_with_login(&self, url: &AdminUrl, command: &str) -> Result<Value, AdminError> {
+        if self.withholds_password(url) {
+            return self.get(url, command).await;
+        }
+        let response = self.send(Method::GET, url, command, HeaderMap::new(), self.admin_timeout()).await?;
+        let (status, text) = self.read_all(url, response).await?;
+        result(url, command, status, text.as_bytes())
+    }
+
+    fn withholds_password(&self, url: &AdminUrl) -> bool {
+        let has_password = self.login.as_ref().is_some_and(|login| !login.data.is_empty());
+        has_password && self.guards_password && !url.secure && !is_loopback(&url.host)
     }
 
     /// Sends a request with the login. `command` may have a query. Waits at most `time_limit` for the head of the response.
@@ -155,8 +175,7 @@ impl Connector {
         headers: HeaderMap,
         time_limit: Duration,
     ) -> Result<Response<Incoming>, AdminError> {
-        let has_password = self.login.as_ref().is_some_and(|login| !login.data.is_empty());
-        if has_password && self.guards_password && !url.secure && !is_loopback(&url.host) {
+        if self.withholds_password(url) {
             let why = "this admin server has no HTTPS, so the password was not sent; set admin.forceHttps=true there, or \
                        allow plain text with --server http://HOST:PORT";
             return Err(failure(url, why));
@@ -181,7 +200,7 @@ impl Connector {
         &self,
         (url, member): (&AdminUrl, Option<u8>),
         action: &str,
-        parameters: &[(&str, String)],
+        parameters: &[(String, String)],
         mut on_event: impl FnMut(ActionEvent),
     ) -> Result<Value, AdminError> {
         let limit = self.admin_timeout().max(ACTION_SILENCE);
@@ -209,7 +228,7 @@ impl Connector {
     }
 }
 
-fn with_query(action: &str, parameters: &[(&str, String)], member: Option<u8>) -> String {
+fn with_query(action: &str, parameters: &[(String, String)], member: Option<u8>) -> String {
     let mut query = form_urlencoded::Serializer::new(String::new());
     query.extend_pairs(parameters).extend_pairs(member.map(|id| ("myid", id.to_string())));
     format!("{action}?{}", query.finish())
@@ -229,7 +248,7 @@ fn event(line: &[u8]) -> Option<ActionEvent> {
 fn result(url: &AdminUrl, command: &str, status: StatusCode, text: &[u8]) -> Result<Value, AdminError> {
     let Some(document) = serde_json::from_slice::<Value>(text).ok().filter(Value::is_object) else {
         return Err(match status {
-            StatusCode::SERVICE_UNAVAILABLE if text.starts_with(b"the server is loading") => {
+            StatusCode::SERVICE_UNAVAILABLE if text == LOADING.as_bytes() => {
                 AdminError::Connection { url: url.clone(), why: NoResponse::Loading }
             }
             _ => failure(url, &format!("the response (HTTP status {status}) is not from a ZooKeeper admin server")),

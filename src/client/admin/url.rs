@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Serialize, Serializer};
 
-use crate::client::overview::{Endpoint, host_and_port};
+use crate::config::HostPort;
 
 /// The default of `admin.serverPort`.
 pub const ADMIN_PORT: u16 = 8080;
@@ -41,7 +41,7 @@ impl AdminUrl {
         }
         let rest = rest.split(['#', '?']).next()?;
         let (address, path) = rest.find('/').map_or((rest, ""), |slash| rest.split_at(slash));
-        let (host, port) = host_and_port(address, ADMIN_PORT)?;
+        let HostPort { host, port } = HostPort::parse(address, ADMIN_PORT)?;
         path.chars().all(|c| c.is_ascii_graphic()).then(|| Self::new(&host, port, secure).with_path(path))
     }
 
@@ -57,7 +57,7 @@ impl AdminUrl {
     /// `HOST:PORT`.
     #[must_use]
     pub fn address(&self) -> String {
-        Endpoint { host: self.host.clone(), port: self.port, tls: None }.to_string()
+        HostPort::new(Some(&self.host), self.port).to_string()
     }
 }
 

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 use super::{Endpoint, MemberInfo, Route};
 use crate::client::admin::{AdminError, AdminUrl, Connector};
+use crate::replication::peer::Mode;
 use crate::security::{Stream, explain_for_user, is_not_tls, is_tls_error};
 
 /// By default, a server that does not respond within this time is reported as unreachable.
@@ -240,7 +241,7 @@ fn version(text: &str) -> String {
 fn parse_server_stats(response: &Value) -> MemberInfo {
     let stats = &response["server_stats"];
     MemberInfo {
-        role: stats["server_state"].as_str().unwrap_or_default().to_owned(),
+        role: serde_json::from_value(stats["server_state"].clone()).unwrap_or(Mode::Looking),
         serves: true,
         zxid: stats["last_processed_zxid"].as_u64().map(|zxid| format!("{zxid:#x}")).unwrap_or_default(),
         clients: stats["num_alive_client_connections"].as_u64().unwrap_or_default(),
@@ -253,13 +254,13 @@ fn parse_server_stats(response: &Value) -> MemberInfo {
 
 fn parse_srvr(answer: &str) -> Option<MemberInfo> {
     if answer.contains("not currently serving") {
-        return Some(MemberInfo { role: "looking".to_owned(), ..MemberInfo::default() });
+        return Some(MemberInfo { role: Mode::Looking, ..MemberInfo::default() });
     }
     let value = |name: &str| answer.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     let number = |name: &str| value(name).and_then(|text| text.parse().ok()).unwrap_or_default();
     let latency = value("Latency min/avg/max:").and_then(|text| text.split('/').nth(1)?.parse().ok());
     Some(MemberInfo {
-        role: value("Mode:")?.to_owned(),
+        role: serde_json::from_value(value("Mode:")?.into()).ok()?,
         serves: true,
         zxid: value("Zxid:").unwrap_or_default().to_owned(),
         clients: number("Connections:"),
@@ -281,9 +282,12 @@ mod tests {
                       Node count: 5\nProposal sizes last/min/max: 48/48/48\n";
         let info = parse_srvr(answer).expect("an answer");
         let expected = ("leader", 0x1_0000_000a, 3, 0.4321, "Apache 3.9.6", true);
-        assert_eq!((&*info.role, info.zxid(), info.clients, info.latency_ms, &*info.version, info.serves), expected);
+        assert_eq!(
+            (info.role.name(), info.zxid(), info.clients, info.latency_ms, &*info.version, info.serves),
+            expected
+        );
         let looking = parse_srvr("This ZooKeeper instance is not currently serving requests\n").expect("an answer");
-        assert_eq!((&*looking.role, looking.serves), ("looking", false));
+        assert_eq!((looking.role.name(), looking.serves), ("looking", false));
         assert_eq!(parse_srvr("HTTP/1.1 400 Bad Request"), None);
     }
 }

@@ -10,10 +10,11 @@ use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
 
 use super::ask::{NoResponse, Reached, ask};
-use super::endpoint::{is_loopback, is_wildcard};
 use super::verdict::judge_named;
 use super::{Absence, Endpoint, KnownMember, Member, MemberInfo, MemberPorts, Overview, Route, Targets};
 use crate::client::admin::{AdminUrl, Connector};
+use crate::config::{is_loopback, is_wildcard};
+use crate::replication::peer::Mode;
 
 /// How much later the next port of a server is tried.
 const NEXT_ROUTE_DELAY: Duration = Duration::from_millis(150);
@@ -73,14 +74,14 @@ async fn complete(connector: &Connector, mut asked: Vec<Asked>, configured: &[Kn
     for member in &mut members {
         member.behind = member.info.as_ref().filter(|info| !info.zxid.is_empty()).map(|info| behind(info.zxid(), most));
     }
-    Overview { verdict: judge_named(&members, &known), members }
+    Overview { verdict: judge_named(&members, &known), members, known }
 }
 
 /// The server whose list of members is the most recent.
 fn best_source(asked: &[Asked]) -> Option<&Asked> {
     let knows = asked.iter().filter_map(|one| Some((one, &one.answer.as_ref().ok()?.info)));
     let knows = knows.filter(|(_, info)| !info.members.is_empty());
-    knows.max_by_key(|(_, info)| (info.serves, info.role == "leader", info.zxid())).map(|(one, _)| one)
+    knows.max_by_key(|(_, info)| (info.serves, info.role == Mode::Leader, info.zxid())).map(|(one, _)| one)
 }
 
 /// Asks a server at its ports, one shortly after the other, and takes the first response. A response from another member than
@@ -182,12 +183,27 @@ async fn identify(asked: &mut [Asked]) {
     }
     let of_members = join_all(members.iter().map(|one| sockets(&one.routes))).await;
     let of_nameless = join_all(nameless.iter().map(|one| sockets(&one.routes))).await;
+    for later in 0..nameless.len() {
+        let is_same =
+            |at: &usize| is_one_server((nameless[*at], &of_nameless[*at]), (nameless[later], &of_nameless[later]));
+        if let Some(first) = (0..later).find(is_same) {
+            *nameless[later] = nameless[first].clone();
+        }
+    }
     for (one, own) in nameless.iter_mut().zip(of_nameless) {
         let candidates =
             members.iter().zip(&of_members).filter(|(member, _)| member.answer.is_ok() == one.answer.is_ok());
         let mut same = candidates.filter(|(_, sockets)| sockets.iter().any(|socket| own.contains(socket)));
         one.id = same.next().and_then(|(member, _)| member.id);
     }
+}
+
+/// Whether a server without an id was named twice: by one port, or by its client port and its admin port.
+fn is_one_server((one, own): (&Asked, &[(String, u16)]), (other, others): (&Asked, &[(String, u16)])) -> bool {
+    let are_both_ports = matches!((&one.answer, &other.answer), (Ok(one), Ok(other))
+        if one.client.is_some() != other.client.is_some() && one.info.ports.is_some() && one.info.ports == other.info.ports);
+    one.answer.is_ok() == other.answer.is_ok()
+        && own.iter().any(|(host, port)| others.iter().any(|at| at.0 == *host && (at.1 == *port || are_both_ports)))
 }
 
 /// These ports under all names and addresses of their hosts.
@@ -260,7 +276,7 @@ async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> M
         voter: match (known, &info) {
             (Some(member), _) => member.voter,
             // A server that lists the members, and is not one of them, has no vote.
-            (None, info) => info.as_ref().is_some_and(|info| info.role != "observer" && info.members.is_empty()),
+            (None, info) => info.as_ref().is_some_and(|info| info.role != Mode::Observer && info.members.is_empty()),
         },
         error,
         absence,

@@ -1,9 +1,9 @@
 //! The address and TLS settings of a server's client port.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::client::DEFAULT_PORT;
+use crate::config::{HostPort, is_wildcard};
 use crate::security::ClientTls;
 
 /// Where clients connect to a server.
@@ -21,7 +21,7 @@ impl Endpoint {
     /// `HOST`, `HOST:PORT`, `[IPV6]` or `[IPV6]:PORT`; without a port it is 2181.
     #[must_use]
     pub fn parse(address: &str) -> Option<Self> {
-        host_and_port(address, DEFAULT_PORT).map(|(host, port)| Self { host, port, tls: None })
+        HostPort::parse(address, DEFAULT_PORT).map(|HostPort { host, port }| Self { host, port, tls: None })
     }
 
     /// Where programs on the same machine reach a server that listens on this host. `None`: on all addresses.
@@ -34,35 +34,8 @@ impl Endpoint {
 
 impl std::fmt::Display for Endpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        if self.host.contains(':') {
-            write!(f, "[{}]:{}", self.host, self.port)
-        } else {
-            write!(f, "{}:{}", self.host, self.port)
-        }
+        HostPort::new(Some(&self.host), self.port).fmt(f)
     }
-}
-
-/// Parses `HOST`, `HOST:PORT`, `IPV6`, `[IPV6]` or `[IPV6]:PORT`.
-pub(in crate::client) fn host_and_port(address: &str, default_port: u16) -> Option<(String, u16)> {
-    let (host, port) = match address.rsplit_once(':') {
-        Some((host, "")) if !host.contains(':') => (host, default_port),
-        Some((host, port)) if !host.contains(':') || host.ends_with(']') => (host, port.parse().ok()?),
-        _ => (address, default_port),
-    };
-    let host = host.trim_matches(['[', ']']);
-    let is_address = || host.split('%').next().is_some_and(|address| address.parse::<IpAddr>().is_ok());
-    let is_name = host.chars().all(|c| c.is_alphanumeric() || "-._".contains(c));
-    (!host.is_empty() && port != 0 && (is_name || is_address())).then(|| (host.to_owned(), port))
-}
-
-/// Whether this name or address stands for the machine that uses it.
-pub(in crate::client) fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-}
-
-/// Whether this is the wildcard address, in any spelling: `0.0.0.0`, `::` or `0:0:0:0:0:0:0:0`.
-pub(super) fn is_wildcard(host: &str) -> bool {
-    host.is_empty() || host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
 }
 
 #[cfg(test)]

@@ -13,11 +13,13 @@ pub(super) use ask::open;
 pub use ask::{NoResponse, Reached, ask, four_letter_word};
 pub use collect::{collect, collect_around};
 pub use endpoint::Endpoint;
-pub(super) use endpoint::{host_and_port, is_loopback};
 pub use targets::{InvalidTarget, NamedServer, Route, Targets};
 pub use verdict::{Level, Verdict};
 
 use super::admin::AdminUrl;
+use crate::operations::health::{Liveness, MemberState};
+use crate::replication::peer::Mode;
+use crate::wire::ids::{Sid, Zxid};
 
 /// The state of an ensemble or of a standalone server.
 #[derive(Clone, Debug, Serialize)]
@@ -26,6 +28,9 @@ pub struct Overview {
     pub verdict: Verdict,
     /// The members, sorted by id, then servers that belong to no ensemble.
     pub members: Vec<Member>,
+    /// The configuration by which they are judged; empty if none is known.
+    #[serde(skip)]
+    pub known: Vec<KnownMember>,
 }
 
 impl Overview {
@@ -41,6 +46,32 @@ impl Overview {
         verdict::leader(&self.members)
     }
 
+    /// The states of the members. `own_leader` applies if no leader has answered.
+    #[must_use]
+    pub fn liveness(&self, own_leader: Option<Sid>) -> Liveness {
+        let infos = || self.members.iter().filter_map(|member| Some((Sid(member.id?), member.info.as_ref()?)));
+        let leader = self.leader().and_then(|leader| leader.id).map(Sid).or(own_leader);
+        let report = self.leader().and_then(|leader| leader.info.as_ref());
+        let observers = || infos().flat_map(|(_, info)| &info.observers).copied().map(Sid);
+        // Apache's leaders and those of older releases do not list all their learners.
+        let unlisted = infos().filter(|(_, info)| report.is_none_or(|of| of.ports.is_none()) && info.state().works());
+        let voters = report.into_iter().flat_map(|info| &info.quorum).copied().map(Sid).chain(leader);
+        Liveness {
+            leader,
+            following: voters.chain(observers()).chain(unlisted.map(|(sid, _)| sid)).collect(),
+            observing: observers().collect(),
+            states: infos().map(|(sid, info)| (sid, info.state())).collect(),
+        }
+    }
+
+    /// Removes the names of znodes from the warnings.
+    pub fn hide_paths(&mut self) {
+        for info in self.members.iter_mut().filter_map(|member| member.info.as_mut()) {
+            info.warnings_without_paths.take().into_iter().for_each(|warnings| info.warnings = warnings);
+        }
+        self.verdict = verdict::judge_named(&self.members, &self.known);
+    }
+
     /// The most recent backup that any member knows of.
     #[must_use]
     pub fn last_backup(&self) -> Option<&LastBackup> {
@@ -51,6 +82,7 @@ impl Overview {
 
 /// One member: its own response, or what other members know of it.
 #[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Member {
     /// Its `myid`, if that is known.
     pub id: Option<u8>,
@@ -70,11 +102,13 @@ pub struct Member {
     #[serde(skip)]
     pub client: Option<Endpoint>,
     /// Its admin server, if that is known and can be used from here.
+    #[cfg_attr(test, ts(as = "Option<String>"))]
     pub admin: Option<AdminUrl>,
     /// The number of transactions that it lacks, compared with the most up-to-date member.
     pub behind: Option<u64>,
     /// Its own response.
     #[serde(flatten)]
+    #[cfg_attr(test, ts(skip))]
     pub info: Option<MemberInfo>,
 }
 
@@ -107,12 +141,14 @@ pub enum Absence {
 /// The response to the four-letter word and the command `info`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct MemberInfo {
     /// `myid`; `None` for a standalone server.
     #[serde(skip_serializing)]
     pub id: Option<u8>,
-    /// As in `srvr`: leader, follower, observer, standalone, read-only, or looking.
-    pub role: String,
+    /// As in `srvr`.
+    #[cfg_attr(test, ts(as = "String"))]
+    pub role: Mode,
     /// Whether it serves clients.
     pub serves: bool,
     /// The last transaction that it has applied, in hexadecimal as in logs.
@@ -142,11 +178,17 @@ pub struct MemberInfo {
     /// What needs an operator's attention. Each text continues the server's name.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The same without the names of znodes, if they have any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warnings_without_paths: Option<Vec<String>>,
     /// The reason, if it does not serve clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub no_service: Option<String>,
     /// Whether an operator has drained it.
     pub draining: bool,
+    /// Whether it keeps its clients nevertheless, because no other member can take them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub drain_paused: bool,
     /// `leaderPriority`.
     pub leader_priority: u32,
     /// The last backup that was reported to it. Apache's servers and older releases know of none.
@@ -174,6 +216,7 @@ pub struct MemberInfo {
 /// How far `zkd backup` has reported its location to be complete.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct LastBackup {
     /// The backup has every transaction that is older than this.
     pub age_seconds: u64,
@@ -183,6 +226,7 @@ pub struct LastBackup {
 
 /// What one member knows of another.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct KnownMember {
     /// Its `myid`.
     pub id: u8,
@@ -192,6 +236,9 @@ pub struct KnownMember {
     pub client_address: Option<String>,
     /// Whether it votes.
     pub voter: bool,
+    /// Its group and its weight, if the ensemble has groups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<(u64, u64)>,
     /// The ports that it has announced to the other members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ports: Option<MemberPorts>,
@@ -200,6 +247,7 @@ pub struct KnownMember {
 /// Where a server listens. A wildcard address stands for all addresses of its host.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct MemberPorts {
     /// `clientPort`, as `HOST:PORT`.
     pub client: Option<String>,
@@ -216,9 +264,11 @@ impl MemberInfo {
         u64::from_str_radix(self.zxid.trim_start_matches("0x"), 16).unwrap_or_default()
     }
 
-    /// Whether the member leads, or has a leader. With `leaderServes=no` a leader is active and does not serve.
+    /// The part that decides about its health.
     #[must_use]
-    pub fn is_active(&self) -> bool {
-        ["leader", "follower", "observer"].contains(&&*self.role) && self.hangs.is_none()
+    pub fn state(&self) -> MemberState {
+        let Self { role: mode, serves, disk_full, draining, drain_paused, .. } = *self;
+        let (hangs, zxid) = (self.hangs.is_some(), Zxid(self.zxid().cast_signed()));
+        MemberState { mode, serves, hangs, disk_full, draining, drain_paused, zxid }
     }
 }

@@ -2,11 +2,10 @@
 
 use std::fmt;
 
-use super::endpoint::host_and_port;
 use super::{Endpoint, KnownMember};
 use crate::client::DEFAULT_PORT;
 use crate::client::admin::AdminUrl;
-use crate::config::{Config, ServerRole, ServerSpec};
+use crate::config::{Config, HostPort, ServerRole, ServerSpec};
 
 /// A port of a server.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,7 +45,7 @@ impl Route {
 impl fmt::Display for Route {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (host, port) = self.place();
-        Endpoint { host: host.to_owned(), port, tls: None }.fmt(f)
+        HostPort::new(Some(host), port).fmt(f)
     }
 }
 
@@ -93,7 +92,7 @@ impl Targets {
         };
         let route = |one: &str| match one.contains("://") {
             true => AdminUrl::parse(one).map(Route::Admin),
-            false => host_and_port(one, DEFAULT_PORT).map(|(host, port)| Route::Any { host, port }),
+            false => HostPort::parse(one, DEFAULT_PORT).map(|HostPort { host, port }| Route::Any { host, port }),
         };
         let routes: Option<Vec<_>> =
             list.split([',', ' ', '\t', '\r', '\n']).filter(|one| !one.is_empty()).map(route).collect();
@@ -128,8 +127,7 @@ impl Targets {
         let known = |server: &ServerSpec| KnownMember {
             id: server.id,
             host: server.addresses.first().map(|address| address.host.clone()).unwrap_or_default(),
-            client_address: (server.client.as_ref())
-                .map(|client| Endpoint { host: client.host.clone(), port: client.port, tls: None }.to_string()),
+            client_address: server.client.as_ref().map(HostPort::to_string),
             voter: server.role == ServerRole::Participant,
             ..KnownMember::default()
         };

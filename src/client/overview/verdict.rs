@@ -3,6 +3,11 @@
 use serde::Serialize;
 
 use super::{Absence, KnownMember, Member, MemberInfo};
+use crate::config::{ServerRole, ServerSpec};
+use crate::operations::health::failures_tolerated;
+use crate::replication::peer::Mode;
+use crate::replication::zab::Ensemble;
+use crate::wire::ids::Sid;
 
 /// A follower that lacks more transactions is reported. A small lag is normal, because the members are not queried at the same
 /// instant.
@@ -16,6 +21,7 @@ const DISK_FREE_MIN: (u64, u64) = (10, 10_000_000_000);
 /// How serious it is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub enum Level {
     /// Nothing is wrong.
     Healthy,
@@ -27,10 +33,13 @@ pub enum Level {
     Failed,
     /// The responses do not show whether writes are possible, or how many failures the ensemble would tolerate.
     Unknown,
+    /// There are leaders with different databases.
+    SplitBrain,
 }
 
 /// The state of an ensemble.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Verdict {
     /// How serious it is.
     pub level: Level,
@@ -42,7 +51,14 @@ pub struct Verdict {
 fn judge(members: &[Member], is_complete: bool) -> Verdict {
     let leader = leader(members).and_then(|member| member.info.as_ref());
     let problems: Vec<_> = members.iter().flat_map(|member| problems(member, leader)).collect();
-    let standalone = infos(members).find(|info| info.role == "standalone");
+    if let Some((one, other)) = rival_leaders(members) {
+        let text = format!(
+            "Split brain: {one} and {other} are both leaders, of different databases. Stop the clients' writes, and decide which \
+             data to keep."
+        );
+        return Verdict { level: Level::SplitBrain, text: [problems, vec![text]].concat().join(" ") };
+    }
+    let standalone = infos(members).find(|info| info.role == Mode::Standalone);
     let (level, end) = match (standalone, leader) {
         (Some(_), _) if members.len() > 1 => {
             (Level::Unknown, "Cannot tell: these servers are not one ensemble, because at least one is standalone.")
@@ -81,7 +97,7 @@ pub(super) fn judge_named(all: &[Member], known: &[KnownMember]) -> Verdict {
     let is_outsider = |one: &Member| match (one.id, &one.info) {
         _ if known.is_empty() => false,
         // A leader can outlast its entry in the static configuration.
-        (Some(id), info) => !is_known(id) && info.as_ref().is_none_or(|info| info.role != "leader"),
+        (Some(id), info) => !is_known(id) && info.as_ref().is_none_or(|info| info.role != Mode::Leader),
         (None, info) => info.is_none() && all_answer,
     };
     let (outsiders, members): (Vec<_>, Vec<_>) = all.iter().cloned().partition(is_outsider);
@@ -99,9 +115,43 @@ fn infos(members: &[Member]) -> impl Iterator<Item = &MemberInfo> {
 
 /// During a change of leader, the old one and the new one can both answer.
 pub(super) fn leader(members: &[Member]) -> Option<&Member> {
-    let leaders =
-        members.iter().filter_map(|member| Some((member, member.info.as_ref().filter(|info| info.role == "leader")?)));
+    let leaders = members
+        .iter()
+        .filter_map(|member| Some((member, member.info.as_ref().filter(|info| info.role == Mode::Leader)?)));
     leaders.max_by_key(|(_, info)| info.zxid()).map(|(member, _)| member)
+}
+
+/// Two leaders of which neither has just replaced the other: then they would have different epochs, and count a voter in common.
+fn rival_leaders(members: &[Member]) -> Option<(String, String)> {
+    let with_info = members.iter().filter_map(|member| Some((member, member.info.as_ref()?)));
+    let mut leaders = with_info.filter(|(_, info)| info.role == Mode::Leader && !info.quorum.is_empty());
+    let (first, own) = leaders.next()?;
+    let is_rival = |other: &MemberInfo| {
+        other.state().zxid.epoch() == own.state().zxid.epoch() || other.quorum.iter().all(|id| !own.quorum.contains(id))
+    };
+    leaders.find(|(_, info)| is_rival(info)).map(|(second, _)| (first.name(), second.name()))
+}
+
+/// How many failures the voters for which `is_up` is true tolerate. Apache's servers tell no ids, so positions stand in for them.
+fn tolerance(members: &[Member], is_voter: impl Fn(&Member) -> bool, is_up: impl Fn(&Member) -> bool) -> Option<usize> {
+    let voters = || (0..=u8::MAX).zip(members).filter(|(_, member)| is_voter(member));
+    let entry = |(id, _)| ServerSpec {
+        id,
+        addresses: Vec::new(),
+        role: ServerRole::Participant,
+        client: None,
+        secure_client: None,
+    };
+    let known = || infos(members).flat_map(|info| &info.members);
+    let group = |(at, member): (u8, &Member)| {
+        Some((Sid(at), known().filter(|one| Some(one.id) == member.id).find_map(|one| one.group)?))
+    };
+    let mut ensemble = Ensemble::new(0, voters().map(entry));
+    if let Some(all) = voters().map(group).collect::<Option<Vec<_>>>() {
+        let groups = all.iter().map(|(sid, (group, _))| (*group, vec![*sid]));
+        ensemble = ensemble.with_groups(groups, all.iter().map(|(sid, (_, weight))| (*sid, *weight))).ok()?;
+    }
+    failures_tolerated([&ensemble], |sid| members.get(usize::from(sid.0)).is_some_and(&is_up))
 }
 
 /// The runbook for "No quorum" leads to a recovery that can lose data. So that verdict needs a member that says so itself, and
@@ -110,17 +160,19 @@ fn without_leader(members: &[Member], is_complete: bool) -> (Level, &'static str
     if infos(members).next().is_none() {
         return (Level::Unknown, "Cannot tell whether writes are possible: no member answers from here.");
     }
-    if infos(members).any(|info| ["follower", "observer"].contains(&&*info.role)) {
+    if infos(members).any(|info| info.role.has_quorum()) {
         return (
             Level::Unknown,
             "Cannot tell whether writes are possible: members follow a leader that has not answered.",
         );
     }
-    let voters = || members.iter().filter(|member| member.voter || !is_complete);
-    let unknown = voters().filter(|member| member.info.is_none() && member.absence != Absence::Down).count();
-    // With an oracle, one of two voters is a quorum.
-    let could_be_quorum =
-        unknown > 0 && (unknown * 2 >= voters().count() || infos(members).any(|info| info.has_groups));
+    let is_voter = |member: &Member| member.voter || !is_complete;
+    let is_known = |member: &Member| member.info.is_some() || member.absence == Absence::Down;
+    // Any quorum would include one of these. That also holds for two voters with an oracle.
+    let mut could_be_quorum = tolerance(members, is_voter, is_known).is_none();
+    // zkd 0.2.0 does not tell its groups.
+    could_be_quorum |=
+        infos(members).any(|info| info.has_groups) && members.iter().any(|one| is_voter(one) && !is_known(one));
     if could_be_quorum || !is_complete && members.len() < 3 {
         let text = "Cannot tell whether writes are possible: the members that have not answered may have a quorum among themselves.";
         return (Level::Unknown, text);
@@ -135,17 +187,17 @@ fn follows_unasked(member: &Member, leader: &MemberInfo) -> bool {
         && member.id.is_some_and(|id| leader.quorum.contains(&id))
 }
 
-/// Whether writes continue after the failure of any one member. The leader reports it, because it knows weights and groups. But
-/// for a moment it still counts a member that has stopped responding, and Apache's leaders do not report it. In these two
-/// cases a majority of the voters decides.
+/// Whether writes continue after the failure of any one member. Only the leader knows all configurations that it requires. But for
+/// a moment it still counts a member that has stopped responding, and Apache's leaders report nothing.
 fn survives(leader: &MemberInfo, members: &[Member]) -> bool {
-    let works = |member: &&Member| member.serves() || follows_unasked(member, leader);
-    let is_there = |id: &u8| members.iter().filter(works).any(|member| member.id == Some(*id));
+    let works = |member: &Member| {
+        member.info.as_ref().is_some_and(|info| info.state().works()) || follows_unasked(member, leader)
+    };
+    let is_there = |id: &u8| members.iter().any(|member| member.id == Some(*id) && works(member));
     if !leader.quorum.is_empty() && leader.quorum.iter().all(is_there) {
         return leader.survives_failure;
     }
-    let voters = || members.iter().filter(|member| member.voter);
-    voters().filter(works).count() > voters().count() / 2 + 1
+    tolerance(members, |member| member.voter, works) > Some(0)
 }
 
 fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<String> {
@@ -165,10 +217,10 @@ fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<String> {
     if let Some(why) = &info.hangs {
         say(format!("hangs: {why}"));
     }
-    match (&*info.role, &info.no_service) {
-        ("looking", Some(why)) => say(format!("does not serve clients: {}", why.trim_end_matches('.'))),
-        ("looking", None) => say("is looking for a leader or loading its data".to_owned()),
-        ("read-only", _) => say("has lost the quorum and is read-only".to_owned()),
+    match (info.role, &info.no_service) {
+        (Mode::Looking, Some(why)) => say(format!("does not serve clients: {}", why.trim_end_matches('.'))),
+        (Mode::Looking, None) => say("is looking for a leader or loading its data".to_owned()),
+        (Mode::ReadOnly, _) => say("has lost the quorum and is read-only".to_owned()),
         _ => {}
     }
     if info.draining {
@@ -199,8 +251,8 @@ mod tests {
     use super::*;
 
     fn member(id: u8, role: &str) -> Member {
-        let info = MemberInfo { role: role.into(), serves: role != "looking", ..MemberInfo::default() };
-        let info = (role != "away").then_some(info);
+        let mode = serde_json::from_value(role.into()).ok();
+        let info = mode.map(|role| MemberInfo { role, serves: role != Mode::Looking, ..MemberInfo::default() });
         let error = info.is_none().then(|| "connection refused".to_owned());
         Member { id: Some(id), voter: true, error, absence: Absence::Down, info, ..Member::default() }
     }
@@ -209,7 +261,9 @@ mod tests {
         let mut members: Vec<_> = (1..).zip(roles).map(|(id, role)| member(id, role)).collect();
         let there: Vec<u8> =
             (1..).zip(roles).filter(|(_, role)| ["leader", "follower"].contains(role)).map(|(id, _)| id).collect();
-        for info in members.iter_mut().filter_map(|member| member.info.as_mut()).filter(|info| info.role == "leader") {
+        for info in
+            members.iter_mut().filter_map(|member| member.info.as_mut()).filter(|info| info.role == Mode::Leader)
+        {
             (info.quorum, info.survives_failure) = (there.clone(), there.len() > N / 2 + 1);
         }
         members
@@ -249,6 +303,29 @@ mod tests {
         let mut members = ensemble(["follower", "leader", "follower"]);
         (members[2].info, members[2].error) = (None, Some("no answer within 2 s".into()));
         assert_eq!(judge(&members, true).level, Level::AtRisk);
+    }
+
+    #[test]
+    fn a_leader_that_refuses_clients_is_healthy() {
+        let mut members = ensemble(["follower", "leader", "follower"]);
+        members[1].info.as_mut().unwrap().serves = false;
+        assert_eq!(judge(&members, true).level, Level::Healthy);
+    }
+
+    #[test]
+    fn two_leaders_are_a_split_brain_unless_one_has_replaced_the_other() {
+        let is_split = |(zxid, quorum): (&str, &[u8])| {
+            let mut members = ensemble(["leader", "follower", "leader"]);
+            for (at, zxid, quorum) in [(0, "0x200000001", &[1, 2][..]), (2, zxid, quorum)] {
+                let info = members[at].info.as_mut().unwrap();
+                (info.zxid, info.quorum) = (zxid.to_owned(), quorum.to_vec());
+            }
+            judge(&members, true).level == Level::SplitBrain
+        };
+        assert_eq!(
+            [("0x100000009", &[2, 3][..]), ("0x100000009", &[3]), ("0x200000009", &[2, 3])].map(is_split),
+            [false, true, true]
+        );
     }
 
     #[test]

@@ -1,6 +1,11 @@
 //! Settings of the admin server.
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+
 use super::TlsSettings;
+use super::keys::{Expected, expected, list};
+use crate::wire::proto::Network;
 
 /// `admin.console`: what the web console may do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,6 +37,10 @@ pub struct AdminConfig {
     pub restore: bool,
     /// `admin.backup.allowAnonymous`: remote callers need not authenticate for `snapshot`, `restore` and `shed_connections`.
     pub allow_anonymous: bool,
+    /// `admin.operators`: schemes and ids, as in an ACL.
+    pub operators: Vec<(String, String)>,
+    /// `admin.operatorsByRootAcl`: whoever may download the database is an operator.
+    pub operators_by_root_acl: bool,
     /// `admin.console`.
     pub console: ConsoleAccess,
     /// `IPAuthenticationProvider.usexforwardedfor`: a reverse proxy gives the caller's address in the header `X-Forwarded-For`.
@@ -74,6 +83,8 @@ impl Default for AdminConfig {
             snapshot: true,
             restore: true,
             allow_anonymous: false,
+            operators: Vec::new(),
+            operators_by_root_acl: false,
             console: ConsoleAccess::Read,
             uses_forwarded_for: false,
             interval_ms: 300_000,
@@ -84,9 +95,46 @@ impl Default for AdminConfig {
     }
 }
 
+/// Parses `admin.operators`. The subject of a certificate has commas itself, each followed by `NAME=`.
+pub(super) fn operators(text: &str) -> Result<Vec<(String, String)>, Expected> {
+    const FORM: &str = "a list of digest:USER:HASH, x509:SUBJECT or ip:NETWORK, with commas between them";
+    let mut all: Vec<(String, String)> = Vec::new();
+    for part in list(text) {
+        let is_attribute = part.split_once('=').is_some_and(|(name, _)| !name.contains(':'));
+        match (all.last_mut(), part.split_once(':')) {
+            (Some((scheme, id)), _) if scheme == "x509" && is_attribute => id.extend([",", &part]),
+            (_, Some((scheme, id))) if is_operator_id(scheme, id) => all.push((scheme.to_owned(), id.to_owned())),
+            _ => return expected(FORM),
+        }
+    }
+    Ok(all)
+}
+
+fn is_operator_id(scheme: &str, id: &str) -> bool {
+    /// MD5 has the shortest. A password in its place would never match.
+    const HASH_BYTES_MIN: usize = 16;
+    let is_hash = |hash| BASE64_STANDARD.decode(hash).is_ok_and(|bytes| bytes.len() >= HASH_BYTES_MIN);
+    match scheme {
+        "digest" => id.split_once(':').is_some_and(|(_, hash)| is_hash(hash)),
+        "x509" => !id.is_empty(),
+        "ip" => Network::parse(id).is_some(),
+        _ => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use crate::config::Config;
+
+    #[test]
+    fn operators_are_listed_as_in_an_acl() {
+        let all = super::operators("x509:CN=ann, O=zkd,ip:10.0.0.0/8 , digest:joe:oesAybBun9icKJjQSTRN8OBueSc=").ok();
+        let ids: Vec<_> = all.iter().flatten().map(|(_, id)| id).collect();
+        assert_eq!(ids, ["CN=ann,O=zkd", "10.0.0.0/8", "joe:oesAybBun9icKJjQSTRN8OBueSc="]);
+        for text in ["joe", "digest:joe:secret", "sasl:joe", "ip:zk1", "x509:CN=ann,joe", "ip:10.0.0.1 ip:10.0.0.2"] {
+            assert!(super::operators(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn https_for_the_admin_server_needs_stores() {

@@ -119,6 +119,7 @@ impl Config {
         // The queues get their shares of `memoryMaxBytes` when they are created.
         self.memory = MemoryConfig { memory_bytes_max: self.memory.memory_bytes_max, ..new.memory };
 
+        self.admin.operators.clone_from(&new.admin.operators);
         self.super_digest.clone_from(&new.super_digest);
         self.tls.x509_super.clone_from(&new.tls.x509_super);
         self.sasl.super_users.clone_from(&new.sasl.super_users);

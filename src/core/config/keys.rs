@@ -3,11 +3,13 @@
 use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
 
+use super::admin::operators;
 use super::hash::algorithm;
 use super::memory::{bytes, data_limit, limit_error_code, memory_limit};
 use super::prometheus::is_prometheus;
 use super::quorum::{COMMITTED_LOG_MIN, ELECTION_BIND_TRIES, LOG_SYNC_FACTOR};
 use super::rate_limit::{RateLimitRule, only_reports};
+use super::values::{LOG_FILTERS, log_filter, parse_duration};
 use super::{Config, ConfigError, ConsoleAccess, DynamicConfig, NoteLevel, ServerRole, Setting, SnapshotCompression};
 
 /// Why a value is invalid: what was expected instead.
@@ -32,11 +34,11 @@ const KEYS: &[(&str, Apply)] = &[
     ("jute.maxbuffer", |c, v| number(v, 1..=I32_MAX).map(|v| c.frame_bytes_max = v)),
     ("jute.maxbuffer.extrasize", |c, v| number(v, NATURAL).map(|v| c.frame_extra_bytes = Some(v))),
     ("globalOutstandingLimit", |c, v| number(v, POSITIVE).map(|v| c.outstanding_max = v)),
-    ("largeRequestMaxBytes", |c, v| number(v, POSITIVE).map(|v| c.large_request_bytes_max = v)),
-    ("largeRequestThreshold", |c, v| limit(v, 1).map(|v| c.large_request_threshold = v.map(|v| v as usize))),
-    ("unreadAnswersMaxBytes", |c, v| {
-        bytes(v).map_or_else(|| number(v, 1..=i64::MAX), Ok).map(|v| c.memory.unread_bytes_max = Some(v))
+    ("largeRequestMaxBytes", |c, v| size(v, POSITIVE).map(|v| c.large_request_bytes_max = v)),
+    ("largeRequestThreshold", |c, v| {
+        size(v, i64::MIN..=i64::MAX).map(|v: i64| c.large_request_threshold = (v > 0).then_some(v as usize))
     }),
+    ("unreadAnswersMaxBytes", |c, v| size(v, 1..=i64::MAX).map(|v| c.memory.unread_bytes_max = Some(v))),
     ("memoryMaxBytes", |c, v| memory_limit(v).map(|v| c.memory.memory_bytes_max = v)),
     ("dataMaxBytes", |c, v| data_limit(v).map(|v| c.memory.data = v)),
     ("maxWatchesPerSession", |c, v| positive(v).map(|v| c.memory.session_watches_max = v)),
@@ -110,7 +112,7 @@ const KEYS: &[(&str, Apply)] = &[
         c.words = list(v);
         Ok(())
     }),
-    ("logLevel", |c, v| log_level(v).map(|v| c.log_level = Some(v))),
+    ("logLevel", |c, v| log_filter(v).map_or_else(|| expected(LOG_FILTERS), Ok).map(|v| c.log_level = Some(v))),
     ("audit.enable", |c, v| flag(v).map(|v| c.audit = v)),
     ("audit.impl.class", |_, v| if v.is_empty() || v == AUDIT_LOGGER { Ok(()) } else { expected(AUDIT) }),
     ("admin.enableServer", |c, v| flag(v).map(|v| c.admin.enabled = v)),
@@ -124,6 +126,8 @@ const KEYS: &[(&str, Apply)] = &[
     ("admin.snapshot.enabled", |c, v| flag(v).map(|v| c.admin.snapshot = v)),
     ("admin.restore.enabled", |c, v| flag(v).map(|v| c.admin.restore = v)),
     ("admin.backup.allowAnonymous", |c, v| flag(v).map(|v| c.admin.allow_anonymous = v)),
+    ("admin.operators", |c, v| operators(v).map(|v| c.admin.operators = v)),
+    ("admin.operatorsByRootAcl", |c, v| flag(v).map(|v| c.admin.operators_by_root_acl = v)),
     ("admin.console", |c, v| console(v).map(|v| c.admin.console = v)),
     ("IPAuthenticationProvider.usexforwardedfor", |c, v| flag(v).map(|v| c.admin.uses_forwarded_for = v)),
     ("admin.rateLimiterIntervalInMS", |c, v| number(v, NATURAL).map(|v| c.admin.interval_ms = v)),
@@ -316,8 +320,13 @@ pub(super) fn apply(config: &mut Config, setting: &Setting) -> Result<(), Config
         config.note(NoteLevel::Info, format!("{}: {} has no effect in zkd", setting.place, setting.key));
         return Ok(());
     }
-    let hint = most_similar(key).map(|name| format!("; did you mean {name}?")).unwrap_or_default();
-    config.note(NoteLevel::Warning, format!("{}: unknown key {}{hint}", setting.place, setting.key));
+    let similar = most_similar(key);
+    let hint = similar.as_ref().map(|name| format!("; did you mean {name}?")).unwrap_or_default();
+    let text = format!("{}: unknown key {}{hint}", setting.place, setting.key);
+    if similar.as_deref() == Some("dataDir") && config.data_dir.as_os_str().is_empty() {
+        config.misspelt_data_dir = Some(text.clone());
+    }
+    config.note(NoteLevel::Warning, text);
     Ok(())
 }
 
@@ -386,6 +395,11 @@ pub(super) fn number<T: TryFrom<i64>>(text: &str, range: RangeInclusive<i64>) ->
     }
 }
 
+/// Parses a number of bytes, which may have a unit.
+fn size<T: TryFrom<i64>>(text: &str, range: RangeInclusive<i64>) -> Result<T, Expected> {
+    number(&bytes(text).map_or_else(|| text.to_owned(), |bytes| bytes.to_string()), range)
+}
+
 /// Parses a limit and multiplies it by `unit`. 0 and negative numbers mean no limit.
 fn limit(text: &str, unit: u64) -> Result<Option<u64>, Expected> {
     let number: i64 = number(text, i64::MIN / 2048..=i64::MAX / 2048)?;
@@ -402,7 +416,8 @@ fn interval_ms(text: &str) -> Result<u64, Expected> {
         Some(i64::from(number.parse::<i32>().ok()?) * unit_ms)
     };
     let hours = number(text, ANY).ok().map(|hours: i64| hours * HOUR_MS);
-    match hours.or_else(with_unit) {
+    // Apache's forms come first: there, `M` means minutes, and the number may be negative.
+    match hours.or_else(with_unit).or_else(|| parse_duration(text)?.as_millis().try_into().ok()) {
         Some(ms) => Ok(u64::try_from(ms).unwrap_or(0)),
         None => expected("a number of hours, or one with a unit: 500ms, 30s, 10m, 5h or 1d"),
     }
@@ -469,27 +484,10 @@ pub(super) fn host(text: &str) -> Result<Option<String>, Expected> {
     }
 }
 
-/// Parses `logLevel`: a level, or a list with levels for single modules. The log's own parser would take a misspelt level for the
-/// name of a module, and log nothing.
-fn log_level(text: &str) -> Result<String, Expected> {
-    let is_level = |level: &str| ["error", "warn", "info", "debug", "trace"].contains(&&*level.to_ascii_lowercase());
-    let is_module =
-        |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_:".contains(c));
-    let is_valid = |part: &String| match part.split_once('=') {
-        Some((module, level)) => is_module(module) && is_level(level),
-        None => is_level(part),
-    };
-    match list(text) {
-        parts if parts.iter().all(is_valid) && parts.iter().any(|part| is_level(part)) => Ok(parts.join(",")),
-        _ => {
-            expected("error, warn, info, debug or trace, optionally with levels for modules, as in info,zkd::net=debug")
-        }
-    }
-}
-
 fn console(text: &str) -> Result<ConsoleAccess, Expected> {
     match text.to_ascii_lowercase().as_str() {
-        "off" => Ok(ConsoleAccess::Off),
+        // YAML reads `off` as false.
+        "off" | "false" => Ok(ConsoleAccess::Off),
         "read" => Ok(ConsoleAccess::Read),
         "write" => Ok(ConsoleAccess::Write),
         _ => expected("off, read or write"),

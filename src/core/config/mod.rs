@@ -10,6 +10,7 @@ mod dynamic_config;
 mod dynamic_file;
 mod encoding;
 mod hash;
+mod host_port;
 mod identity;
 mod jaas;
 mod java_properties;
@@ -30,6 +31,7 @@ mod setting_effects;
 mod throttle;
 mod tls;
 mod tomlfile;
+mod values;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -42,6 +44,7 @@ pub use dynamic_config::DynamicConfig;
 pub use dynamic_file::{dynamic_file_text, with_dynamic_file};
 pub use encoding::{decode, java_path_variants};
 pub use hash::DigestAlgorithm;
+pub use host_port::{HostPort, is_loopback, is_wildcard};
 pub use identity::{MyIdError, parse_myid};
 pub use java_properties::JavaProperties;
 pub use kerberos::{KerberosClient, KerberosConfig, KerberosService, TicketCache, path_of_keytab};
@@ -53,15 +56,17 @@ pub use prometheus::PrometheusConfig;
 pub use properties::parse_properties;
 pub use quorum::QuorumConfig;
 pub use rate_limit::{LimitedClients, RateLimitConfig, RateLimitRule};
+pub use redaction::is_secret;
 pub use reloadable::{CurrentValue, Reloadable};
 pub use sasl::{AcceptedLogins, OwnLogin, QuorumSaslConfig, SaslConfig, SaslCredentials, UserPasswords, path_of_url};
-pub use servers::{ClientAddress, ServerAddress, ServerRole, ServerSpec};
+pub use servers::{ServerAddress, ServerRole, ServerSpec};
 pub use setting_effects::SettingEffect;
 pub use throttle::{SessionWeights, ThrottleConfig};
 pub use tls::{
     CIPHER_SUITES, ClientAuth, ClientIdentity, ConfiguredFile, Secret, StoreConfig, StoreType, TlsConfig, TlsSettings,
     TlsVersion,
 };
+pub use values::{LOG_FILTERS, log_filter, parse_duration};
 
 use self::dynamic_file::DYNAMIC_FILE;
 use crate::wire::ids::Sid;
@@ -187,6 +192,8 @@ pub struct Config {
     pub digest_auth: bool,
     /// `DigestAuthenticationProvider.digestAlg`.
     pub digest_algorithm: DigestAlgorithm,
+    /// The warning about a key that looks like `dataDir`.
+    pub misspelt_data_dir: Option<String>,
     /// `DigestAuthenticationProvider.superDigest`.
     pub super_digest: Option<String>,
     /// `enforce.auth.enabled`.
@@ -362,13 +369,6 @@ impl Setting {
     }
 }
 
-/// Whether the value of this key is a secret, which logs and reports must hide.
-#[must_use]
-pub fn is_secret(key: &str) -> bool {
-    let key = key.to_ascii_lowercase();
-    key.ends_with("password") || key.ends_with("superdigest")
-}
-
 /// Whether a file is TOML, by its name.
 fn is_toml(file: &str) -> bool {
     file.to_ascii_lowercase().ends_with(".toml")
@@ -524,6 +524,7 @@ impl Config {
             container_never_used_ms: 0,
             digest_auth: true,
             digest_algorithm: DigestAlgorithm::default(),
+            misspelt_data_dir: None,
             super_digest: None,
             enforce_auth: false,
             enforce_auth_schemes: Vec::new(),
@@ -589,8 +590,7 @@ impl Config {
     fn check(&mut self, file: &str) -> Result<(), ConfigError> {
         let fail = |reason: &str| Err(ConfigError::Combination { file: file.to_owned(), reason: reason.to_owned() });
         if self.data_dir.as_os_str().is_empty() {
-            let misspelt = self.notes.iter().find(|note| note.text.ends_with("did you mean dataDir?"));
-            let hint = misspelt.map_or("add a line like dataDir=/var/lib/zookeeper", |note| &note.text);
+            let hint = self.misspelt_data_dir.as_deref().unwrap_or("add a line like dataDir=/var/lib/zookeeper");
             return fail(&format!("dataDir is not set; {hint}"));
         }
         if self.client_host.is_some() && self.client_port.is_none() {

@@ -107,6 +107,13 @@ impl Config {
     }
 }
 
+/// Whether the value of this key is a secret, which logs and reports must hide.
+#[must_use]
+pub fn is_secret(key: &str) -> bool {
+    let key = key.to_ascii_lowercase();
+    key.ends_with("password") || key.ends_with("superdigest") || key.ends_with("admin.operators")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,7 +3,9 @@
 //! Addresses are normalized to the form that Apache writes, so formatting and parsing round-trip.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::Ipv6Addr;
+
+use super::host_port::{Host, HostPort};
 
 /// Whether a server votes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,15 +36,6 @@ pub struct ServerAddress {
     pub election_port: u16,
 }
 
-/// Where clients connect to a server.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ClientAddress {
-    /// A host name or an address; `0.0.0.0` if the line has none.
-    pub host: String,
-    /// The port.
-    pub port: u16,
-}
-
 /// One server of an ensemble.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServerSpec {
@@ -53,9 +46,9 @@ pub struct ServerSpec {
     /// Whether it votes.
     pub role: ServerRole,
     /// The address for clients, if the line has one.
-    pub client: Option<ClientAddress>,
+    pub client: Option<HostPort>,
     /// The address for clients with TLS. Apache servers before 3.10 refuse a line with this part.
-    pub secure_client: Option<ClientAddress>,
+    pub secure_client: Option<HostPort>,
 }
 
 pub(super) const SERVER_LINE_FORM: &str =
@@ -127,30 +120,6 @@ impl fmt::Display for ServerSpec {
     }
 }
 
-impl fmt::Display for ClientAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", Host(&self.host), self.port)
-    }
-}
-
-impl ClientAddress {
-    /// The address to listen on, `host:port`. `0.0.0.0` and `::` both mean all IPv4 and IPv6 addresses.
-    #[must_use]
-    pub fn listen(&self) -> String {
-        let is_all = self.host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified());
-        if is_all { format!("[::]:{}", self.port) } else { self.to_string() }
-    }
-}
-
-/// Formats a host for `host:port`, with brackets around an IPv6 address.
-struct Host<'a>(&'a str);
-
-impl fmt::Display for Host<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.0.contains(':') { write!(f, "[{}]", self.0) } else { f.write_str(self.0) }
-    }
-}
-
 fn parse_address(text: &str) -> Option<(ServerAddress, Option<ServerRole>)> {
     let (host, rest) = split_host(text)?;
     let mut parts = rest.split(':');
@@ -166,9 +135,9 @@ fn parse_address(text: &str) -> Option<(ServerAddress, Option<ServerRole>)> {
     is_whole.then_some((ServerAddress { host, quorum_port, election_port }, role))
 }
 
-fn parse_client(text: &str) -> Option<ClientAddress> {
+fn parse_client(text: &str) -> Option<HostPort> {
     let (host, port) = split_host(text).unwrap_or_else(|| ("0.0.0.0".to_owned(), text));
-    Some(ClientAddress { host, port: port.trim().parse().ok()? })
+    Some(HostPort { host, port: port.trim().parse().ok()? })
 }
 
 /// Splits a text after the host: at the first colon that is not in brackets.
@@ -205,7 +174,7 @@ mod tests {
 
     #[test]
     fn all_forms_of_a_server_line() {
-        let client = |host: &str, port| Some(ClientAddress { host: host.to_owned(), port });
+        let client = |host: &str, port| Some(HostPort { host: host.to_owned(), port });
         let plain = spec("a:2888:3888").unwrap();
         assert_eq!((plain.role, plain.client), (ServerRole::Participant, None));
         let full = spec("b:1:2:observer|[::1]:3:4:observer;0.0.0.0:2181").unwrap();

@@ -398,11 +398,12 @@ fn a_purge_interval_may_have_a_unit() {
         ("10M", 600_000),
         ("5h", 5 * hour_ms),
         ("1d", 24 * hour_ms),
+        ("1.5h", 5_400_000),
         ("-5m", 0),
     ] {
         assert_eq!(interval_ms(text).expect(text), expected_ms, "{text}");
     }
-    for text in ["", "h", "1.5h", "5 m", "5w", "99999999999d"] {
+    for text in ["", "h", "5 months", "99999999999d"] {
         assert!(interval_ms(text).is_err(), "{text:?}");
     }
 }

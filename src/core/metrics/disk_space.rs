@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use super::Warning;
+
 /// What a server reports about the space on its volumes.
 #[derive(Debug, Default)]
 pub struct DiskSpaceMetrics {
@@ -35,21 +37,15 @@ impl DiskSpaceMetrics {
         ]
     }
 
-    /// What `zkd status` says about this server. Each text continues "Server 1".
+    /// What `zkd status` says about this server.
     #[must_use]
-    pub fn warnings(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<Warning> {
         let warnings = [
-            (
-                &self.needs_purge,
-                "is filling its disk with snapshots and logs: enable autopurge, or run zkCleanup.sh -n 3",
-            ),
-            (&self.lacks_snapshot_room, "has no room on its disk for another snapshot"),
-            (
-                &self.retains_fewer,
-                "keeps fewer snapshots than autopurge.snapRetainCount, because they do not fit on its disk",
-            ),
+            (&self.needs_purge, Warning::NeedsPurge),
+            (&self.lacks_snapshot_room, Warning::NoRoomForSnapshot),
+            (&self.retains_fewer, Warning::RetainsFewerSnapshots),
         ];
-        warnings.into_iter().filter(|(holds, _)| holds.load(Relaxed)).map(|(_, text)| text.to_owned()).collect()
+        warnings.into_iter().filter(|(holds, _)| holds.load(Relaxed)).map(|(_, warning)| warning).collect()
     }
 
     /// Whether a snapshot must go on at full speed, now that `logged_bytes` were logged since it began. Until it is complete, no

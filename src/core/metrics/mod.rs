@@ -24,6 +24,7 @@ mod repair;
 mod sample_batch;
 mod summary;
 mod top_list;
+mod warning;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -38,6 +39,7 @@ pub use repair::RepairMetrics;
 pub use sample_batch::SampleBatch;
 pub use summary::Summary;
 pub use top_list::{Count, TopList};
+pub use warning::Warning;
 
 macro_rules! names {
     ($(#[$doc:meta])* $kind:ident: $($name:ident,)*) => {
@@ -241,9 +243,9 @@ impl Metrics {
         [self.overload.gauges(), self.disk_space.gauges(), self.repair.gauges()].concat()
     }
 
-    /// What needs an operator's attention. Each text continues "Server 1".
+    /// What needs an operator's attention.
     #[must_use]
-    pub fn warnings(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<Warning> {
         [self.overload.warnings(), self.disk_space.warnings(), self.repair.warnings()].concat()
     }
 

@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
+use super::Warning;
+
 /// How many log lines each limit gets in one period: a client can run into a limit a hundred thousand times in a second.
 const LINES_PER_PERIOD: u64 = 10;
 
@@ -54,7 +56,7 @@ pub struct MemoryUsage {
     /// The limit for the watches.
     pub watches_max: u64,
     /// What `zkd status` says about them.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
 }
 
 /// What a server reports about its memory and its limits.
@@ -98,9 +100,9 @@ impl OverloadMetrics {
         memory.into_iter().chain(NAMES.into_iter().zip(self.counts.iter().map(|count| count.load(Relaxed)))).collect()
     }
 
-    /// What `zkd status` says about this server. Each text continues "Server 1".
+    /// What `zkd status` says about this server.
     #[must_use]
-    pub fn warnings(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<Warning> {
         self.usage.lock().warnings.clone()
     }
 }

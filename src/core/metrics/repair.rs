@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use parking_lot::Mutex;
 
+use super::Warning;
+
 /// What a server reports about damaged files and their repair.
 #[derive(Debug, Default)]
 pub struct RepairMetrics {
@@ -59,22 +61,18 @@ impl RepairMetrics {
         ]
     }
 
-    /// What `zkd status` says about this server. Each text continues "Server 1".
+    /// What `zkd status` says about this server.
     #[must_use]
-    pub fn warnings(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<Warning> {
         let reason = self.reason.lock().clone();
-        let database = if self.is_repairing.load(Relaxed) {
-            Some(format!("has a damaged database ({reason}), and does not vote until a leader has replaced it"))
-        } else if self.is_outvoted.load(Relaxed) {
-            Some("has a tree that differs from that of a quorum, and does not repair itself".to_owned())
-        } else if self.digests_differ.load(Relaxed) {
-            Some("has a tree whose digest differs from the leader's".to_owned())
-        } else {
-            let is_recent = self.is_just_repaired.load(Relaxed);
-            is_recent.then(|| format!("has just replaced a damaged database by the leader's ({reason})"))
-        };
-        let finding = self.scrub_finding.lock().clone();
-        let files = finding.map(|finding| format!("has a damaged file that its next start would need ({finding})"));
+        let states = [
+            (&self.is_repairing, Warning::Repairing { reason: reason.clone() }),
+            (&self.is_outvoted, Warning::Outvoted),
+            (&self.digests_differ, Warning::DigestDiffers),
+            (&self.is_just_repaired, Warning::JustRepaired { reason }),
+        ];
+        let database = states.into_iter().find(|(holds, _)| holds.load(Relaxed)).map(|(_, warning)| warning);
+        let files = self.scrub_finding.lock().clone().map(|finding| Warning::DamagedFile { finding });
         database.into_iter().chain(files).collect()
     }
 }

@@ -1,7 +1,6 @@
 //! Framing on an election connection: the hello with which a server identifies itself, then length-prefixed messages.
 
 use std::io;
-use std::net::IpAddr;
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -64,10 +63,4 @@ pub(super) async fn read_message(reader: &mut (impl AsyncRead + Unpin)) -> io::R
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(message.into())
-}
-
-/// Whether an address is a wildcard, at which no server can be reached.
-pub(super) fn is_wildcard(address: &str) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }

@@ -13,6 +13,7 @@ use super::handshake_errors::{explain, wrong_host};
 use super::tls_mode::with_timeout;
 use super::{Stream, Tls, TlsMode};
 use crate::config::ClientAuth;
+use crate::config::HostPort;
 use crate::sockets::resolve::has_address;
 
 /// TLS between servers. The default is plaintext.
@@ -85,7 +86,7 @@ impl QuorumTls {
             let stream = with_timeout(tls.connect(socket)).await?;
             if let Some(certificate) = stream.certificate().filter(|_| self.checks_host) {
                 let ip = to.ip().to_canonical();
-                let mut hosts = addresses.iter().filter_map(|address| address.rsplit_once(':')).map(|(host, _)| host);
+                let mut hosts = addresses.iter().map(|address| HostPort::host_of(address));
                 if !is_for_host(certificate, &ip.to_string()) && !hosts.any(|host| is_for_host(certificate, host)) {
                     return Err(wrong_host(certificate, ip));
                 }

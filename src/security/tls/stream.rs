@@ -172,6 +172,11 @@ impl Stream {
         self.certificates().first()
     }
 
+    /// Whether the other side's certificate is valid for this name or address.
+    pub(crate) fn is_for_host(&self, host: &str) -> bool {
+        self.certificate().is_some_and(|certificate| certificate_names::is_for_host(certificate, host))
+    }
+
     /// The id that the other side's certificate gives it in the ACL scheme x509. `None` if it has presented none, or one that
     /// identifies nobody.
     pub(crate) fn client_id(&self, kind: ClientIdentity) -> Option<String> {

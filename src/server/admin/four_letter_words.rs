@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use futures_util::future::BoxFuture;
 
 use self::WordHandler::{Sliced, Whole};
+use super::path_reader::PathReader;
 use super::sliced::{ReportForm, ReportWriter, SlicedReport};
 use super::view::ServerView;
 use super::{connections, environment, keeper_words, member_info, monitor, sessions, status, watches};
@@ -30,7 +31,7 @@ const WORDS: [(&[u8; 4], WordHandler); 19] = [
     (b"envi", Whole(|view, _| environment::envi(view))),
     (b"gtmk", Whole(|view, _| view.trace_mask.load(Relaxed).to_string())),
     (b"hash", Whole(|view, _| status::hash(view))),
-    (b"info", Whole(|view, _| member_info::info(view))),
+    (b"info", Whole(|view, _| member_info::info(view, PathReader::Client(&[])))),
     (b"isro", Whole(|view, _| isro(view))),
     (b"lgif", Whole(|view, _| keeper_words::lgif(view))),
     (b"mntr", Whole(|view, _| monitor::mntr(view))),

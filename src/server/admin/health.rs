@@ -4,7 +4,22 @@ use std::fmt::Write;
 
 use super::view::ServerView;
 use crate::net::DrainPhase;
+use crate::operations::health::{MemberState, Trouble};
 use crate::replication::peer::Mode;
+
+/// This server's state, without its zxid: a probe must not wait for the lock of the database.
+pub(super) fn own_state(view: &ServerView) -> MemberState {
+    let (role_status, drain) = (view.role_status.read(), view.connections.drain.phase());
+    MemberState {
+        mode: role_status.mode,
+        serves: role_status.serves,
+        hangs: view.metrics.pulse.hangs(view.clock.now().steady_ms).is_some(),
+        disk_full: view.metrics.pulse.disk_is_full(),
+        draining: drain != DrainPhase::Off,
+        drain_paused: drain == DrainPhase::Paused,
+        ..MemberState::default()
+    }
+}
 
 /// The results of all checks of one probe.
 #[derive(Debug)]
@@ -25,26 +40,19 @@ impl Checks {
         let Some(view) = view else {
             return Self { name: "readyz", results: vec![("data", Err("the server is loading its data".to_owned()))] };
         };
-        let quorum = match view.mode() {
-            Mode::Looking => Err("the server is looking for a leader".to_owned()),
-            Mode::ReadOnly => Err("there is no quorum: the server is read-only".to_owned()),
-            Mode::Standalone | Mode::Leader | Mode::Follower | Mode::Observer => Ok(()),
+        let state = own_state(view);
+        let check = |trouble, why: &str| {
+            if state.unready().any(|found| found == trouble) { Err(why.to_owned()) } else { Ok(()) }
         };
-        let disk = if view.metrics.pulse.disk_is_full() {
-            Err("the disk is full: writes are blocked".to_owned())
-        } else {
-            Ok(())
+        let no_leader = match state.mode {
+            Mode::ReadOnly => "there is no quorum: the server is read-only",
+            _ => "the server is looking for a leader",
         };
+        let disk = check(Trouble::DiskFull, "the disk is full: writes are blocked");
+        let drain = check(Trouble::Draining, "the server is draining; `zkd member resume` ends that");
         let mut results = Self::live(Some(view)).results;
-        results.extend([("data", Ok(())), ("quorum", quorum), ("disk", disk)]);
-        match view.connections.drain.phase() {
-            DrainPhase::Off => {}
-            DrainPhase::Active => {
-                results.push(("drain", Err("the server is draining; `zkd member resume` ends that".to_owned())));
-            }
-            // No other member can take clients, so a load balancer has to send them here.
-            DrainPhase::Paused => results.push(("drain", Ok(()))),
-        }
+        results.extend([("data", Ok(())), ("quorum", check(Trouble::NoLeader, no_leader)), ("disk", disk)]);
+        results.extend(state.draining.then_some(("drain", drain)));
         Self { name: "readyz", results }
     }
 

@@ -3,18 +3,21 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use super::health::own_state;
 use super::members::client_address;
+use super::path_reader::PathReader;
 use super::system::disk_space;
 use super::view::ServerView;
-use crate::client::overview::{Endpoint, KnownMember, LastBackup, MemberInfo, MemberPorts};
-use crate::config::ServerSpec;
-use crate::replication::peer::{Input, MemberCard, Mode, RoleStatus};
+use crate::client::overview::{KnownMember, LastBackup, MemberInfo, MemberPorts};
+use crate::config::{HostPort, ServerSpec};
+use crate::replication::peer::{Input, MemberCard, RoleStatus};
 use crate::replication::zab::{Ensemble, Membership};
 use crate::wire::ids::{Now, Sid};
 
-pub(super) fn info(view: &ServerView) -> String {
+pub(super) fn info(view: &ServerView, reader: PathReader<'_>) -> String {
+    let info = member_info(view, reader);
     // Serialising cannot fail: all keys are strings.
-    serde_json::to_string(&InfoResponse::of(member_info(view))).unwrap_or_default() + "\n"
+    serde_json::to_string(&InfoResponse { id: info.id, info }).unwrap_or_default() + "\n"
 }
 
 /// The response with the server's id, by which `zkd status` recognises members.
@@ -25,21 +28,15 @@ struct InfoResponse {
     info: MemberInfo,
 }
 
-impl InfoResponse {
-    const fn of(info: MemberInfo) -> Self {
-        Self { id: info.id, info }
-    }
-}
-
-pub(super) fn member_info(view: &ServerView) -> MemberInfo {
+pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberInfo {
     let role_status = Arc::clone(&view.role_status.read());
     let me = view.info.ensemble.as_ref().map(|ensemble| ensemble.me);
     let ensemble = role_status.membership.as_ref().map(Membership::committed);
-    let quorum = me.filter(|_| role_status.mode == Mode::Leader).map(|me| quorum(&role_status, me)).unwrap_or_default();
-    let survives = |ensemble: &Ensemble| {
-        quorum.iter().all(|failed| ensemble.is_quorum(|sid| sid.0 != *failed && quorum.contains(&sid.0)))
+    let (state, warnings) = (own_state(view), view.metrics.warnings());
+    let texts = |reader: PathReader<'_>| -> Vec<_> {
+        warnings.iter().map(|warning| warning.text(|path| reader.may_name(&view.database.read(), path))).collect()
     };
-    let observers = role_status.learners.iter().filter(|learner| learner.observer && learner.synced);
+    let (warnings, without_paths) = (texts(reader), texts(PathReader::Outsider));
     let recent = view.history.last_minute();
     let space = disk_space(&view.info.log_dir);
     let Now { steady_ms: now_ms, wall_ms } = view.clock.now();
@@ -49,7 +46,7 @@ pub(super) fn member_info(view: &ServerView) -> MemberInfo {
     });
     MemberInfo {
         id: me.map(|me| me.0),
-        role: role_status.mode.name().to_owned(),
+        role: role_status.mode,
         serves: role_status.serves,
         zxid: view.database.read().last_zxid().to_string(),
         leader: role_status.leader.map(|leader| leader.0),
@@ -59,21 +56,23 @@ pub(super) fn member_info(view: &ServerView) -> MemberInfo {
         outstanding: view.outstanding(),
         disk_free_bytes: space.map(|space| space.free_bytes),
         disk_total_bytes: space.map(|space| space.total_bytes),
-        disk_full: view.metrics.pulse.disk_is_full(),
+        disk_full: state.disk_full,
         uptime_seconds: now_ms.saturating_sub(view.info.started_ms) / 1000,
         version: concat!("zkd ", env!("CARGO_PKG_VERSION")).to_owned(),
         hangs: view.metrics.pulse.hangs(now_ms),
-        warnings: view.metrics.warnings(),
+        warnings_without_paths: Some(without_paths).filter(|texts| *texts != warnings),
+        warnings,
         no_service: role_status.no_service.clone(),
-        draining: view.connections.is_draining(),
+        draining: state.draining,
+        drain_paused: state.drain_paused,
         leader_priority: view.leader_priority.load(Relaxed),
         backup,
         ports: Some(own_ports(view)),
         has_groups: ensemble.is_some_and(|ensemble| !ensemble.is_majority()),
-        observers: observers.filter_map(|learner| Some(learner.sid?.0)).collect(),
+        observers: role_status.observers().map(|sid| sid.0).collect(),
         members: ensemble.map(|ensemble| known_members(view, &role_status, ensemble)).unwrap_or_default(),
-        survives_failure: ensemble.is_some_and(survives),
-        quorum,
+        survives_failure: ensemble.is_some() && role_status.failures_tolerated() != Some(0),
+        quorum: role_status.quorum().iter().map(|sid| sid.0).collect(),
     }
 }
 
@@ -89,32 +88,22 @@ pub fn announce(view: &ServerView) {
     })));
 }
 
-fn own_ports(view: &ServerView) -> MemberPorts {
+/// The client port without TLS, and the one with it.
+pub(super) fn client_ports(view: &ServerView) -> [Option<HostPort>; 2] {
     let info = &view.info;
-    let address =
-        |host: Option<&str>, port| Endpoint { host: host.unwrap_or("0.0.0.0").to_owned(), port, tls: None }.to_string();
     // A reconfiguration can move the client port.
     let role_status = Arc::clone(&view.role_status.read());
     let entry = info.ensemble.as_ref().zip(role_status.membership.as_ref());
     let entry = entry.and_then(|(ensemble, membership)| membership.committed().server(ensemble.me)?.client.as_ref());
     let host = entry.or(info.client_address.as_ref()).map(|client| &*client.host);
     let port = u16::try_from(view.client_port.load(Relaxed)).ok().filter(|port| *port > 0);
-    let client = port.map(|port| address(host, port));
-    let secure = info.secure_client_address.as_ref().map(|secure| address(Some(&secure.host), secure.port));
-    MemberPorts {
-        secure_client: secure.or_else(|| client.clone().filter(|_| info.client_port_unification)),
-        client,
-        admin: info.admin_url.as_ref().map(ToString::to_string),
-    }
+    let client = port.map(|port| HostPort::new(host, port));
+    [client.clone(), info.secure_client_address.clone().or_else(|| client.filter(|_| info.client_port_unification))]
 }
 
-/// The ids of the voters that follow this leader, and its own.
-fn quorum(role_status: &RoleStatus, me: Sid) -> Vec<u8> {
-    let synced = role_status.learners.iter().filter(|learner| learner.synced && learner.voter);
-    let mut quorum: Vec<_> = synced.filter_map(|learner| learner.sid).chain([me]).map(|sid| sid.0).collect();
-    quorum.sort_unstable();
-    quorum.dedup();
-    quorum
+fn own_ports(view: &ServerView) -> MemberPorts {
+    let [client, secure_client] = client_ports(view).map(|port| port.as_ref().map(HostPort::to_string));
+    MemberPorts { client, secure_client, admin: view.info.admin_url.as_ref().map(ToString::to_string) }
 }
 
 fn known_members(view: &ServerView, role_status: &RoleStatus, ensemble: &Ensemble) -> Vec<KnownMember> {
@@ -123,6 +112,7 @@ fn known_members(view: &ServerView, role_status: &RoleStatus, ensemble: &Ensembl
         host: server.addresses.first().map(|address| address.host.clone()).unwrap_or_default(),
         client_address: client_address(view, server),
         voter: !ensemble.is_observer(Sid(server.id)),
+        group: ensemble.group(Sid(server.id)).map(|group| (group, ensemble.weight(Sid(server.id)))),
         ports: role_status.cards.get(&Sid(server.id)).map(|card| MemberPorts {
             // A reconfiguration can have moved the port since the member has announced it.
             client: client_address(view, server).or_else(|| card.client_address.clone()),

@@ -2,6 +2,7 @@
 //! so they match Apache's to the letter (ops-surface.md 1 to 3). Each value is read in one place, for all forms.
 
 pub(crate) mod actions;
+mod api_error;
 mod connections;
 mod environment;
 mod four_letter_words;
@@ -15,6 +16,7 @@ mod member_info;
 mod members;
 mod monitor;
 mod own_client;
+mod path_reader;
 mod peers;
 mod prometheus;
 mod sampler;
@@ -29,12 +31,12 @@ mod watches;
 mod zkd_metrics;
 
 pub use actions::backup::BackupRecord;
-pub use actions::reload::{ConfigReloader, ReloadReport};
+pub use actions::reload::ConfigReloader;
 pub use environment::user_name;
 pub use four_letter_words::FourLetterCommands;
 pub use http::{
-    AdminServer, AdminServerConfig, BackupCommandError, BackupService, FilePart, HttpError, MetricsServer,
-    StoredSnapshot, StoredTxns, TakenSnapshot,
+    AdminServer, BackupCommandError, BackupService, FilePart, HttpError, MetricsServer, StoredSnapshot, StoredTxns,
+    TakenSnapshot,
 };
 pub use member_info::announce;
 pub use peers::Peers;

@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::member_info::member_info;
+use super::path_reader::PathReader;
 use super::view::ServerView;
 use crate::client::admin::Connector;
 use crate::client::overview::{Overview, collect_around};
 use crate::config::TlsConfig;
+use crate::security::Stream;
 
 /// When a store that could not be used at all is tried again. Once it is in use, the connector follows its changes.
 const STORE_RETRY: Duration = Duration::from_secs(60);
@@ -48,6 +50,13 @@ impl Peers {
         connector
     }
 
+    /// Whether a certificate that `ssl.quorum.trustStore` trusts is a member's: with it, its holder could join the ensemble.
+    pub(super) fn is_member(&self, view: &ServerView, stream: &Stream) -> bool {
+        let role_status = view.role_status.read();
+        let servers = role_status.membership.iter().flat_map(|membership| membership.committed().servers());
+        self.tls.quorum && servers.flat_map(|(_, server)| &server.addresses).any(|at| stream.is_for_host(&at.host))
+    }
+
     /// The state of all members. They were asked after this call, so it shows every earlier change. Callers that wait at the
     /// same time share one.
     pub(super) async fn overview(&self, view: &ServerView) -> Arc<Overview> {
@@ -59,7 +68,7 @@ impl Peers {
             return Arc::clone(overview);
         }
         let began = Instant::now();
-        let overview = Arc::new(collect_around(&self.connector(), member_info(view)).await);
+        let overview = Arc::new(collect_around(&self.connector(), member_info(view, PathReader::Client(&[]))).await);
         *known = Some((began, Arc::clone(&overview)));
         overview
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::connections::socket_address;
 use super::json::{Fields, Json, field};
+use super::path_reader::PathReader;
 use super::top_cache::{ClientCounts, ClientRates, LargeZnodes};
 use super::view::ServerView;
 use crate::database::pipeline::{ClientConnection, ConnectionInfo, RequestStage, SlowRequest};
@@ -22,14 +23,15 @@ const CLIENTS_AGE_MAX_MS: u64 = 60_000;
 /// If there is less time between two calls, the second one returns the rates of the first, ms.
 const CLIENTS_AGE_MIN_MS: u64 = 900;
 
-pub(super) fn top(view: &ServerView) -> Fields {
+pub(super) fn top(view: &ServerView, reader: PathReader<'_>) -> Fields {
+    let shown = |path: &str| reader.shorten(&view.database.read(), path);
     let now_ms = view.clock.now().steady_ms;
     let connections = view.connections.all();
     let busy = view.statistics.activity.busy_paths(ROWS_MAX, now_ms);
     let paths = |rows: Vec<(String, f64, f64)>| {
         let row = |(path, requests, bytes): (String, f64, f64)| {
             object(vec![
-                field("path", path),
+                field("path", shown(&path)),
                 field("requests", requests.round() as u64),
                 field("bytes", bytes.round() as u64),
             ])
@@ -38,7 +40,7 @@ pub(super) fn top(view: &ServerView) -> Fields {
     };
     let tree = large_znodes(view, now_ms);
     let sizes = |name: &str, rows: &[(u64, String)]| {
-        rows.iter().map(|(size, path)| object(vec![field("path", &**path), field(name, *size)])).collect::<Json>()
+        rows.iter().map(|(size, path)| object(vec![field("path", shown(path)), field(name, *size)])).collect::<Json>()
     };
     let rates = client_rates(view, &connections, now_ms);
     vec![
@@ -46,7 +48,7 @@ pub(super) fn top(view: &ServerView) -> Fields {
         field("clients", rates.busiest.into_iter().collect::<Json>()),
         field("paths", paths(busy.paths)),
         field("prefixes", paths(busy.prefixes)),
-        field("slow", slow_requests(view)),
+        field("slow", slow_requests(view, shown)),
         field("largest", sizes("bytes", &tree.largest)),
         field("children", sizes("children", &tree.children)),
         field("watches", most_watches(view)),
@@ -118,14 +120,14 @@ fn client_rates(view: &ServerView, connections: &[Arc<ClientConnection>], now_ms
     rates
 }
 
-fn slow_requests(view: &ServerView) -> Json {
+fn slow_requests(view: &ServerView, shown: impl Fn(&str) -> String) -> Json {
     let now = view.clock.now();
     let wall_ms = |at_ms: u64| now.wall_ms - i64::try_from(now.steady_ms.saturating_sub(at_ms)).unwrap_or_default();
     let requests = view.statistics.activity.slow().into_iter().take(ROWS_MAX);
-    requests.map(|request| slow_request(wall_ms(request.at_ms), request)).collect()
+    requests.map(|request| slow_request(wall_ms(request.at_ms), request, &shown)).collect()
 }
 
-fn slow_request(wall_ms: i64, request: SlowRequest) -> Json {
+fn slow_request(wall_ms: i64, request: SlowRequest, shown: impl Fn(&str) -> String) -> Json {
     let stage = match request.stage {
         RequestStage::Queue => "waiting behind other requests",
         RequestStage::Log => "flushing the transaction log",
@@ -139,7 +141,7 @@ fn slow_request(wall_ms: i64, request: SlowRequest) -> Json {
         field("ms", request.took_ms),
         field("stage", stage),
     ];
-    fields.extend(request.path.map(|path| field("path", path)));
+    fields.extend(request.path.map(|path| field("path", shown(&path))));
     object(fields)
 }
 

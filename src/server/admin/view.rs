@@ -12,7 +12,7 @@ use super::history::MetricHistory;
 use super::peers::Peers;
 use super::top_cache::TopCache;
 use crate::client::admin::AdminUrl;
-use crate::config::{ClientAddress, Reloadable};
+use crate::config::{HostPort, Reloadable};
 use crate::database::pipeline::{ServerStatistics, SharedDatabase};
 use crate::metrics::Metrics;
 use crate::net::{Clock, Connections, Throttles};
@@ -25,13 +25,13 @@ use crate::wire::ids::Sid;
 #[derive(Clone, Debug)]
 pub struct ServerInfo {
     /// `clientPort` and `clientPortAddress`, if the configuration has them.
-    pub client_address: Option<ClientAddress>,
+    pub client_address: Option<HostPort>,
     /// `clientPortListenBacklog`.
     pub backlog: i32,
     /// `secureClientPort`; -1 if there is none.
     pub secure_client_port: i32,
     /// `secureClientPort` and `secureClientPortAddress`.
-    pub secure_client_address: Option<ClientAddress>,
+    pub secure_client_address: Option<HostPort>,
     /// `client.portUnification`.
     pub client_port_unification: bool,
     /// Where the admin server listens.

@@ -16,7 +16,8 @@ pub(super) fn names() -> Vec<&'static str> {
 }
 
 #[cfg(test)]
-const NAMES: [&str; 11] = [
+const NAMES: [&str; 12] = [
+    "failures_tolerated",
     "serving",
     "last_processed_zxid",
     "disk_full",
@@ -50,6 +51,7 @@ pub(super) fn zkd_gauges(view: &ServerView) -> Vec<(&'static str, Option<Json>)>
         ("certificate_seconds_left", expiry_s.map(|expiry_s| (expiry_s - wall_s).into())),
         ("last_backup_timestamp_seconds", view.backup.end(wall_ms).map(|end| (end.time_ms / 1000).into())),
         ("log_lines_dropped", Some(dropped_lines().into())),
+        ("failures_tolerated", role_status.failures_tolerated().map(Json::from)),
         // Apache dropped this name in 3.6. ClickHouse recognises the leader by it.
         ("followers", (role_status.mode == Mode::Leader).then(|| followers.into())),
     ];

@@ -11,7 +11,7 @@ use super::server_error::ServerError;
 use super::settings::ServerSettings;
 use super::threads::Threads;
 use super::tls_keys::TlsKeys;
-use crate::config::ClientAddress;
+use crate::config::HostPort;
 use crate::net::{
     ClientPort, ElectionPort, ElectionPortConfig, EnsembleAddresses, PeerInputSink, QuorumPort, QuorumPortConfig,
 };
@@ -128,7 +128,7 @@ struct OwnClientPort {
 
 impl OwnClientPort {
     /// Existing connections stay open, as with Apache.
-    fn change_address(&mut self, address: &ClientAddress) {
+    fn change_address(&mut self, address: &HostPort) {
         let place = address.listen();
         if self.address.as_ref() != Some(&place) {
             tracing::info!(address = place, "a reconfiguration moves the client port; existing connections stay open");

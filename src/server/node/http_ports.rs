@@ -11,8 +11,9 @@ use super::server_error::ServerError;
 use super::settings::{MetricsSettings, ServerSettings};
 use super::tls_keys::TlsKeys;
 use crate::client::admin::AdminUrl;
+use crate::config::AdminConfig;
 use crate::security::TlsMode;
-use crate::server::admin::{AdminServer, AdminServerConfig, HttpError, MetricsServer, ServerView};
+use crate::server::admin::{AdminServer, HttpError, MetricsServer, ServerView};
 
 pub(super) struct HttpPorts {
     admin: Option<AdminServer>,
@@ -25,13 +26,13 @@ impl HttpPorts {
     pub(super) fn open(settings: &ServerSettings, tls_keys: &TlsKeys) -> Result<Self, ServerError> {
         let metrics = settings.metrics.as_ref().map(|metrics| open_metrics(metrics, tls_keys)).transpose();
         let metrics = metrics.map_err(ServerError::Metrics)?.unwrap_or_default();
-        let open = |config: AdminServerConfig| {
+        let open = |config: AdminConfig| {
             let tls_mode = match &tls_keys.admin {
                 None => TlsMode::Plain,
                 Some(tls) if config.force_https => TlsMode::Secure(Arc::clone(tls)),
                 Some(tls) => TlsMode::Either(Arc::clone(tls)),
             };
-            AdminServer::open(config, tls_mode, tls_keys.clients.clone())
+            AdminServer::open(config, settings.snapshot_last_zxid, tls_mode, tls_keys.clients.clone())
         };
         let admin = match settings.admin.clone().map(open).transpose() {
             Err(error) if settings.ensemble.is_some() => {

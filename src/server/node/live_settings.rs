@@ -69,6 +69,7 @@ impl LiveSettings {
 fn with_passwords(old: &AuthConfig, new: &AuthConfig) -> AuthConfig {
     let mut auth =
         AuthConfig { super_digest: new.super_digest.clone(), x509_super: new.x509_super.clone(), ..old.clone() };
+    auth.operators.clone_from(&new.operators);
     auth.sasl.super_users.clone_from(&new.sasl.super_users);
     if !matches!(old.sasl.logins, Some(SaslLogins { mechanism: SaslMechanism::Gssapi(_), .. })) {
         auth.sasl.logins.clone_from(&new.sasl.logins);

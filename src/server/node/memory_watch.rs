@@ -10,7 +10,8 @@ use crate::config::DataLimit;
 use crate::database::pipeline::{Database, SEQUENCE_WARNING};
 use crate::database::tree::SubtreeSizes;
 use crate::database::watch::WatchTable;
-use crate::metrics::MemoryUsage;
+use crate::events::Event;
+use crate::metrics::{MemoryUsage, Warning};
 use crate::server::admin::ServerView;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -91,7 +92,7 @@ impl MemoryWatch {
         *self.view.metrics.overload.usage.lock() = usage;
     }
 
-    fn data_warning(&mut self, usage: &MemoryUsage) -> Option<String> {
+    fn data_warning(&mut self, usage: &MemoryUsage) -> Option<Warning> {
         let percent = percent(usage.data, usage.data_max);
         let has_crossed = self.measured_at < WARNING_PERCENT && percent >= WARNING_PERCENT;
         if percent < MEASURED_PERCENT {
@@ -100,22 +101,22 @@ impl MemoryWatch {
             self.measure_subtrees();
             if percent >= WARNING_PERCENT && percent > self.measured_at {
                 let (subtree, subtree_bytes) = self.growing.clone().unzip();
-                tracing::warn!(
+                Event::DataNearLimit {
                     percent,
-                    bytes = usage.data,
-                    max = usage.data_max,
-                    subtree,
+                    bytes: usage.data,
+                    max: usage.data_max,
+                    subtree: subtree.as_deref(),
                     subtree_bytes,
-                    "the data are approaching dataMaxBytes, where writes that add data are refused; delete znodes, or give the \
-                     servers more memory"
-                );
+                }
+                .report();
             }
             self.measured_at = percent;
         }
-        let subtree =
-            self.growing.as_ref().map(|(path, bytes)| format!("; {path:?} has grown to {}", mebibytes(*bytes)));
-        let (max, subtree) = (mebibytes(usage.data_max), subtree.unwrap_or_default());
-        (percent >= WARNING_PERCENT).then(|| format!("uses {percent} % of the {max} for data{subtree}"))
+        (percent >= WARNING_PERCENT).then(|| Warning::DataNearLimit {
+            percent,
+            max: usage.data_max,
+            growing: self.growing.clone(),
+        })
     }
 
     fn measure_subtrees(&mut self) {
@@ -128,7 +129,7 @@ impl MemoryWatch {
         self.subtrees = sizes;
     }
 
-    fn watch_warning(&mut self, usage: &MemoryUsage) -> Option<String> {
+    fn watch_warning(&mut self, usage: &MemoryUsage) -> Option<Warning> {
         let percent = percent(usage.watches, usage.watches_max);
         if percent < WARNING_PERCENT {
             self.has_warned_of_watches &= percent >= WARNING_PERCENT - STEP_PERCENT;
@@ -147,17 +148,16 @@ impl MemoryWatch {
                  has the most"
             );
         }
-        let max = mebibytes(usage.watches_max);
-        Some(format!("uses {percent} % of the {max} for watches; the client {client} watches {paths} paths"))
+        Some(Warning::WatchesNearLimit { percent, max: usage.watches_max, client, paths })
     }
 }
 
 /// The warning lasts until the znode is deleted.
-fn sequence_warning(database: &Database) -> Option<String> {
+fn sequence_warning(database: &Database) -> Option<Warning> {
     let path = database.overload().short_of_numbers.lock().clone()?;
     let number = database.tree().find(&path)?.stored_stat().cversion;
     let is_short = !(0..SEQUENCE_WARNING).contains(&number);
-    is_short.then(|| format!("is running out of sequence numbers below {:?}", shortened(&path)))
+    is_short.then_some(Warning::ShortOfSequenceNumbers { parent: path })
 }
 
 fn shortened(path: &str) -> String {
@@ -166,8 +166,4 @@ fn shortened(path: &str) -> String {
 
 fn percent(part: u64, whole: u64) -> u64 {
     part.saturating_mul(100) / whole.max(1)
-}
-
-fn mebibytes(bytes: u64) -> String {
-    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
 }

@@ -43,7 +43,6 @@ mod tls_keys;
 mod work_times;
 
 pub(crate) use address_space::divide_address_space;
-pub use autopurge::old_files;
 pub use clock::SystemClock;
 pub use event_loop::EventLoopHandle;
 pub(crate) use kerberos_keys::{KerberosKeys, KerberosKeysError, LoadedKeytab};

@@ -34,6 +34,7 @@ use super::threads::Threads;
 use super::tls_keys::TlsKeys;
 use crate::database::pipeline::audit_server;
 use crate::disk::{Directories, OpenError, RealDisk};
+use crate::events::Event;
 use crate::metrics::Metrics;
 use crate::net::{ClientContext, ClientPort, ClientPortConfig, Clock, ListenError, check_port_free, listen};
 use crate::replication::peer::{QuorumPeer, RecoveredState};
@@ -185,7 +186,7 @@ impl Server {
         while !self.view.connections.is_empty() && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
-        tracing::info!("stopped");
+        Event::Stopped.report();
     }
 }
 
@@ -260,10 +261,8 @@ fn listen_for_clients(
 fn log_started(settings: &ServerSettings, [address, secure]: [Option<SocketAddr>; 2], took: Duration) {
     let ms = took.as_millis();
     match (address, secure) {
-        (Some(address), Some(secure)) => tracing::info!(%address, %secure, ms, "listening for clients"),
-        (Some(address), None) => tracing::info!(%address, ms, "listening for clients"),
-        (None, Some(secure)) => tracing::info!(%secure, ms, "listening for clients"),
-        (None, None) => tracing::info!(ms, "started, without a client port"),
+        (None, None) => Event::StartedWithoutPort { ms }.report(),
+        _ => Event::Started { address, secure, ms }.report(),
     }
     if let Some(user) = &settings.audit {
         audit_server(user, "serverStart", "success");

@@ -21,6 +21,7 @@ use crate::database::storage::recovery::{DatabaseOrigin, Recovered, remove_initi
 use crate::database::storage::repair::{Damage, RepairCause, RepairHistory};
 use crate::database::tree::TreeOptions;
 use crate::disk::{RealDisk, load_database_timed};
+use crate::events::Event;
 use crate::metrics::{BasicSummary, Metrics};
 use crate::replication::peer::{DatabaseLoader, RecoveredState, RepairState, can_be_repaired};
 use crate::replication::zab::{EnsembleRecord, LoggedTxn};
@@ -180,13 +181,13 @@ fn load(
     metrics.sample(BasicSummary::startup_txns_loaded, recovered.replayed);
     metrics.sample(BasicSummary::startup_txns_load_time, took_ms - snapshot_ms);
     let (database, history) = loader.finish(Arc::new(settings.auth.clone()));
-    tracing::info!(
-        zxid = %recovered.last_zxid,
-        znodes = database.tree().len(),
-        sessions = database.sessions().len(),
-        txns = recovered.replayed,
-        ms = took_ms,
-        "database loaded"
-    );
+    Event::DatabaseLoaded {
+        zxid: recovered.last_zxid,
+        znodes: database.tree().len(),
+        sessions: database.sessions().len(),
+        txns: recovered.replayed,
+        ms: took_ms,
+    }
+    .report();
     Ok((database, history, recovered, damage))
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use super::kerberos_keys::{KerberosKeys, KerberosKeysError};
 use super::memory_limit::{mapped_bytes_max, memory_limit};
 use crate::config::{
-    AcceptedLogins, ClientAddress, Config, MemoryBudget, MemoryConfig, OwnLogin, PrometheusConfig, RateLimitConfig,
-    ServerRole, ServerSpec, SnapshotCompression, TlsConfig, TlsSettings,
+    AcceptedLogins, AdminConfig, Config, HostPort, MemoryBudget, MemoryConfig, OwnLogin, PrometheusConfig,
+    RateLimitConfig, ServerRole, ServerSpec, SnapshotCompression, TlsConfig, TlsSettings,
 };
 use crate::database::auth::sasl::{ClientLoginConfig, NonceGenerator, SaslLogins, SaslMechanism};
-use crate::database::auth::{AuthConfig, EnsembleNames};
+use crate::database::auth::{AuthConfig, EnsembleNames, Identity};
 use crate::database::pipeline::{DatabaseLimits, EarlyRefusalConfig, LargeRequestConfig, ReceiveConfig};
 use crate::database::session::SessionTimeoutBounds;
 use crate::database::storage::compression::Compression;
@@ -24,16 +24,16 @@ use crate::net::{
 use crate::replication::peer::{EnsembleConfig, ReaperConfig, SnapshotConfig};
 use crate::replication::zab::{ElectionConfig, ElectionLink, Ensemble, EnsembleError, Membership};
 use crate::security::{QuorumTls, secret_bytes};
-use crate::server::admin::{AdminServerConfig, user_name};
+use crate::server::admin::user_name;
 use crate::wire::ids::Sid;
 
 /// The settings of a server.
 #[derive(Clone, Debug)]
 pub struct ServerSettings {
     /// `clientPortAddress` and `clientPort`. A member of an ensemble may have no client port.
-    pub client_address: Option<ClientAddress>,
+    pub client_address: Option<HostPort>,
     /// `secureClientPortAddress` and `secureClientPort`.
-    pub secure_address: Option<ClientAddress>,
+    pub secure_address: Option<HostPort>,
     /// Keys, certificates and other TLS settings.
     pub tls: TlsConfig,
     /// `clientPortListenBacklog`, -1 for the default of the system.
@@ -107,7 +107,7 @@ pub struct ServerSettings {
     /// `audit.enable`: the user who runs this server, if there is an audit log.
     pub audit: Option<String>,
     /// `admin.*`, if the admin server is enabled.
-    pub admin: Option<AdminServerConfig>,
+    pub admin: Option<AdminConfig>,
     /// `metricsProvider.*`, if metrics are provided for Prometheus.
     pub metrics: Option<MetricsSettings>,
     /// The text of the configuration, without secrets.
@@ -193,9 +193,9 @@ impl ServerSettings {
     /// See [`SettingsError`].
     pub fn from_config(config: &Config) -> Result<Self, SettingsError> {
         let host = config.client_host.clone().unwrap_or_else(|| "0.0.0.0".to_owned());
-        let client_address = config.client_port.map(|port| ClientAddress { host, port });
+        let client_address = config.client_port.map(|port| HostPort { host, port });
         let secure_host = config.tls.client_host.clone().unwrap_or_else(|| "0.0.0.0".to_owned());
-        let secure_address = config.tls.client_port.map(|port| ClientAddress { host: secure_host, port });
+        let secure_address = config.tls.client_port.map(|port| HostPort { host: secure_host, port });
         if client_address.is_none() && secure_address.is_none() && !config.is_distributed() {
             return Err(SettingsError::NoClientPort);
         }
@@ -277,7 +277,7 @@ impl ServerSettings {
             words: words(config),
             has_keeper_format: config.has_keeper_format,
             audit: config.audit.then(user_name),
-            admin: config.admin.enabled.then(|| admin(config)),
+            admin: config.admin.enabled.then(|| config.admin.clone()),
             metrics: config.prometheus.enabled.then(|| metrics(&config.prometheus)),
             configuration: config.shown_text.clone(),
             properties: config.properties.iter().map(|(name, value)| (name.clone(), value.clone())).collect(),
@@ -287,12 +287,12 @@ impl ServerSettings {
 
     /// The address of `clientPort` at the start. A reconfiguration can move the port later.
     pub(super) fn client_listen_address(&self) -> Option<String> {
-        self.client_address.as_ref().map(ClientAddress::listen)
+        self.client_address.as_ref().map(HostPort::listen)
     }
 
     /// The address of `secureClientPort`.
     pub(super) fn secure_listen_address(&self) -> Option<String> {
-        self.secure_address.as_ref().map(ClientAddress::listen)
+        self.secure_address.as_ref().map(HostPort::listen)
     }
 
     /// What the database limits by itself.
@@ -319,38 +319,13 @@ pub(super) fn absolute(dir: &Path) -> PathBuf {
 }
 
 fn metrics(config: &PrometheusConfig) -> MetricsSettings {
-    let address = |port| host_port(config.host.as_ref(), port);
+    let address = |port| HostPort::new(config.host.as_deref(), port).listen();
     MetricsSettings {
         http_address: config.plain_port().map(address),
         https_address: config.secure_port().map(address),
         tls: config.https(),
         process: config.process,
     }
-}
-
-fn admin(config: &Config) -> AdminServerConfig {
-    let admin = &config.admin;
-    AdminServerConfig {
-        address: host_port(admin.host.as_ref(), admin.port),
-        command_url: admin.command_url.clone(),
-        idle: Duration::from_millis(admin.idle_ms),
-        port_unification: admin.port_unification,
-        force_https: admin.force_https,
-        needs_certificates: admin.needs_certificates,
-        snapshot: admin.snapshot,
-        restore: admin.restore,
-        allow_anonymous: admin.allow_anonymous,
-        console: admin.console,
-        uses_forwarded_for: admin.uses_forwarded_for,
-        interval_ms: admin.interval_ms,
-        snapshot_last_zxid: config.snapshot_last_zxid,
-    }
-}
-
-/// The address to listen on. Without a host, the server listens on all addresses.
-fn host_port(host: Option<&String>, port: u16) -> String {
-    let host = host.cloned().unwrap_or_else(|| "0.0.0.0".to_owned());
-    ClientAddress { host, port }.listen()
 }
 
 fn ensemble(
@@ -494,6 +469,7 @@ fn auth(config: &Config, kerberos: &mut KerberosKeys) -> Result<AuthConfig, Sett
         skip_acl: config.skip_acl,
         digest_enabled: config.digest_auth,
         digest_algorithm: config.digest_algorithm,
+        operators: config.admin.operators.iter().map(|(scheme, id)| Identity::new(scheme, id)).collect(),
         super_digest: config.super_digest.as_deref().map(Into::into),
         x509_enabled: config.tls.knows_x509(),
         x509_identity: config.tls.client.client_identity,

@@ -16,6 +16,7 @@ use crate::database::storage::snapshot::Trailer;
 use crate::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
 use crate::database::tree::WalkProgress;
 use crate::disk::{BackgroundPace, BackgroundSpeed, RealDisk};
+use crate::events::Event;
 use crate::metrics::{BasicSummary, Counter, Metrics};
 use crate::replication::peer::{Input, SnapshotStart};
 use crate::wire::ids::Zxid;
@@ -80,7 +81,7 @@ impl SnapshotTask {
             Ok(bytes) => {
                 let ms = millis(began.elapsed());
                 self.metrics.sample(BasicSummary::snapshottime, ms);
-                tracing::info!(zxid = %start.zxid, bytes, ms, "snapshot written");
+                Event::SnapshotWritten { zxid: start.zxid, bytes, ms }.report();
                 // Before the peer learns of the snapshot: after that, the snapshot may be removed together with a part of the
                 // log.
                 self.last_logged.note_durable(start.zxid);

@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::admin::{ConfigReloader, ReloadReport};
+use super::admin::ConfigReloader;
 use super::logging;
 use super::node::{LiveSettings, ServerSettings};
+use crate::client::api::ReloadReport;
 use crate::config::{Config, ConfigChanges, SettingChange};
+use crate::events::Event;
 
 /// How long a reload waits for another one to finish.
 const TURN_WAIT: Duration = Duration::from_secs(10);
@@ -56,7 +58,7 @@ impl ConfigReloader for ServerReloader {
     fn reload(&self, dry_run: bool) -> Result<ReloadReport, String> {
         let report = self.try_reload(dry_run).map_err(|error| format!("{error:#}"));
         if !dry_run && let Err(reason) = &report {
-            tracing::warn!(%reason, "the configuration was not reloaded, and nothing has changed; correct it and reload again");
+            Event::ReloadFailed { reason: &reason }.report();
         }
         report
     }
@@ -72,9 +74,5 @@ fn log_changes(changes: &ConfigChanges) {
     for SettingChange { key, old, new } in &changes.needs_restart {
         tracing::warn!(key, old, new, "a changed setting takes effect only after a restart of this server");
     }
-    tracing::info!(
-        applied = changes.applied.len(),
-        needs_restart = changes.needs_restart.len(),
-        "reloaded the configuration"
-    );
+    Event::Reloaded { applied: changes.applied.len(), needs_restart: changes.needs_restart.len() }.report();
 }

@@ -14,8 +14,9 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+use crate::client::api::ReloadReport;
 use crate::database::pipeline::audit_server;
-use crate::server::admin::{ConfigReloader, ReloadReport};
+use crate::server::admin::ConfigReloader;
 
 const RELOAD: u8 = b'r';
 const DRY_RUN: u8 = b'n';

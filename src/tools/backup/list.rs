@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::terminal::print_text;
 use crate::terminal::safe_text::{Safe, json_document};
 use crate::tools::backup::store::{Backup, Location, Period, Timeline, show_keys};
+use crate::tools::connect_args::wants_json;
 use crate::tools::offline::zoned_time;
 
 #[derive(Debug, Args)]
@@ -17,7 +18,7 @@ pub(super) struct ListArgs {
     /// The backup location: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
     #[arg(value_name = "LOCATION")]
     pub(super) location: String,
-    /// Print JSON.
+    /// Print JSON [env: ZKD_JSON]
     #[arg(long)]
     pub(super) json: bool,
 }
@@ -33,8 +34,8 @@ pub(super) fn print(
     args: &ListArgs,
     timeline: Timeline<'_>,
     backups: &[(&Backup, Option<String>)],
-) -> serde_json::Result<()> {
-    if args.json {
+) -> anyhow::Result<()> {
+    if wants_json(args.json)? {
         let list: Vec<_> = backups.iter().map(|(backup, state)| to_json(timeline, backup, state.as_deref())).collect();
         print_text(&json_document(&list)?);
         return Ok(());

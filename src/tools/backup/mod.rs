@@ -116,14 +116,14 @@ pub(crate) fn run(args: &BackupArgs) -> anyhow::Result<ExitCode> {
 
 fn copy(args: &BackupArgs) -> anyhow::Result<ExitCode> {
     let location = args.location.as_deref().context("specify the backup location")?;
-    logging::start(&args.log)?;
+    logging::start(&args.log);
     // All threads that begin after this inherit it.
     if let Err(error) = setpriority_process(None, NICENESS) {
         tracing::debug!(%error, "cannot lower the priority of this process");
     }
     let recipients = args.recipients.read()?;
     let interrupt = Interrupt::listen()?;
-    let mut remote = args.connect.open_with_default("http://localhost:8080")?;
+    let mut remote = args.connect.open_for_admin_port()?;
     if let Some(text) = env::var(AUTH_VARIABLE).ok().filter(|text| !text.trim().is_empty())
         && !args.connect.has_login_option()
     {

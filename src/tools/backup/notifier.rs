@@ -12,6 +12,7 @@ use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
 use crate::client::admin::{AdminError, AdminUrl, Connector};
+use crate::client::api::{Action, ReportBackup};
 use crate::terminal::signals::runtime;
 use crate::tools::backup::store::Backup;
 use crate::wire::ids::Zxid;
@@ -78,9 +79,9 @@ fn report_all(runtime: &Runtime, connector: &Connector, notices: &Receiver<Backu
 
 /// Reports to one member, and returns whether it has refused the login.
 async fn is_refused(connector: &Connector, url: &AdminUrl, notice: &BackupNotice) -> bool {
-    let age_ms = Timestamp::now().duration_since(notice.complete_until).as_millis().max(0);
-    let parameters = [("zxid", notice.zxid.to_string()), ("age_ms", age_ms.to_string())];
-    let sent = timeout(REPORT_TIMEOUT, connector.act((url, None), "backup_completed", &parameters, drop)).await;
+    let age_ms = Timestamp::now().duration_since(notice.complete_until).as_millis().try_into().unwrap_or(0);
+    let parameters = ReportBackup { zxid: notice.zxid, age_ms }.parameters();
+    let sent = timeout(REPORT_TIMEOUT, connector.act((url, None), ReportBackup::NAME, &parameters, drop)).await;
     let Ok(Err(error)) = sent else { return false };
     tracing::debug!(member = %url, %error, "cannot report the backup to a member");
     matches!(error, AdminError::Refused { status: StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, .. })

@@ -14,6 +14,7 @@ use super::list::{ListArgs, print};
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::progress::{Progress, Unit};
 use crate::tools::backup::store::{Backup, Location, Timeline};
+use crate::tools::connect_args::wants_json;
 use crate::tools::load::load_database;
 use crate::tools::offline::{LogPosition, zoned_time};
 use crate::tools::values::duration;
@@ -54,7 +55,7 @@ pub(super) fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let (backups, now) = (location.backups()?, Timestamp::now());
     let timeline = Timeline(&backups);
     let Some(latest) = timeline.latest() else {
-        if args.list.json {
+        if wants_json(args.list.json)? {
             print(&args.list, timeline, &[])?;
         }
         bail!("{address} holds no finished backup");

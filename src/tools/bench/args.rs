@@ -224,7 +224,7 @@ impl BenchArgs {
     /// # Errors
     /// When one of them is invalid.
     pub(super) fn remote(&self) -> anyhow::Result<Remote> {
-        let remote = self.connect.open_with_default("127.0.0.1:2181")?;
+        let remote = self.connect.open_for_sessions("127.0.0.1:2181")?;
         ensure!(remote.targets.path.is_empty(), "--server has a chroot, which bench does not support; use --root");
         Ok(remote)
     }

@@ -3,11 +3,12 @@
 use anyhow::bail;
 use futures_util::future::join_all;
 use hyper::StatusCode;
-use serde::de::DeserializeOwned;
 
 use crate::client::admin::AdminError;
+use crate::client::api::parameters::UpTo;
+use crate::client::api::sessions::{SessionDetails, ShownSession};
+use crate::client::api::{Action, ShowSession};
 use crate::client::overview::{Member, Overview};
-use crate::server::admin::actions::sessions::report::SessionDetails;
 use crate::tools::remote::Remote;
 use crate::wire::ids::SessionId;
 
@@ -20,17 +21,16 @@ pub(super) struct MemberResponses<'o, T> {
 
 /// # Errors
 /// If no member could be asked.
-pub(super) fn ask_all<'o, T: DeserializeOwned>(
+pub(super) fn ask_all<'o, A: Action>(
     remote: &Remote,
     members: &[&'o Member],
-    route: &str,
-    parameters: impl Fn(&Member) -> Vec<(&'static str, String)>,
-) -> anyhow::Result<MemberResponses<'o, T>> {
-    let ask = async |member: &Member| -> anyhow::Result<T> {
+    request: impl Fn(&Member) -> A,
+) -> anyhow::Result<MemberResponses<'o, A::Response>> {
+    let ask = async |member: &Member| {
         if member.info.is_none() {
             bail!("it does not answer ({})", member.error.as_deref().unwrap_or_default());
         }
-        Ok(serde_json::from_value(remote.call(member, route, &parameters(member), drop).await?)?)
+        Ok(remote.call(member, &request(member), drop).await?.0)
     };
     let results = remote.block_on(join_all(members.iter().map(|member| ask(member))));
     let (mut responses, mut errors) = (Vec::new(), Vec::new());
@@ -63,16 +63,18 @@ pub(super) fn find_session<'o>(
     remote: &Remote,
     overview: &'o Overview,
     id: SessionId,
-    limit: usize,
+    limit: u64,
 ) -> anyhow::Result<(&'o Member, SessionDetails, Vec<String>)> {
     let members: Vec<_> = overview.members.iter().collect();
-    let parameters = |_: &Member| vec![("id", id.to_string()), ("limit", limit.to_string())];
-    let MemberResponses { responses, gaps } = ask_all::<SessionDetails>(remote, &members, "session", parameters)?;
+    let request = ShowSession { id: Some(id), path: None, limit: Some(UpTo(limit)) };
+    let MemberResponses { responses, gaps } = ask_all(remote, &members, |_| request.clone())?;
+    let details =
+        |(member, shown)| if let ShownSession::Session(details) = shown { Some((member, details)) } else { None };
     // After a move, the old member may still have a connection. The youngest one is in use.
     let rank = |(member, details): &(&Member, SessionDetails)| {
         (!member.serves(), !details.session.connected, details.session.age_ms)
     };
-    match responses.into_iter().min_by_key(rank) {
+    match responses.into_iter().filter_map(details).min_by_key(rank) {
         Some((member, details)) if details.session.connected => Ok((member, details, Vec::new())),
         Some((member, details)) => Ok((member, details, gaps)),
         None if gaps.is_empty() => bail!("there is no session {id}: it has ended, or the id is wrong"),

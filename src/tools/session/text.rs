@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::fmt::Write;
 
-use crate::server::admin::actions::sessions::report::{
+use crate::client::api::sessions::{
     LockContender, LockQueue, SessionDetails, SessionIdText, SessionList, SessionRow, counted,
 };
 use crate::terminal::align;

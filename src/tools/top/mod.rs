@@ -50,7 +50,7 @@ pub(crate) struct TopArgs {
 }
 
 pub(crate) fn run(args: &TopArgs) -> anyhow::Result<ExitCode> {
-    let remote = args.connect.open_with_default("http://localhost:8080")?;
+    let remote = args.connect.open_for_admin_port()?;
     let mut sample = TopSample::new(args.member);
     let has_screen = stdout().is_terminal() && env::var_os("TERM").is_none_or(|name| name != "dumb");
     if has_screen && !args.once && !remote.json {

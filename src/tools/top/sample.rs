@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::layout::TopView;
 use super::lists::{LISTS, TopRow};
 use crate::client::admin::Connector;
+use crate::client::api::top::merge;
 use crate::client::overview::{Member, Overview};
 use crate::tools::remote::{admin_of, member_with_id};
 
@@ -21,7 +22,7 @@ pub(super) struct TopResponse {
 
 impl TopResponse {
     pub(super) async fn ask(connector: &Connector, member: &Member) -> Self {
-        let document = async { anyhow::Ok(connector.get(admin_of(member)?, "top").await?) }.await;
+        let document = async { anyhow::Ok(connector.get_with_login(admin_of(member)?, "top").await?) }.await;
         Self { member: member.name(), document: document.map_err(|error| error.to_string()), at: Instant::now() }
     }
 }
@@ -98,7 +99,9 @@ impl TopSample {
             age: answered().filter_map(|(member, _)| Some(self.responses.get(&member.name())?.at.elapsed())).max(),
             members: self.members.iter().map(|member| self.member_row(member)).collect(),
             missing: self.members.iter().filter_map(missing).collect(),
-            lists: LISTS.each_ref().map(|list| list.merge(answered().map(|(member, document)| (member.id, document)))),
+            lists: LISTS
+                .each_ref()
+                .map(|list| merge(list.name, answered().map(|(member, document)| (member.id, document)))),
         }
     }
 

@@ -24,7 +24,7 @@ use crate::terminal::interrupt::{Interrupt, is_interrupted};
 use crate::terminal::progress::{Progress, Unit};
 use crate::terminal::{INVOCATION_ERROR, print_error_line, report_error};
 use crate::tools::backup::key_args::IdentityArgs;
-use crate::tools::connect_args::ConnectArgs;
+use crate::tools::connect_args::{ConnectArgs, LOCAL_SERVER};
 use crate::tools::offline::PointInTime;
 use crate::tools::point_in_time_args::PointInTimeArgs;
 use crate::tools::source::{SourceArgs, is_source};
@@ -137,7 +137,7 @@ fn export(job: &Export<'_>) -> anyhow::Result<()> {
             None => bail!(why),
         }
     }
-    let remote = options.open()?;
+    let remote = options.open_for_sessions(LOCAL_SERVER)?;
     let (client, ports) = connect(&remote, &SessionIdentities(remote.logins.clone()), &interrupt)?;
     let source = job.source.map_or_else(|| format!("{ports}{}", remote.targets.path), str::to_owned);
     let exported = export_server(job, &source, &client, interrupt);

@@ -26,7 +26,7 @@ use crate::terminal::progress::{Progress, Unit};
 use crate::terminal::safe_text::{Safe, ShortData, json_line};
 use crate::terminal::{INVOCATION_ERROR, print_error_line, print_text, report_error};
 use crate::tools::client_ports::ClientPorts;
-use crate::tools::connect_args::ConnectArgs;
+use crate::tools::connect_args::{ConnectArgs, LOCAL_SERVER};
 use crate::tools::remote::Remote;
 use crate::tools::values;
 use crate::wire::path::{ancestors, split};
@@ -98,7 +98,7 @@ pub(crate) fn run(args: &ImportArgs) -> anyhow::Result<ExitCode> {
 
 fn import(args: &ImportArgs) -> anyhow::Result<ExitCode> {
     let interrupt = Interrupt::listen()?;
-    let remote = args.connect.open()?;
+    let remote = args.connect.open_for_sessions(LOCAL_SERVER)?;
     let identities = SessionIdentities(remote.logins.clone());
     let mut file = ImportFile::open(args.file.as_deref(), &interrupt)?;
     let survey = Survey::read(&mut file, &identities, &interrupt)?;

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use jiff::{Span, SpanRelativeTo};
+use jiff::Span;
 
 use super::{TypedValue, is_digits, unquoted, warn};
+use crate::config::parse_duration;
 
 /// Parses a duration such as 90s, 24h or 30d. A bare number is refused: `--keep-for 30` must not mean seconds.
 pub(in crate::tools) fn duration(text: &str) -> anyhow::Result<Duration> {
@@ -33,8 +34,7 @@ pub(in crate::tools) fn seconds_or_duration(text: &str) -> anyhow::Result<Durati
 
 fn with_unit(text: &str) -> Option<TypedValue<Duration>> {
     let text = unquoted(text);
-    let span: Span = text.parse().ok()?;
-    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()?;
+    let duration = parse_duration(text)?;
     let has_thousands = text.split(',').skip(1).any(|rest| rest.bytes().take_while(u8::is_ascii_digit).count() == 3);
     let warning = has_thousands.then(|| {
         let (fraction, whole) = (text.replace(',', "."), text.replace(',', ""));

@@ -302,8 +302,11 @@ def check_bitnami(zkd):
     with_password = {"ZOO_ENABLE_AUTH": "yes", "ZOO_SERVER_USERS": "app", "ZOO_SERVER_PASSWORDS": "s3cret"}
     for more, expected in (({"ALLOW_ANONYMOUS_LOGIN": "yes"}, 0), (with_password, SESSION_CLOSED_REQUIRE_SASL_AUTH)):
         with Container(zkd, **variables, **more) as container:
+            # It replaces the variable, and must not take the passwords with it. It may have side effects, so it runs once.
+            container.write("conf/java.env", "SERVER_JVMFLAGS=-Xmx1g\necho ran >> DIR/data/runs\n")
             container.start()
             container.wait_for_mode(port, ["standalone"])
+            assert_equal("the runs of java.env", container.read("data/runs"), "ran\n")
             with Client(port) as client:
                 assert_equal("a create without a password", error_code(client.create, "/n"), expected)
             if more is with_password:

@@ -35,6 +35,37 @@ impl AuthConfig {
         }
     }
 
+    /// Whether the configuration has a superuser or an operator.
+    #[must_use]
+    pub const fn names_operators(&self) -> bool {
+        self.super_digest.is_some()
+            || self.x509_super.is_some()
+            || !self.sasl.super_users.is_empty()
+            || !self.operators.is_empty()
+    }
+
+    /// Whether this is the superuser, or is in `admin.operators`.
+    #[must_use]
+    pub fn is_operator(&self, identity: &Identity) -> bool {
+        let is_named = |Identity { scheme, id }: &Identity| {
+            self.matches(
+                &Acl { perms: Perms::ALL, scheme: Some(scheme.as_ref().into()), id: Some(id.as_ref().into()) },
+                identity,
+            )
+        };
+        &*identity.scheme == SUPER || self.operators.iter().any(is_named)
+    }
+
+    /// Whether a digest login has the name of the superuser or of an operator, and another password.
+    #[must_use]
+    pub fn is_wrong_password(&self, identity: &Identity) -> bool {
+        let operators = self.operators.iter().filter(|one| &*one.scheme == DIGEST).map(|one| &one.id);
+        let mut known = operators.chain(&self.super_digest);
+        &*identity.scheme == DIGEST
+            && known.clone().all(|id| *id != identity.id)
+            && known.any(|id| id.split(':').next() == Some(self.user(identity)))
+    }
+
     /// The permissions that an indexed ACL grants to one identity, by the rules of [`AuthConfig::matches`].
     fn permissions_of(&self, acl: IndexedAcl<'_>, Identity { scheme, id }: &Identity) -> Perms {
         match &**scheme {

@@ -52,6 +52,8 @@ pub struct AuthConfig {
     pub x509_identity: ClientIdentity,
     /// `zookeeper.X509AuthenticationProvider.superUser`: a client whose certificate has this id is the super user.
     pub x509_super: Option<Box<str>>,
+    /// `admin.operators`.
+    pub operators: Vec<Identity>,
     /// Users and settings of SASL.
     pub sasl: ClientLoginConfig,
     /// Whether an `authProvider.N` setting names `KeyAuthenticationProvider`.
@@ -73,6 +75,7 @@ impl Default for AuthConfig {
             x509_enabled: false,
             x509_identity: ClientIdentity::Subject,
             x509_super: None,
+            operators: Vec::new(),
             sasl: ClientLoginConfig::default(),
             key_provider: false,
             ensemble: None,

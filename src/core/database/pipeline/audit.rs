@@ -6,7 +6,9 @@ use std::borrow::Cow;
 use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
 
+use super::ClientConnection;
 use crate::database::auth::{AuthConfig, Identity, java_address};
+use crate::database::tree::Tree;
 use crate::wire::ids::SessionId;
 use crate::wire::proto::{AclBytes, ErrorCode, MultiOp, OpCode, Request};
 use crate::wire::text::is_harmful;
@@ -176,6 +178,45 @@ pub fn logged_in(client: SocketAddr, auth: &AuthConfig, proven: &[Identity]) {
         }
         let (scheme, user) = (&identity.scheme, sanitize(auth.user(identity)));
         info!(%client, %scheme, user, "a client has logged in");
+    }
+}
+
+/// Whether the server's log names a connection because it has deleted a znode. The transaction log has only its session.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum DeletionNote {
+    /// It has asked to delete only its own ephemerals, as every user of a lock does.
+    Unneeded,
+    Due,
+    Written,
+}
+
+impl DeletionNote {
+    /// A request that may delete a znode is received.
+    pub(super) fn expect(&mut self, tree: &Tree, session: SessionId, op: OpCode, body: &[u8]) {
+        let is_own_ephemeral = || {
+            let Ok((_, Request::Delete(delete))) = Request::decode(op, body) else { return false };
+            delete.path.and_then(|path| tree.find(&path)).is_some_and(|znode| znode.stored_stat().owner == session.0)
+        };
+        if *self == Self::Unneeded && (op != OpCode::DELETE || !is_own_ephemeral()) {
+            *self = Self::Due;
+        }
+    }
+}
+
+/// Logs the address and the user of a connection when it first deletes a znode.
+pub(super) fn note_deletion(connection: &ClientConnection, auth: &AuthConfig, txn: &Txn<'_>) {
+    let deletes = match txn {
+        Txn::Multi(parts) => {
+            parts.iter().any(|(_, part)| matches!(part, Txn::Delete(_)))
+                && !parts.iter().any(|(_, part)| matches!(part, Txn::Error(_)))
+        }
+        _ => matches!(txn, Txn::Delete(_)),
+    };
+    if deletes && *connection.deletion_note.lock() == DeletionNote::Due {
+        *connection.deletion_note.lock() = DeletionNote::Written;
+        let state = connection.lock();
+        let (session, user) = (state.session(), sanitize(&auth.users(state.identities())));
+        info!(%session, client = %connection.address(), user, "a client has deleted a znode; its further deletions are not logged");
     }
 }
 

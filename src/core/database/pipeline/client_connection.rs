@@ -32,7 +32,7 @@ pub use receive::{
 
 use self::queue::{LargeRequest, QueuedRequest, RequestQueue, WaitingRead};
 
-use super::audit::AuditRecord;
+use super::audit::{AuditRecord, DeletionNote};
 use super::database::Database;
 use super::early_refusal::RefusalReason;
 use super::read::{self, EncodedResults, IfLong};
@@ -81,6 +81,8 @@ pub struct ClientConnection {
     pub port_kind: ClientPortKind,
     accepts_read_only: AtomicBool,
     needs_claim: AtomicBool,
+    /// Here it fits into padding.
+    pub(super) deletion_note: Mutex<DeletionNote>,
     /// When it was accepted, ms since the Unix epoch.
     pub established_ms: i64,
     state: Mutex<ConnectionState>,
@@ -196,6 +198,7 @@ impl ClientConnection {
             ip,
             port,
             port_kind,
+            deletion_note: Mutex::new(DeletionNote::Unneeded),
             needs_claim: AtomicBool::new(false),
             accepts_read_only: AtomicBool::new(false),
             established_ms,

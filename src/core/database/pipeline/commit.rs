@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::activity::SLOW_MS;
 use super::answer::{put_path_or_null, put_result};
+use super::audit::note_deletion;
 use super::client_connection::{ClientConnection, WriteRequest, answer_waiting};
 use super::database::Database;
 use super::forwarded::ForwardedRequests;
@@ -377,6 +378,9 @@ fn apply_txn(
         ended.push(entry.header.session);
     }
     log_audit_record(&origin, database, Some(&entry.txn), error);
+    if let Origin::Request { request, .. } = &origin {
+        note_deletion(&request.connection, database.auth(), &entry.txn);
+    }
     if let Origin::Request { request: WriteRequest { connection, op, received_ms, .. }, .. } = &origin {
         let took_ms = now.steady_ms.saturating_sub(*received_ms);
         if took_ms >= SLOW_MS {

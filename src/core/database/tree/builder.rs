@@ -17,14 +17,15 @@ use super::{RECORD_BYTES, StoredStat, Tree, TreeOptions};
 use crate::wire::path::CONFIG;
 use crate::wire::proto::{AclBytes, READ_ACL};
 
-/// Why a snapshot cannot be loaded: one of its znodes does not fit into the tree.
+/// Why a snapshot cannot be loaded: one of its znodes does not fit into the tree. The messages leave its path out, because anybody
+/// can read why a server is damaged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotZnodeError {
     /// The znode's parent does not precede it in the snapshot.
-    #[error("znode {0:?} comes before its parent")]
+    #[error("a znode comes before its parent")]
     Orphan(String),
     /// The snapshot has this znode already.
-    #[error("znode {0:?} appears twice")]
+    #[error("a znode appears twice")]
     Duplicate(String),
 }
 

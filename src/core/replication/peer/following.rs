@@ -27,6 +27,7 @@ use super::core::{Core, drop_request};
 use super::leave::{Leave, Outcome};
 use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use crate::database::storage::epochs::EpochFile;
+use crate::events::Event;
 use crate::metrics::BasicSummary;
 use crate::replication::zab::{
     Election, Ensemble, EpochHistory, HistoryState, LeaderMessage, LearnerInfo, LoggedTxn, Oracle, Packet, StateSummary,
@@ -280,7 +281,7 @@ impl Learner {
             let reason = format!("synchronisation failed even after asking for a snapshot: {reason}");
             return Err(Leave::avoiding(self.leader, core.avoid_ms(), &reason));
         }
-        warn!(leader = self.leader.0, reason, "asking the leader for a snapshot");
+        Event::AsksForSnapshot { leader: self.leader.0, reason }.report();
         self.ask_for(core, now, SyncWish::Snapshot)
     }
 

@@ -37,6 +37,7 @@ use super::write_coordinator::WriteCoordinator;
 use super::{LearnerPort, Output};
 use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use crate::database::session::SessionOwner;
+use crate::events::Event;
 use crate::metrics::{BasicSummary, Counter};
 use crate::replication::zab::{Acks, HistoryState, LearnerInfo, LoggedTxn, MemberCard, MoveMessage, Packet};
 use crate::wire::ids::{Epoch, LinkId, Now, SessionId, Sid, Zxid};
@@ -260,6 +261,7 @@ impl Leader {
     /// A learner's connection is gone.
     pub(super) fn learner_gone(&mut self, core: &mut Core, link: LinkId) {
         let Some(learner) = self.learners.remove(&link) else { return };
+        learner.report_gone();
         core.outbox.learner_gone(link);
         self.duplicates.remove(&link);
         if let LearnerStage::ReadingLog { .. } = learner.stage {
@@ -281,7 +283,7 @@ impl Leader {
 
     fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
         if let Some(learner) = self.learners.get(&link) {
-            warn!(learner = learner.sid.map(|sid| sid.0), reason, "closing a learner's connection");
+            Event::ClosedLearner { learner: learner.sid.map(|sid| sid.0), reason }.report();
             core.outbox.close_learner(link);
             self.learner_gone(core, link);
         }

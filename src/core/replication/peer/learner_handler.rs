@@ -6,6 +6,7 @@ use super::core::Core;
 use super::learner_sync::SyncMethod;
 use super::outbox::Outbox;
 use super::role_status::LearnerStatus;
+use crate::events::Event;
 use crate::replication::zab::{LearnerInfo, Membership, Packet};
 use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
 
@@ -126,6 +127,13 @@ impl LearnerHandler {
 
     pub(super) fn is_serving(&self) -> bool {
         self.stage == LearnerStage::Serving
+    }
+
+    /// Its connection has ended.
+    pub(super) fn report_gone(&self) {
+        if self.stage >= LearnerStage::Synced {
+            Event::MemberLeft { server: self.sid.map(|sid| sid.0), observer: self.is_observer() }.report();
+        }
     }
 
     /// Whether it is sent new proposals and commits.

@@ -7,6 +7,7 @@ use std::task::Waker;
 use super::core::Core;
 use crate::database::pipeline::{ClientConnection, SessionRequest};
 use crate::database::session::{Session, SessionOwner, Sessions, password};
+use crate::events::Event;
 use crate::wire::ids::{ConnectionId, Now, SessionId};
 
 /// The local sessions of a server.
@@ -116,7 +117,7 @@ impl LocalSessions {
             return;
         }
         for session in self.sessions.expire(now) {
-            info!(%session, "local session expired");
+            Event::LocalSessionExpired { session }.report();
             let connection = self.sessions.remove(session).and_then(|session| session.connection());
             core.clients.cut_connection(connection, wake);
         }

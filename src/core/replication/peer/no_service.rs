@@ -6,6 +6,7 @@ use super::leave::AfterRole;
 use super::role_status::{Mode, RoleStatus};
 use super::server::{QuorumPeer, Role};
 use crate::config::{ServerAddress, ServerSpec};
+use crate::events::Event;
 use crate::replication::zab::{Election, EnsembleRecord, HistoryState, Oracle};
 use crate::wire::ids::{Now, Sid, Zxid};
 
@@ -79,7 +80,7 @@ impl QuorumPeer {
         let reason = self.why_no_service(now, election);
         if now.steady_ms >= tell_ms {
             tell_ms = now.steady_ms + TELL_EVERY_MS;
-            warn!(reason, "this server does not serve clients");
+            Event::NotServing { reason: &reason }.report();
         }
         self.no_service.due_ms = Some((now.steady_ms + REPORT_EVERY_MS, tell_ms));
         if self.core.role_status.no_service.as_ref() != Some(&reason) {

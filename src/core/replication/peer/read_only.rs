@@ -7,6 +7,7 @@ use super::core::Core;
 use super::local_sessions::LocalSessions;
 use super::role_status::{Mode, RoleStatus};
 use crate::database::pipeline::{ClientConnection, Origin, SessionRequest, WriteRequest};
+use crate::events::Event;
 use crate::wire::ids::{ConnectionId, Now, SessionId};
 use crate::wire::proto::{ErrorCode, OpCode};
 
@@ -19,7 +20,7 @@ pub(super) struct ReadOnlyService {
 impl ReadOnlyService {
     /// Begins to serve.
     pub(super) fn begin(core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Self {
-        warn!("no quorum was found: serving read-only clients");
+        Event::ReadOnly.report();
         // Only a connect response can tell a client that its server is read-only.
         core.cut_held_if(ClientConnection::accepts_read_only, wake);
         // Clients may have seen any txn in the log at other servers.

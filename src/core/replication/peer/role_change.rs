@@ -9,6 +9,7 @@ use super::following::Learner;
 use super::leading::Leader;
 use super::leave::{AfterRole, HandOver, Leave, Outcome};
 use super::server::{QuorumPeer, Role};
+use crate::events::Event;
 use crate::replication::zab::{HistoryState, Notification};
 use crate::wire::ids::{Now, Sid};
 
@@ -23,9 +24,9 @@ impl QuorumPeer {
     pub(super) fn wind_up(&mut self, now: Now, leave: Leave, wake: &mut Vec<Waker>) {
         let Leave { reason, next } = leave;
         match (&self.election, &self.role) {
-            (Some(_), Role::Leading(_)) => warn!(reason, "this server steps down as leader"),
-            (Some(_), _) => warn!(reason, "this server stops following its leader"),
-            (None, _) => warn!(reason, "clients are not served"),
+            (Some(_), Role::Leading(_)) => Event::SteppedDown { reason: &reason }.report(),
+            (Some(_), _) => Event::StoppedFollowing { reason: &reason }.report(),
+            (None, _) => Event::StoppedServing { reason: &reason }.report(),
         }
         let (mut not_before_ms, mut hand_over) = (now.steady_ms, None);
         if let Some(election) = &mut self.election {

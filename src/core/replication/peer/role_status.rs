@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::replication::zab::{MemberCard, Membership, MoveRequest};
 use crate::wire::ids::{Epoch, SessionId, Sid, Zxid};
 
 /// A server's mode, as `stat` and `mntr` show it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Mode {
     /// It has no ensemble.
     #[default]
@@ -24,6 +27,12 @@ pub enum Mode {
 }
 
 impl Mode {
+    /// Whether the server leads, has a leader, or needs none.
+    #[must_use]
+    pub const fn has_quorum(self) -> bool {
+        !matches!(self, Self::Looking | Self::ReadOnly)
+    }
+
     /// The name in four-letter words.
     #[must_use]
     pub const fn name(self) -> &'static str {

@@ -15,6 +15,7 @@ use crate::database::pipeline::{
 };
 use crate::database::session::{EndedSessions, Session, SessionOwner, Sessions, password};
 use crate::database::tree::Tree;
+use crate::events::Event;
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
 use crate::replication::zab::{LearnerRequest, ReconfigLimits, next_members};
 use crate::wire::ids::{ConnectionId, Now, SessionId, Sid, Zxid};
@@ -467,7 +468,7 @@ impl WriteCoordinator {
         apply_limits(core, &mut self.prepare, core.database.read().tree());
         let may_expire = now.steady_ms >= core.pauses.expires_from_ms();
         for session in if may_expire { self.sessions.expire(now) } else { Vec::new() } {
-            info!(%session, "session expired");
+            Event::SessionExpired { session }.report();
             core.outbox.after_log(Output::SessionExpired(session));
             self.end_session(core, now, session, wake)?;
         }

@@ -202,6 +202,12 @@ impl Ensemble {
         }
     }
 
+    /// The group of a server, if there are groups.
+    #[must_use]
+    pub fn group(&self, sid: Sid) -> Option<u64> {
+        self.groups.as_ref()?.of.get(&sid).copied()
+    }
+
     /// Whether both have the same quorums: the same voters in the same groups with the same weights. Addresses and observers
     /// may differ.
     #[must_use]

@@ -5,23 +5,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use serde_json::json;
 use tokio::task::spawn_blocking;
 
-use super::{ActionCall, ActionError, ActionResult, ActionRoute, RouteKind};
+use super::{ActionCall, ApiError, ApiResult};
+use crate::client::api::{Acknowledged, ReportBackup};
 use crate::database::storage::last_backup::{BackupEnd, LAST_BACKUP_FILE};
 use crate::disk::{NewFile, ReadOnlyDisk};
-use crate::wire::ids::Zxid;
 
 /// A backup that seems to end further in the future than this was recorded before the clock was set back, ms.
 const AHEAD_MAX_MS: i64 = 60_000;
-
-pub(super) const ROUTES: &[ActionRoute] = &[ActionRoute {
-    name: "backup_completed",
-    kind: RouteKind::Notice,
-    parameters: &["zxid", "age_ms"],
-    run: |call| Box::pin(run(call)),
-}];
 
 /// The most recent backup that was reported to this server.
 #[derive(Debug, Default)]
@@ -55,27 +47,25 @@ impl BackupRecord {
 }
 
 /// The caller gives an age and not a time, so the clocks of the two hosts need not agree.
-async fn run(call: &ActionCall) -> ActionResult {
-    let zxid = call.parsed::<Zxid>("zxid", "a zxid such as 0x100000003")?;
-    let age_ms = call.parsed::<u64>("age_ms", "a number of milliseconds")?;
-    let (zxid, age_ms) = zxid.zip(age_ms).ok_or_else(|| ActionError::invalid("zxid and age_ms are required"))?;
+pub(in super::super) async fn run(
+    call: &ActionCall,
+    ReportBackup { zxid, age_ms }: ReportBackup,
+) -> ApiResult<Acknowledged> {
     let (record, wall_ms) = (Arc::clone(&call.view.backup), call.view.clock.now().wall_ms);
     let time_ms = wall_ms.saturating_sub_unsigned(age_ms);
     if time_ms <= 0 {
-        return Err(ActionError::invalid(format!("age_ms={age_ms}: that is before 1970")));
+        return Err(ApiError::invalid(format!("age_ms={age_ms}: that is before 1970")));
     }
     // Several locations can be in use. The age of a report is uncertain by the time that it has travelled.
     let is_later = |known: BackupEnd| known.time_ms > time_ms && known.zxid >= zxid;
     if record.end(wall_ms).is_some_and(is_later) {
-        return Ok(json!({ "message": "A more recent backup is already known." }));
+        return Ok(Acknowledged { message: "A more recent backup is already known.".to_owned() });
     }
     *record.end.lock() = Some(BackupEnd { time_ms, zxid });
     let dir = call.view.info.snapshot_dir.clone();
     let saved = spawn_blocking(move || record.save(&dir)).await.unwrap_or_else(|error| Err(io::Error::other(error)));
     saved.map_err(|error| {
-        ActionError::failed(format!(
-            "the backup is known only until a restart: cannot write {LAST_BACKUP_FILE}: {error}"
-        ))
+        ApiError::failed(format!("the backup is known only until a restart: cannot write {LAST_BACKUP_FILE}: {error}"))
     })?;
-    Ok(json!({ "message": format!("Recorded a backup up to transaction {zxid}.") }))
+    Ok(Acknowledged { message: format!("Recorded a backup up to transaction {zxid}.") })
 }

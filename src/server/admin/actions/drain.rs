@@ -2,43 +2,27 @@
 //! The state is in `net::Drain`, and [`task`] does the work. A caller only starts it and watches.
 
 mod movable;
-mod safety;
 mod tally;
 mod task;
 
 use std::fmt::Write;
 use std::time::Duration;
 
-use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
 
-pub(super) use movable::{ClosingPace, PresentClient, about, duration_parameter, present_clients};
-pub(super) use safety::{destinations, other_members, own_id, own_name, takes_clients};
+pub(super) use movable::{ClosingPace, PresentClient, about, default_duration, present_clients};
 
-use self::movable::optional_duration;
-use self::safety::{is_dispensable, objection, server_names};
-use self::tally::DrainTally;
-use super::sessions::report::counted;
-use super::{ActionCall, ActionError, ActionResult, ActionRoute, RouteKind};
+use super::survey::{destinations, is_dispensable, liveness, objection, own_id, own_name, server_names};
+use super::{ActionCall, ApiError, ApiResult};
+use crate::client::api::sessions::counted;
+use crate::client::api::{DrainMember, DrainTally, Drained, ResumeMember, Resumed};
+use crate::events::Event;
 use crate::net::DrainPhase;
+use crate::operations::drain::DrainSteps;
 use crate::replication::peer::Mode;
 use crate::server::admin::member_info::announce;
 use crate::server::admin::view::ServerView;
-
-pub(super) const ROUTES: &[ActionRoute] = &[
-    ActionRoute {
-        name: "drain",
-        kind: RouteKind::Change,
-        parameters: &["over", "within", "force", "dry_run"],
-        run: |call| Box::pin(drain(call)),
-    },
-    ActionRoute {
-        name: "resume",
-        kind: RouteKind::Change,
-        parameters: &["dry_run"],
-        run: |call| Box::pin(resume(call)),
-    },
-];
+use crate::wire::ids::Sid;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -46,22 +30,21 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 const ROLE_WAIT_MAX: Duration = Duration::from_secs(30);
 const GOES_ON: &str = "The drain goes on: repeat this command to wait again, or end it with `zkd member resume`.";
 
-async fn drain(call: &ActionCall) -> ActionResult {
+pub(in super::super) async fn drain(call: &ActionCall, request: DrainMember) -> ApiResult<Drained> {
     let (view, name) = (&call.view, own_name(&call.view));
-    let (force, clients) = (call.flag("force")?, view.connections.num_clients());
-    let over = duration_parameter(call, clients)?;
-    let deadline = optional_duration(call, "within")?.map(|within| Instant::now() + within);
+    let (DrainMember { over, within, force, dry_run }, clients) = (request, view.connections.num_clients());
+    let (over, deadline) =
+        (over.unwrap_or_else(|| default_duration(clients)), within.map(|within| Instant::now() + within));
     if let Some(number) = view.connections.drain.number() {
-        if call.dry_run {
+        if dry_run {
             return Ok(report(&DrainTally::of(view), false, format!("Dry run: {name} is draining already.")));
         }
         call.progress(format!("Waiting for the drain of {name} that is under way."));
         return wait(call, number, deadline).await;
     }
-    let refusal = |why: String| {
-        ActionError::refused(format!("{name} was not drained: {why}. To drain it all the same, use --force"))
-    };
-    if let Some(deadline) = deadline.filter(|_| !force && !call.dry_run) {
+    let refusal =
+        |why: String| ApiError::refused(format!("{name} was not drained: {why}. To drain it anyway, use --force"));
+    if let Some(deadline) = deadline.filter(|_| !force && !dry_run) {
         wait_for_others(call, deadline).await;
     }
     // The other half is for the handover, and for clients that come back.
@@ -75,13 +58,13 @@ async fn drain(call: &ActionCall) -> ActionResult {
     let plan = plan(view, clients, over, &destinations);
     let tally = DrainTally::of(view);
     let cost = cost("will cost", tally.cannot_resume);
-    if call.dry_run {
+    if dry_run {
         let message =
             format!("Dry run: nothing was changed. Draining {name} would {plan}.{cost}{warning}{}", remaining(&tally));
         return Ok(report(&tally, false, message));
     }
     let Some(number) = view.connections.drain.begin() else {
-        return Err(ActionError::refused(format!(
+        return Err(ApiError::refused(format!(
             "another request has just begun to drain {name}; repeat this one to wait"
         )));
     };
@@ -92,8 +75,9 @@ async fn drain(call: &ActionCall) -> ActionResult {
         return Err(refusal(why));
     }
     announce(view);
-    tracing::info!(clients, ?over, "draining: this server refuses new sessions and sends its clients to other members");
-    tokio::spawn(task::run(view.clone(), number, ClosingPace::new(clients, over), !destinations.is_empty()));
+    Event::DrainBegan { clients, over }.report();
+    let steps = DrainSteps::new(Sid(own_id(view).unwrap_or(0)), view.clock.now().steady_ms, &liveness(view, &overview));
+    tokio::spawn(task::run(view.clone(), number, ClosingPace::new(clients, over), steps));
     call.progress(format!("Draining {name} will {plan}.{cost}{warning}"));
     wait(call, number, deadline).await
 }
@@ -135,14 +119,14 @@ fn cost(verb: &str, sessions: u64) -> String {
 
 /// Waits until the drain with this number can get no further. A caller with a `deadline` stops the server anyway, so it does not
 /// wait to learn where the clients have gone: that takes a session timeout if the other members cannot be asked.
-async fn wait(call: &ActionCall, number: u64, deadline: Option<Instant>) -> ActionResult {
+async fn wait(call: &ActionCall, number: u64, deadline: Option<Instant>) -> ApiResult<Drained> {
     let (view, name) = (&call.view, own_name(&call.view));
     let mut role_deadline = Instant::now() + ROLE_WAIT_MAX;
     let (mut told, mut tell_at) = (String::new(), Instant::now() + PROGRESS_INTERVAL);
     loop {
         let tally = DrainTally::of(view);
         if view.connections.drain.number() != Some(number) {
-            return Err(ActionError::failed(format!("the drain was ended meanwhile: {name} serves clients again")));
+            return Err(ApiError::failed(format!("the drain was ended meanwhile: {name} serves clients again")));
         }
         let unfinished = |why: &str| Ok(report(&tally, false, format!("Do not stop {name} yet: {why}. {GOES_ON}")));
         if call.is_abandoned() {
@@ -204,7 +188,7 @@ fn is_removed(view: &ServerView) -> bool {
 
 /// The result of a drain whose clients have settled. The other members are checked again, since time has passed. `None` if
 /// something has changed meanwhile.
-async fn conclude(call: &ActionCall, number: u64) -> Option<Value> {
+async fn conclude(call: &ActionCall, number: u64) -> Option<Drained> {
     let (view, name) = (&call.view, own_name(&call.view));
     // Right after a handover, another member may still be joining the new leader.
     let deadline = Instant::now() + PROGRESS_INTERVAL;
@@ -252,24 +236,21 @@ fn remaining(tally: &DrainTally) -> String {
     text
 }
 
-fn report(tally: &DrainTally, may_stop: bool, message: String) -> Value {
-    let mut report = json!(tally);
-    report["may_stop"] = may_stop.into();
-    report["message"] = message.into();
-    report
+fn report(tally: &DrainTally, may_stop: bool, message: String) -> Drained {
+    Drained { message, may_stop, tally: tally.clone() }
 }
 
-async fn resume(call: &ActionCall) -> ActionResult {
+pub(in super::super) async fn resume(call: &ActionCall, ResumeMember { dry_run }: ResumeMember) -> ApiResult<Resumed> {
     let (view, name) = (&call.view, own_name(&call.view));
-    let was_draining = if call.dry_run { view.connections.is_draining() } else { end(view) };
-    let message = match (was_draining, call.dry_run) {
+    let was_draining = if dry_run { view.connections.is_draining() } else { end(view) };
+    let message = match (was_draining, dry_run) {
         (false, _) => format!("Nothing was changed: {name} is not draining."),
         (true, true) => format!("Dry run: nothing was changed. This would end the drain of {name}."),
         (true, false) => {
             format!("The drain has ended: {name} accepts clients again. `zkd rebalance` sends some to it.")
         }
     };
-    Ok(json!({ "message": message, "was_draining": was_draining }))
+    Ok(Resumed { message, was_draining })
 }
 
 /// Ends the drain. Returns whether there was one.

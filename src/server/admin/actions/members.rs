@@ -3,88 +3,67 @@
 //! A new server joins as an observer, and gets its vote once it has caught up. The only state of a change is the ensemble's
 //! configuration, so the same request continues one that was interrupted, on any member.
 
-mod change;
-mod entry;
 mod instructions;
-mod list;
+pub(in super::super) mod list;
 mod reconfigure;
-mod survey;
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
-
-use self::change::{Liveness, MemberChange, MemberLimits, entries, failures_tolerated, host_of, id_list};
-use self::entry::{NewEntry, parse_entry, parse_id};
-use self::survey::{committed, liveness};
-use super::{ActionCall, ActionError, ActionResult, ActionRoute, RouteKind};
+use super::survey::{committed, liveness};
+use super::{ActionCall, ApiError, ApiResult};
+use crate::client::api::{AddMember, ChangeOutcome, MembersChanged, RemoveMember, ReplaceMember};
 use crate::config::ServerRole;
+use crate::operations::health::{Liveness, failures_tolerated};
+use crate::operations::member_change::{MemberChange, MemberLimits, entries, host_of, id_list};
+use crate::operations::member_entry::{NewEntry, parse_entry};
 use crate::replication::zab::Ensemble;
 use crate::wire::ids::Sid;
-
-pub(super) const ROUTES: &[ActionRoute] = &[
-    ActionRoute { name: "members", kind: RouteKind::Open, parameters: &[], run: |call| Box::pin(list::run(call)) },
-    ActionRoute {
-        name: "member_add",
-        kind: RouteKind::Change,
-        parameters: &["entry", "observer", "wait", "force", "version", "dry_run"],
-        run: |call| Box::pin(run(call, add)),
-    },
-    ActionRoute {
-        name: "member_remove",
-        kind: RouteKind::Change,
-        parameters: &["id", "force", "version", "dry_run"],
-        run: |call| Box::pin(run(call, remove)),
-    },
-    ActionRoute {
-        name: "member_replace",
-        kind: RouteKind::Change,
-        parameters: &["id", "entry", "observer", "wait", "force", "version", "dry_run"],
-        run: |call| Box::pin(run(call, replace)),
-    },
-];
 
 /// How long a new server may take to start and catch up, by default and at most, seconds.
 const WAIT_SECONDS: u64 = 600;
 const WAIT_SECONDS_MAX: u64 = 86_400;
 
-/// Reads the change that a request asks for.
-type ReadChange = fn(&ActionCall, &Ensemble) -> Result<MemberChange, ActionError>;
-
-fn add(call: &ActionCall, current: &Ensemble) -> Result<MemberChange, ActionError> {
-    MemberChange::add(current, new_entry(call, current)?).map_err(ActionError::refused)
+/// What the requests for all changes have in common.
+struct ChangeOptions {
+    wait: Option<u64>,
+    force: bool,
+    version: Option<String>,
+    dry_run: bool,
 }
 
-fn remove(call: &ActionCall, current: &Ensemble) -> Result<MemberChange, ActionError> {
-    MemberChange::remove(current, old_id(call)?).map_err(ActionError::not_found)
+pub(in super::super) async fn add(call: &ActionCall, request: AddMember) -> ApiResult<MembersChanged> {
+    let AddMember { entry, observer, wait, force, version, dry_run } = request;
+    let change =
+        |now: &_| MemberChange::add(now, new_entry(call, now, &entry, observer, force)?).map_err(ApiError::refused);
+    run(call, ChangeOptions { wait, force, version, dry_run }, &change).await
 }
 
-fn replace(call: &ActionCall, current: &Ensemble) -> Result<MemberChange, ActionError> {
-    MemberChange::replace(current, old_id(call)?, new_entry(call, current)?).map_err(ActionError::refused)
+pub(in super::super) async fn remove(call: &ActionCall, request: RemoveMember) -> ApiResult<MembersChanged> {
+    let RemoveMember { id, force, version, dry_run } = request;
+    let change = |now: &_| MemberChange::remove(now, id).map_err(ApiError::not_found);
+    run(call, ChangeOptions { wait: None, force, version, dry_run }, &change).await
 }
 
-fn required<'a>(call: &'a ActionCall, name: &str) -> Result<&'a str, ActionError> {
-    call.parameter(name).ok_or_else(|| ActionError::invalid(format!("the parameter {name} is missing")))
+pub(in super::super) async fn replace(call: &ActionCall, request: ReplaceMember) -> ApiResult<MembersChanged> {
+    let ReplaceMember { id, entry, observer, wait, force, version, dry_run } = request;
+    let change = |now: &_| {
+        MemberChange::replace(now, id, new_entry(call, now, &entry, observer, force)?).map_err(ApiError::refused)
+    };
+    run(call, ChangeOptions { wait, force, version, dry_run }, &change).await
 }
 
-fn old_id(call: &ActionCall) -> Result<Sid, ActionError> {
-    parse_id(required(call, "id")?).map_err(ActionError::invalid)
-}
-
-fn new_entry(call: &ActionCall, current: &Ensemble) -> Result<NewEntry, ActionError> {
-    let mut entry = parse_entry(required(call, "entry")?, current).map_err(ActionError::invalid)?;
-    if call.flag("observer")? {
+fn new_entry(call: &ActionCall, current: &Ensemble, text: &str, observer: bool, force: bool) -> ApiResult<NewEntry> {
+    let mut entry = parse_entry(text, current).map_err(ApiError::invalid)?;
+    if observer {
         if entry.has_role && entry.server.role == ServerRole::Participant {
-            return Err(ActionError::invalid("the entry says participant, which contradicts --observer"));
+            return Err(ApiError::invalid("the entry says participant, which contradicts --observer"));
         }
         (entry.server.role, entry.has_role) = (ServerRole::Observer, true);
     }
     let has_plain_port =
         call.view.info.client_address.is_some() || current.servers().any(|(_, it)| it.client.is_some());
-    if let Some(client) = entry.server.client.as_ref().filter(|_| !has_plain_port)
-        && !call.flag("force")?
-    {
-        return Err(ActionError::refused(format!(
+    if let Some(client) = entry.server.client.as_ref().filter(|_| !has_plain_port && !force) {
+        return Err(ApiError::refused(format!(
             "the entry would open port {} for clients without TLS, and this server accepts only TLS; leave out the part after \
              the semicolon, or confirm with --force",
             client.port
@@ -93,72 +72,84 @@ fn new_entry(call: &ActionCall, current: &Ensemble) -> Result<NewEntry, ActionEr
     Ok(entry)
 }
 
-async fn run(call: &ActionCall, read_change: ReadChange) -> ActionResult {
-    let force = call.flag("force")?;
-    let wait = call.parsed("wait", "a number of seconds")?.unwrap_or(WAIT_SECONDS);
+async fn run(
+    call: &ActionCall,
+    ChangeOptions { wait, force, version, dry_run }: ChangeOptions,
+    read_change: &(dyn Fn(&Ensemble) -> ApiResult<MemberChange> + Sync),
+) -> ApiResult<MembersChanged> {
+    let wait = wait.unwrap_or(WAIT_SECONDS);
     if wait > WAIT_SECONDS_MAX {
-        return Err(ActionError::invalid(format!("wait={wait}: the limit is {WAIT_SECONDS_MAX} seconds")));
+        return Err(ApiError::invalid(format!("wait={wait}: the limit is {WAIT_SECONDS_MAX} seconds")));
     }
     let Some(settings) = &call.view.info.ensemble else {
-        return Err(ActionError::refused(
+        return Err(ApiError::refused(
             "this is a standalone server; the manual describes how to turn it into an ensemble under \"Add, remove and \
              replace servers\"",
         ));
     };
     let overview = call.overview().await;
     let (current, live) = (committed(&call.view)?, liveness(&call.view, &overview));
-    check_version(call, &current)?;
-    let change = read_change(call, &current)?;
+    version.map_or(Ok(()), |text| check_version(&text, &current))?;
+    let change = read_change(&current)?;
     let limits = MemberLimits {
         standalone_enabled: settings.standalone_enabled,
         several_addresses: settings.several_addresses,
         has_oracle: settings.has_oracle,
     };
-    change.check_members(&current, limits).map_err(ActionError::refused)?;
+    change.check_members(&current, limits).map_err(ApiError::refused)?;
     let target = change.applied_to(&current);
     let waits = settings.reconfig_enabled && change.newcomer(&current).is_some();
     if target == current && !waits {
-        return Ok(result("unchanged", &current, &format!("Nothing to change. {}", summary(&current)), &[]));
+        return Ok(result(
+            ChangeOutcome::Unchanged,
+            &current,
+            &format!("Nothing to change. {}", summary(&current)),
+            &[],
+        ));
     }
     if !settings.reconfig_enabled {
         return Ok(manual(&change, &current, &live, force));
     }
-    reconfigure::check(&change, &current, &live, force)?;
-    if call.dry_run {
+    change.check_quorum(&current, &live, force).map_err(|why| ApiError::refused(why.to_string()))?;
+    if dry_run {
         let text = "Dry run: the checks have passed, and nothing was changed. The steps would be:";
-        return Ok(result("planned", &target, text, &plan(&change, &current, &live)));
+        return Ok(result(ChangeOutcome::Planned, &target, text, &plan(&change, &current, &live)));
     }
     let done = reconfigure::carry_out(call, &change, &current, Duration::from_secs(wait), force).await?;
     let steps = instructions::afterwards(&change, &current, &live);
     let text = format!("{} {}", what_was_done(&change), summary(&done));
     let text = if steps.is_empty() { text } else { text + "\n\nWhat is left to do:" };
-    Ok(result(if done == current { "unchanged" } else { "changed" }, &done, &text, &steps))
+    Ok(result(if done == current { ChangeOutcome::Unchanged } else { ChangeOutcome::Changed }, &done, &text, &steps))
 }
 
 /// Refuses a request that was made for another configuration.
-fn check_version(call: &ActionCall, current: &Ensemble) -> Result<(), ActionError> {
-    let Some(text) = call.parameter("version") else { return Ok(()) };
+fn check_version(text: &str, current: &Ensemble) -> Result<(), ApiError> {
     match i64::from_str_radix(text.trim().trim_start_matches("0x"), 16) {
         Ok(version) if version == current.version() => Ok(()),
-        Ok(version) => Err(ActionError::refused(format!(
+        Ok(version) => Err(ApiError::refused(format!(
             "the configuration has the version {}, not {version:#x}; see `zkd member list`",
             current.zxid()
         ))),
-        Err(_) => Err(ActionError::invalid(format!("version={text}: expected for example 0x100000000"))),
+        Err(_) => Err(ApiError::invalid(format!("version={text}: expected for example 0x100000000"))),
     }
 }
 
 /// The result without `reconfigEnabled`.
-fn manual(change: &MemberChange, current: &Ensemble, live: &Liveness, force: bool) -> Value {
+fn manual(change: &MemberChange, current: &Ensemble, live: &Liveness, force: bool) -> MembersChanged {
     let mut text =
         "Nothing was changed: without reconfigEnabled=true, a change of members takes a rolling restart.".to_owned();
     // These steps stop the old server before another one takes its id.
-    let risk = if change.moves_id(current) { Ok(()) } else { reconfigure::check(change, current, live, force) };
-    if let Err(risk) = risk {
-        text += &format!("\n\nWarning: {}.", risk.text.split(';').next().unwrap_or_default());
+    let risk = if change.moves_id(current) { Ok(()) } else { change.check_quorum(current, live, force) };
+    if let Err(why) = risk {
+        text += &format!("\n\nWarning: {}.", why.risk);
     }
     text += "\n\nIf all members run zkd, follow these steps, and give each command your connection options:";
-    result("manual", &change.applied_to(current), &text, &instructions::static_steps(change, current, live))
+    result(
+        ChangeOutcome::Manual,
+        &change.applied_to(current),
+        &text,
+        &instructions::static_steps(change, current, live),
+    )
 }
 
 /// What a dry run would do.
@@ -193,7 +184,7 @@ fn what_was_done(change: &MemberChange) -> String {
 }
 
 fn summary(members: &Ensemble) -> String {
-    let tolerance = match failures_tolerated(members, 0) {
+    let tolerance = match failures_tolerated([members], |_| true).unwrap_or(0) {
         0 => "all of them are needed for a quorum".to_owned(),
         spare => format!("a quorum needs {} of them", members.voters().count() - spare),
     };
@@ -201,13 +192,8 @@ fn summary(members: &Ensemble) -> String {
 }
 
 /// `members` are those after the change, even if it was only planned.
-fn result(outcome: &str, members: &Ensemble, text: &str, steps: &[String]) -> Value {
+fn result(outcome: ChangeOutcome, members: &Ensemble, text: &str, steps: &[String]) -> MembersChanged {
     let numbered = (1..).zip(steps).map(|(number, step)| format!("\n{number}. {}", step.replace('\n', "\n   ")));
-    json!({
-        "message": text.to_owned() + &numbered.collect::<String>(),
-        "outcome": outcome,
-        "config_version": members.zxid().to_string(),
-        "entries": entries(members),
-        "steps": steps,
-    })
+    let (message, config_version) = (text.to_owned() + &numbered.collect::<String>(), members.zxid().to_string());
+    MembersChanged { message, outcome, config_version, entries: entries(members), steps: steps.to_vec() }
 }

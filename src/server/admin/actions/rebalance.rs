@@ -7,74 +7,42 @@ use std::collections::HashSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use self::closed::{ClosedSessions, SessionFate};
-use super::drain::{
-    ClosingPace, PresentClient, about, destinations, duration_parameter, own_id, own_name, present_clients,
-    takes_clients,
-};
-use super::sessions::report::counted;
-use super::{ActionCall, ActionError, ActionResult, ActionRoute, RouteKind};
-use crate::client::overview::{Member, Overview};
+use super::drain::{ClosingPace, PresentClient, about, default_duration, present_clients};
+use super::survey::{destinations, own_id, own_name};
+use super::{ActionCall, ApiError, ApiResult};
+use crate::client::api::rebalance::{ClientShare, balanced_clients};
+use crate::client::api::sessions::counted;
+use crate::client::api::{Rebalance, Rebalanced};
+use crate::client::overview::Overview;
 use crate::database::pipeline::ConnectionPhase;
 use crate::net::Comebacks;
 use crate::replication::peer::Mode;
 use crate::server::admin::view::ServerView;
-
-pub(super) const ROUTES: &[ActionRoute] = &[ActionRoute {
-    name: "rebalance",
-    kind: RouteKind::Change,
-    parameters: &["over", "dry_run"],
-    run: |call| Box::pin(run(call)),
-}];
 
 const ROUNDS_MAX: u32 = 10;
 /// Rebalancing gives up after this many rounds in a row in which every client has come back.
 const ROUNDS_IN_VAIN_MAX: u32 = 3;
 /// A client that has come back this often is left alone. Once can be chance: kazoo picks its next server at random.
 const COMEBACKS_MAX: u32 = 2;
-/// A member may have this fraction more than its share.
-const TOLERANCE_FRACTION: u64 = 20;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// While connections are closed, the other members are checked this often.
 const OVERVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The even share of the clients for each member that takes clients.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct ClientShare(pub(crate) u64);
-
-impl ClientShare {
-    pub(crate) fn of(overview: &Overview) -> Self {
-        let counts: Vec<_> = overview.members.iter().filter_map(balanced_clients).collect();
-        Self(counts.iter().fold(0, |sum: u64, count| sum.saturating_add(*count)).div_ceil(counts.len().max(1) as u64))
-    }
-
-    /// How many of its `clients` a member has to send away.
-    pub(crate) const fn surplus(self, clients: u64) -> u64 {
-        let surplus = clients.saturating_sub(self.0);
-        if surplus > self.0 / TOLERANCE_FRACTION { surplus } else { 0 }
-    }
-}
-
-/// The number of a member's clients, if it takes part in rebalancing.
-pub(crate) fn balanced_clients(member: &Member) -> Option<u64> {
-    member.info.as_ref().filter(|info| takes_clients(info)).map(|info| info.clients)
-}
-
-async fn run(call: &ActionCall) -> ActionResult {
+pub(in super::super) async fn run(call: &ActionCall, Rebalance { over, dry_run }: Rebalance) -> ApiResult<Rebalanced> {
     let (view, name) = (&call.view, own_name(&call.view));
     let Ok(mut comebacks) = view.connections.rebalancing.try_lock() else {
-        return Err(ActionError::refused(format!("{name} is rebalancing already")));
+        return Err(ApiError::refused(format!("{name} is rebalancing already")));
     };
     comebacks.expire(view.clock.now().steady_ms);
     let overview = call.overview().await;
     let (mut share, before) = (ClientShare::of(&overview), view.connections.num_clients());
     let surplus = share.surplus(before);
-    let over = duration_parameter(call, surplus)?;
+    let over = over.unwrap_or_else(|| default_duration(surplus));
     if let Some(why) = hindrance(view, &overview) {
-        return Err(ActionError::refused(format!("{name} cannot rebalance: {why}")));
+        return Err(ApiError::refused(format!("{name} cannot rebalance: {why}")));
     }
     let mut run = Rebalancing {
         call,
@@ -85,7 +53,7 @@ async fn run(call: &ActionCall) -> ActionResult {
     run.closed.look(call, run.comebacks).await;
     let message = if surplus == 0 {
         format!("Nothing to do: {name} has {}, and its share is {}.", counted(before, "client"), share.0)
-    } else if call.dry_run {
+    } else if dry_run {
         let count = run.candidates(surplus).len();
         format!("Dry run: {name} would send {count} of its {} away over {}.", counted(before, "client"), about(over))
     } else {
@@ -97,10 +65,7 @@ async fn run(call: &ActionCall) -> ActionResult {
     let (after, lost) = (view.connections.num_clients(), run.closed.count(SessionFate::Lost));
     let moved = run.closed.count(SessionFate::Moved) + run.closed.count(SessionFate::Unknown);
     let message = if surplus == 0 { message } else { message + &run.remarks() };
-    Ok(json!({
-        "message": message, "before": before, "after": after, "share": share.0, "surplus": surplus, "moved": moved,
-        "even": share.surplus(after) == 0, "lost": lost,
-    }))
+    Ok(Rebalanced { message, before, after, share: share.0, surplus, moved, even: share.surplus(after) == 0, lost })
 }
 
 /// Why this member must not send clients away now.
@@ -242,16 +207,5 @@ impl Rebalancing<'_> {
             );
         }
         text
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_small_surplus_is_tolerated() {
-        assert_eq!([0, 100, 105, 106].map(|clients| ClientShare(100).surplus(clients)), [0, 0, 0, 6]);
-        assert_eq!([4, 5].map(|clients| ClientShare(4).surplus(clients)), [0, 1]);
     }
 }

@@ -2,19 +2,10 @@
 
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-use serde_json::json;
 use tokio::task::spawn_blocking;
 
-use super::{ActionCall, ActionError, ActionResult, ActionRoute, RouteKind};
-use crate::config::ConfigChanges;
-
-pub(super) const ROUTES: &[ActionRoute] = &[ActionRoute {
-    name: "reload",
-    kind: RouteKind::Change,
-    parameters: &["dry_run"],
-    run: |call| Box::pin(run(call)),
-}];
+use super::{ActionCall, ApiError, ApiResult};
+use crate::client::api::{ConfigReloaded, ReloadConfig, ReloadReport};
 
 /// Reloads the configuration of a running server.
 pub trait ConfigReloader: Send + Sync {
@@ -25,39 +16,14 @@ pub trait ConfigReloader: Send + Sync {
     fn reload(&self, dry_run: bool) -> Result<ReloadReport, String>;
 }
 
-/// The result of a reload.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ReloadReport {
-    /// The configuration file, if the server has one.
-    pub file: Option<String>,
-    /// What has changed, or would change.
-    #[serde(flatten)]
-    pub changes: ConfigChanges,
-}
-
-impl ReloadReport {
-    /// The numbers of changes, as the end of a sentence.
-    pub(crate) fn summary(&self, dry_run: bool) -> String {
-        let counted = |count: usize, one: &str, many: &str| match count {
-            0 => None,
-            1 => Some(format!("1 change {one}")),
-            count => Some(format!("{count} changes {many}")),
-        };
-        let done = if dry_run { "to apply" } else { "applied" };
-        let applied = counted(self.changes.applied.len(), done, done);
-        let waiting = counted(self.changes.needs_restart.len(), "needs a restart", "need a restart");
-        let parts: Vec<_> = applied.into_iter().chain(waiting).collect();
-        if parts.is_empty() { "no changes".to_owned() } else { parts.join("; ") }
-    }
-}
-
-async fn run(call: &ActionCall) -> ActionResult {
-    let (reloader, dry_run) = (Arc::clone(&call.view.reloader), call.dry_run);
+pub(in super::super) async fn run(
+    call: &ActionCall,
+    ReloadConfig { dry_run }: ReloadConfig,
+) -> ApiResult<ConfigReloaded> {
+    let reloader = Arc::clone(&call.view.reloader);
     // The admin server begins to answer a moment before the start is complete.
     let reloaded = spawn_blocking(move || reloader.wait().reload(dry_run)).await;
-    let report = reloaded.map_err(|error| ActionError::failed(error.to_string()))?.map_err(ActionError::refused)?;
-    let mut result = json!(report);
+    let report = reloaded.map_err(|error| ApiError::failed(error.to_string()))?.map_err(ApiError::refused)?;
     let done = if dry_run { "The configuration is valid" } else { "Reloaded the configuration" };
-    result["message"] = json!(format!("{done}: {}.", report.summary(dry_run)));
-    Ok(result)
+    Ok(ConfigReloaded { message: format!("{done}: {}.", report.summary(dry_run)), report })
 }

@@ -2,7 +2,6 @@
 
 mod queue;
 
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -12,39 +11,28 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 pub(crate) use self::queue::TraceLine;
 use self::queue::{TraceFilter, TraceQueue};
-use super::{ActionCall, ActionError, ActionResult, ActionRoute, RouteKind};
+use super::{ActionCall, ApiError, ApiResult};
+use crate::client::api::{TracePath, Traced};
 use crate::database::pipeline::TraceKind;
 use crate::replication::peer::Mode;
 use crate::wire::ids::SessionId;
-use crate::wire::path::validate;
-
-pub(super) const ROUTES: &[ActionRoute] = &[ActionRoute {
-    name: "trace",
-    kind: RouteKind::Read,
-    parameters: &["path", "duration_ms", "limit", "rate", "only", "session"],
-    run: |call| Box::pin(run(call)),
-}];
 
 /// The number of traces that may run on one server.
 const TRACES_MAX: usize = 4;
 const DURATION_DEFAULT_MS: u64 = 60_000;
-/// The longest trace.
-pub(crate) const DURATION_MAX: Duration = Duration::from_secs(3600);
 /// The default number of events after which a trace ends.
 pub(crate) const LIMIT_DEFAULT: u64 = 10_000;
 /// The default number of events that a server sends in a second.
 pub(crate) const RATE_DEFAULT: u64 = 1000;
-/// The highest such number.
-pub(crate) const RATE_MAX: u64 = 5000;
 /// How often in a second the waiting events are sent.
 const TICKS_PER_SECOND: u64 = 20;
 const TICKS_PER_DROP_REPORT: u64 = 5;
 
-async fn run(call: &ActionCall) -> ActionResult {
-    let filter = filter(call)?;
-    let duration_ms = number(call, "duration_ms", 1..=DURATION_MAX.as_secs() * 1000)?.unwrap_or(DURATION_DEFAULT_MS);
-    let limit = number(call, "limit", 1..=u64::MAX)?.unwrap_or(LIMIT_DEFAULT);
-    let rate = number(call, "rate", 1..=RATE_MAX)?.unwrap_or(RATE_DEFAULT);
+pub(in super::super) async fn run(call: &ActionCall, request: TracePath) -> ApiResult<Traced> {
+    let duration_ms = request.duration_ms.map_or(DURATION_DEFAULT_MS, |ms| ms.0);
+    let (limit, rate) =
+        (request.limit.map_or(LIMIT_DEFAULT, |limit| limit.0), request.rate.map_or(RATE_DEFAULT, |rate| rate.0));
+    let filter = filter(request)?;
     let member = call.view.info.ensemble.as_ref().map(|ensemble| ensemble.me.0);
     let name = member.map_or_else(|| "The server".to_owned(), |id| format!("Server {id}"));
     let has_begun = format!("{name} is tracing {}.", filter.path);
@@ -55,7 +43,7 @@ async fn run(call: &ActionCall) -> ActionResult {
     queue.grant(rate, rate);
     let tracer = Arc::clone(call.view.database.read().tracer());
     let Some(running) = tracer.start(queue.clone(), TRACES_MAX) else {
-        return Err(ActionError::refused(format!(
+        return Err(ApiError::refused(format!(
             "{TRACES_MAX} traces are running on this server, which is the maximum; stop one, or wait until it ends"
         )));
     };
@@ -67,7 +55,7 @@ async fn run(call: &ActionCall) -> ActionResult {
     stream.send_dropped().await;
     let TraceStream { events, dropped, .. } = stream;
     let message = format!("{name} has sent {events} events and dropped {dropped}.");
-    Ok(json!({ "message": message, "events": events, "dropped": dropped, "ended_by": ended_by }))
+    Ok(Traced { message, events, dropped, ended_by: ended_by.to_owned() })
 }
 
 struct TraceStream<'a> {
@@ -129,28 +117,11 @@ impl TraceStream<'_> {
     }
 }
 
-fn filter(call: &ActionCall) -> Result<TraceFilter, ActionError> {
-    let path = call.parameter("path").ok_or_else(|| ActionError::invalid("the parameter path is missing"))?;
-    validate(path).map_err(|error| ActionError::invalid(format!("path: {error}")))?;
-    let kind = |name: &str| {
-        let invalid = |_| ActionError::invalid(format!("only={name}: expected read, write or notification"));
-        serde_json::from_value::<TraceKind>(json!(name.trim())).map_err(invalid)
-    };
-    let kinds = call.parameter("only").unwrap_or("read,write,notification").split(',').map(kind);
+fn filter(TracePath { path, only, session: id, .. }: TracePath) -> ApiResult<TraceFilter> {
+    let kinds = if only.is_empty() { vec![TraceKind::Read, TraceKind::Write, TraceKind::Notification] } else { only };
     let session = |text: &str| match u64::from_str_radix(text.trim().trim_start_matches("0x"), 16) {
         Ok(id) => Ok(SessionId(id.cast_signed())),
-        Err(_) => Err(ActionError::invalid(format!("session={text}: expected a session id such as 0x100000a2b3c0001"))),
+        Err(_) => Err(ApiError::invalid(format!("session={text}: expected a session id such as 0x100000a2b3c0001"))),
     };
-    let session = call.parameter("session").map(session).transpose()?;
-    Ok(TraceFilter { path: path.to_owned(), kinds: kinds.collect::<Result<_, _>>()?, session })
-}
-
-fn number(call: &ActionCall, name: &str, range: RangeInclusive<u64>) -> Result<Option<u64>, ActionError> {
-    let expected = format!("a whole number from {} to {}", range.start(), range.end());
-    match call.parsed(name, &expected)? {
-        Some(number) if !range.contains(&number) => {
-            Err(ActionError::invalid(format!("{name}={number}: expected {expected}")))
-        }
-        number => Ok(number),
-    }
+    Ok(TraceFilter { path: path.0, kinds, session: id.as_deref().map(session).transpose()? })
 }

@@ -3,7 +3,7 @@ import { change } from "./api.js";
 import { ask } from "./dialog.js";
 import { button, element, quiet, render, select, table } from "./dom.js";
 
-/** @typedef {{ scheme: string, id: string, perms: string }} AclEntry */
+/** @typedef {import("./types").ShownAcl} AclEntry */
 /** @typedef {import("./data.js").Znode} Znode */
 
 const PERMS = [["r", "read"], ["w", "write"], ["c", "create"], ["d", "delete"], ["a", "admin"]];

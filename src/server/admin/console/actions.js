@@ -100,8 +100,6 @@ function rebalance(serving) {
     fields: [pace()],
     calls: on(serving.map((member) => member.id)),
     isIncomplete: (result) => !result.even,
-    // Clients choose their next member at random, so another one may have too many afterwards.
-    repeats: (result) => result.moved > 0,
     confirm: "Rebalance",
   });
 }

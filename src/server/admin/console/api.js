@@ -1,23 +1,11 @@
 // Talks to the server that this page came from. Every request has a timeout.
 
-/**
- * @typedef {object} Access
- * @property {string | null} user
- * @property {string | null} token
- * @property {number | null} member The id of this server.
- * @property {boolean} may_read
- * @property {boolean} may_write
- * @property {boolean} may_operate Whether the user has the rights of `restore`.
- * @property {boolean} is_writable Whether the server has admin.console=write.
- * @property {string | null} read_refusal
- * @property {string | null} operate_refusal
- * @property {number} data_bytes_max
- */
+/** @typedef {import("./types").Access} Access */
 
 /** @typedef {{ member: number | null, parameters: Record<string, string> }} Call A request to one member's admin server. */
 /**
- * One line of a member's response. Its last one has `result` or `error`.
- * @typedef {{ member: number | null, progress?: string, item?: any, result?: any, message?: string, error?: string }} Line
+ * One line of a member's response. Its last one has `result` or `error`. A line with `merged` is about all members.
+ * @typedef {{ member: number | null, progress?: string, item?: any, result?: any, message?: string, error?: string, merged?: any }} Line
  */
 
 const READ_MS = 6000;
@@ -99,13 +87,15 @@ export async function act(route, calls, onLine, stop) {
       timer = setTimeout(() => silence.abort(), SILENCE_MS);
       const texts = (rest + piece.value).split("\n");
       rest = texts.pop() ?? "";
-      for (const line of texts.map((text) => JSON.parse(text)).filter((line) => "member" in line)) {
+      for (const line of texts.map((text) => JSON.parse(text)).filter((line) => "member" in line || "merged" in line)) {
         if ("result" in line || "error" in line) running -= 1;
         onLine(line);
       }
     }
   } catch (error) {
     if (error instanceof Refusal) throw error;
+    // A rebalance goes on after each member's first result.
+    running = calls.length;
   } finally {
     clearTimeout(timer);
   }
@@ -113,7 +103,7 @@ export async function act(route, calls, onLine, stop) {
 }
 
 /**
- * Like `act`, but returns only the last line of each member.
+ * Like `act`, but returns only the last line of each member, and the merged one.
  * @param {string} route
  * @param {Call[]} calls
  */
@@ -121,7 +111,7 @@ export async function gather(route, calls) {
   /** @type {Line[]} */
   const lines = [];
   const limit = AbortSignal.timeout(CHANGE_MS);
-  await act(route, calls, (line) => ("result" in line || "error" in line) && lines.push(line), limit);
+  await act(route, calls, (line) => !("progress" in line || "item" in line) && lines.push(line), limit);
   const late = calls.filter(({ member }) => lines.every((line) => line.member !== member));
   return lines.concat(late.map(({ member }) => ({ member, error: `No answer within ${CHANGE_MS / 1000} s.` })));
 }

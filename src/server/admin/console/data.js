@@ -12,9 +12,8 @@ import { join, parentOf, tree } from "./tree.js";
 import { counted, duration, number, time } from "./words.js";
 
 /**
- * @typedef {{ czxid: string, mzxid: string, pzxid: string, ctime: number, mtime: number, version: number, aversion: number, children: number }} Stat
- * @typedef {{ kind: "persistent" | "ephemeral" | "container" | "ttl", session?: string, ttl_ms?: number }} Owner
- * @typedef {{ path: string, data: string | null, stat: Stat, owner: Owner, acl: import("./acl.js").AclEntry[] | null, watches: number }} Znode
+ * @typedef {import("./types").ShownZnode} Znode
+ * @typedef {Znode["owner"]} Owner
  * @typedef {(parent: string, next: string) => Promise<void>} Changed Loads the children of `parent` again, and shows `next`.
  */
 
@@ -116,10 +115,11 @@ function statCard({ path, stat, owner, watches }, access) {
 }
 
 /** @param {Owner} owner */
-function lifetime({ kind, session = "", ttl_ms }) {
-  if (kind === "ephemeral") return element("span", {}, "ephemeral, until session ", sessionLink(session), " ends");
+function lifetime(owner) {
+  const { kind } = owner;
+  if (kind === "ephemeral") return element("span", {}, "ephemeral, until session ", sessionLink(owner.session), " ends");
   if (kind === "container") return "until its last child is deleted (container)";
-  if (kind === "ttl") return `until it has no children and has not been modified for ${duration((ttl_ms ?? 0) / 1000)}`;
+  if (kind === "ttl") return `until it has no children and has not been modified for ${duration(owner.ttl_ms / 1000)}`;
   return "until it is deleted";
 }
 
@@ -155,7 +155,7 @@ function actions(znode, access, changed) {
 
 /** @param {Znode} znode @param {Changed} changed */
 function deleteZnode({ path, stat, owner }, changed) {
-  const held = owner.session && notice("warn", `Session ${owner.session} owns this ephemeral. If it is a lock, its holder may not notice the loss.`);
+  const held = owner.kind === "ephemeral" && notice("warn", `Session ${owner.session} owns this ephemeral. If it is a lock, its holder may not notice the loss.`);
   ask(`Delete ${path}?`, [held, element("p", {}, "This cannot be undone.")], "Delete", async () => {
     await change("delete", { path, version: stat.version });
     await changed(parentOf(path), parentOf(path));

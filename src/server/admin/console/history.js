@@ -5,7 +5,7 @@ import { Feed } from "./feed.js";
 /**
  * @typedef {"requests" | "latency_ms" | "flush_ms" | "clients" | "outstanding" | "sessions" | "watches" | "znodes" | "data_bytes"} Figure
  * @typedef {Partial<Record<Figure, number | null>>} Figures
- * @typedef {{ time_ms: number, first_ms: number, count: number, level: string, topic: string, text: string }} ServerEvent
+ * @typedef {import("./types").RecentEvent} ServerEvent
  * @typedef {{ step_seconds: number, end_ms: number, series: Record<Figure, (number | null)[]>, current: Figures, events: ServerEvent[] }} Report
  * @typedef {{ id: number | null, error: string | null, report: Report | null }} Answer
  * @typedef {{ id: number | null, error: string | null, current: Figures, samples: Map<number, Figures>, events: ServerEvent[] }} Past

@@ -16,13 +16,10 @@ import { sentence } from "./words.js";
  * @property {(result: any) => import("./dom.js").Child} [details] What is shown of a member's result besides its message.
  * @property {(result: any) => boolean} [isIncomplete] Whether a result is a warning.
  * @property {(result: any) => boolean} [isAll] Whether the result of a dry run leaves nothing to confirm.
- * @property {(result: any) => boolean} [repeats] Whether a member's result calls for another round.
  * @property {string} confirm The text of the button.
  * @property {boolean} [isDangerous]
  * @property {() => unknown} [then] Called when the action has ended.
  */
-
-const ROUNDS_MAX = 5;
 
 /**
  * A button for an action. If the user may not act, it says why.
@@ -47,7 +44,7 @@ function paragraphs(text) {
 }
 
 /** @param {Action} action */
-export function operate({ title, about, route, fields = [], calls, details, isIncomplete, isAll, repeats, confirm: confirmText, isDangerous, then }) {
+export function operate({ title, about, route, fields = [], calls, details, isIncomplete, isAll, confirm: confirmText, isDangerous, then }) {
   const [stage, log] = [element("h3"), element("ol", { class: "log", role: "log" })];
   const inputs = element("fieldset", {}, ...fields);
   const { dialog, form, confirm, cancel, values } = openDialog(title, [quiet(about), inputs, stage, log], "Check");
@@ -55,7 +52,6 @@ export function operate({ title, about, route, fields = [], calls, details, isIn
   /** @type {import("./api.js").Call[] | undefined} The calls whose dry run has passed. */
   let checked;
   let running = new AbortController();
-  let needsRound = false;
 
   /** @param {string} tone @param {...import("./dom.js").Child} content */
   function say(tone, ...content) {
@@ -80,10 +76,9 @@ export function operate({ title, about, route, fields = [], calls, details, isIn
     await act(route, sent, ({ member, progress, result, message: text, error }) => {
       const who = wanted.length > 1 && element("strong", {}, `${nameOf(member)}: `);
       if (error || (isDry && result && isAll?.(result))) isGood = false;
-      if (result && repeats?.(result)) needsRound = true;
       if (progress) say("step", who, ...paragraphs(progress));
       if (error) say("bad", who, ...paragraphs(sentence(error).replaceAll("--force", "“Force”")));
-      if (result) say(!isDry && isIncomplete?.(result) ? "warn" : "good", who, ...paragraphs((text ?? "Done.").replace(/^Dry run: nothing was changed\. /, "")), details?.(result));
+      if (result) say(!isDry && isIncomplete?.(result) ? "warn" : "good", who, ...paragraphs(text ?? "Done."), details?.(result));
     }, signal).catch((error) => {
       isGood = false;
       say("bad", message(error), !isDry && " The action may still be running: see the events.");
@@ -115,13 +110,7 @@ export function operate({ title, about, route, fields = [], calls, details, isIn
     reset();
     inputs.disabled = confirm.hidden = true;
     cancel.textContent = "Stop waiting";
-    let isGood = true;
-    needsRound = true;
-    for (let round = 1; isGood && needsRound && round <= ROUNDS_MAX; round += 1) {
-      if (round > 1) say("step", `Round ${round}`);
-      needsRound = false;
-      isGood = await run(wanted, false);
-    }
+    const isGood = await run(wanted, false);
     render(stage, isGood ? "Finished" : "Not completed");
     cancel.textContent = "Close";
     cancel.focus();

@@ -6,16 +6,13 @@ import { memberAddress } from "./links.js";
 
 /**
  * A member that does not answer has `error`, and only the first three fields.
- * @typedef {{ id: number | null, address: string, voter: boolean, error?: string | null, role?: string, serves?: boolean, zxid?: string,
- *   leader?: number | null, behind?: number | null, clients?: number, latency_ms?: number, flush_ms?: number | null, outstanding?: number,
- *   disk_free_bytes?: number | null, disk_total_bytes?: number | null, disk_full?: boolean, version?: string, uptime_seconds?: number,
- *   admin?: string | null, hangs?: string | null, warnings?: string[], draining?: boolean, no_service?: string | null,
- *   backup?: { age_seconds: number, zxid: string } }} Member
- * @typedef {{ verdict: { level: string, text: string }, members: Member[] }} Overview
+ * @typedef {import("./types").Member & Partial<import("./types").MemberInfo>} Member
+ * @typedef {{ verdict: import("./types").Verdict, members: Member[] }} Overview
  */
 
 /** @type {Record<string, [title: string, tone: string]>} */
-const LEVELS = { healthy: ["Healthy", "good"], degraded: ["Degraded", "warn"], "at-risk": ["At risk", "warn"], failed: ["Not writable", "bad"] };
+const LEVELS = { healthy: ["Healthy", "good"], degraded: ["Degraded", "warn"], "at-risk": ["At risk", "warn"], failed: ["Not writable", "bad"],
+  "split-brain": ["Split brain", "bad"] };
 /** The number of colours in the style sheet. */
 const COLOURS = 7;
 

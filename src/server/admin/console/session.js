@@ -10,8 +10,8 @@ import { memberIds, memberLink, nameOf } from "./overview.js";
 import { duration, number, rate, sentence, time } from "./words.js";
 
 /** @typedef {import("./sessions.js").Session} Session */
-/** @typedef {{ session: Session, ephemeral_paths: string[], watched_paths: string[] }} Details */
-/** @typedef {{ path: string, session: string | null, created_ms: number }} Contender */
+/** @typedef {import("./types").SessionDetails} Details */
+/** @typedef {import("./types").LockContender} Contender */
 
 /** @param {string[]} paths @param {number} total */
 const pathList = (paths, total) => element("ul", { class: "paths" }, ...paths.map((path) => element("li", {}, znodeLink(path))),

@@ -1,4 +1,4 @@
-// The sessions of all members. Each member sorts and filters its own, and the page merges the first ones.
+// The sessions of all members. The servers filter, sort and merge them.
 import { gather } from "./api.js";
 import { afterTyping, element, labelled, notice, quiet, render, select, table } from "./dom.js";
 import { Feed, greyIfStale } from "./feed.js";
@@ -9,20 +9,13 @@ import { closeButton } from "./session.js";
 import { counted, duration, number, rate, sentence } from "./words.js";
 
 /**
- * @typedef {{ id: string, connected: boolean, member: number | null, address: string | null, identities: string[], age_ms: number | null,
- *   timeout_ms: number, ephemerals: number, watches: number, requests_per_second: number, local: boolean }} Session
+ * @typedef {import("./types").SessionRow} Session
  * @typedef {{ sessions: Session[], matching: number, problems: string[], isComplete: boolean }} Listing
  */
 
 const SHOWN_MAX = 100;
 
-/** @type {Record<string, (session: Session) => number>} The orders that the servers know. */
-const ORDERS = {
-  rate: (session) => session.requests_per_second,
-  age: (session) => session.age_ms ?? 0,
-  ephemerals: (session) => session.ephemerals,
-  watches: (session) => session.watches,
-};
+const ORDERS = ["rate", "age", "ephemerals", "watches"];
 
 /**
  * The parameter that a filter means, by its form.
@@ -42,15 +35,13 @@ async function load(filter, only, sort, here) {
   const ids = only ? [Number(only)] : await memberIds();
   const calls = ids.map((member) => ({ member, parameters: member === here && !only ? { ...parameters, detached: "true" } : parameters }));
   const lines = await gather("sessions", calls);
-  const results = lines.map((line) => line.result).filter(Boolean);
-  /** @type {Session[]} */
-  const sessions = results.flatMap((result) => result.sessions);
-  sessions.sort((one, other) => ORDERS[sort](other) - ORDERS[sort](one) || one.id.localeCompare(other.id));
+  /** @type {import("./types").SessionList | undefined} */
+  const all = lines.find((line) => line.merged)?.merged;
   return {
-    sessions: sessions.slice(0, SHOWN_MAX),
-    matching: results.reduce((sum, result) => sum + result.matching, 0),
+    sessions: all?.sessions ?? [],
+    matching: all?.matching ?? 0,
     problems: lines.flatMap(({ member, error }) => (error ? [`The sessions of ${nameOf(member)} are missing. ${sentence(error)}`] : [])),
-    isComplete: lines.every(({ result }) => result && !result.unasked?.length),
+    isComplete: !all?.unasked?.length && lines.every(({ error }) => !error),
   };
 }
 
@@ -58,7 +49,7 @@ async function load(filter, only, sort, here) {
 export function sessionsPage(visit) {
   const { access, parameters } = visit;
   if (!access.may_operate) return lockedPage("Sessions", visit, "Log in to see the sessions of all members.", access.operate_refusal);
-  let sort = Object.keys(ORDERS).find((name) => name === parameters.get("sort")) ?? "rate";
+  let sort = ORDERS.find((name) => name === parameters.get("sort")) ?? "rate";
   let only = parameters.get("member") ?? "";
   const feed = new Feed(() => load(filter.value.trim(), only, sort, access.member), 5000);
   /** @param {string} id @param {string} order */

@@ -8,7 +8,7 @@ import { bytes, clock, milliseconds, number, sentence } from "./words.js";
 
 /** @typedef {Record<string, any>} Row */
 /** @typedef {import("./dom.js").Column<Row>} Column */
-/** @typedef {{ members: { id: number | null, error: string | null, report: Record<string, Row[]> | null }[] }} Tops */
+/** @typedef {{ members: { id: number | null, error: string | null, report: Record<string, Row[]> | null }[], ensemble?: Record<string, Row[]> }} Tops */
 
 const ROWS_MAX = 8;
 
@@ -21,7 +21,7 @@ const CLIENT = ["Client", client];
 /** @type {Column} */
 const PATH = ["Path", (row) => znodeLink(row.path)];
 /** @type {Column} */
-const MEMBER = ["Member", (row) => memberLink(row.id)];
+const MEMBER = ["Member", (row) => memberLink(row.member)];
 /** @param {string} title @param {string} field @returns {Column} */
 const figure = (title, field, words = number) => [title, (row) => words(row[field]), "figure"];
 
@@ -52,12 +52,11 @@ export function topLists({ access, logIn }, only) {
     if (!access.user) return [quiet(element("button", { class: "link", onclick: logIn }, "Log in"), " to see clients and paths.")];
     if (!feed.value) return [quiet(feed.error || "Loading …")];
     const answers = feed.value.members.filter(({ id }) => only === undefined || id === only);
+    const lists = only === undefined ? feed.value.ensemble : answers[0]?.report;
     const cards = (only === undefined ? ["clients", "paths"] : Object.keys(LISTS)).map((name) => {
       const [title, sortedBy, [first, ...others]] = LISTS[name];
-      /** @type {Row[]} */
-      const rows = answers.flatMap(({ id, report }) => (report?.[name] ?? []).map((row) => ({ ...row, id })));
-      const most = rows.filter((row) => row[sortedBy] > 0).sort((one, other) => other[sortedBy] - one[sortedBy]).slice(0, ROWS_MAX);
-      return most.length > 0 && card(title, table(title, [first, ...(answers.length > 1 ? [MEMBER] : []), ...others], most));
+      const most = (lists?.[name] ?? []).filter((row) => row[sortedBy] > 0).slice(0, ROWS_MAX);
+      return most.length > 0 && card(title, table(title, [first, ...(answers.length > 1 && "member" in most[0] ? [MEMBER] : []), ...others], most));
     });
     const missing = answers.map(({ id, error }) => error && notice("warn", `The lists of ${nameOf(id)} are missing. ${sentence(error)}`));
     const isIdle = !cards.some(Boolean) && answers.some(({ report }) => report);

@@ -8,9 +8,7 @@ import { memberIds, memberLink, nameOf } from "./overview.js";
 import { bytes, clock, counted, milliseconds, number } from "./words.js";
 
 /**
- * @typedef {{ time_ms: number, member: number | null, kind: string, session: string | null, client: string | null, user: string | null,
- *   operation: string, within: string | null, path: string, watch: boolean, result: string | null, bytes: number | null,
- *   latency_ms: number | null }} Traced
+ * @typedef {import("./types").TraceLine} Traced
  */
 
 const SHOWN_MAX = 200;

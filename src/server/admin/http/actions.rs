@@ -3,10 +3,10 @@
 //! The response has one JSON object per line: any number with `progress` or `item`, and a last one with `command` and `error`. An
 //! action that ends before it has reported anything determines the HTTP status. Otherwise the status is 200.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -15,11 +15,16 @@ use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{interval, timeout};
 
-use super::super::actions::{ActionCall, ActionError, ActionResult, ActionRoute, RouteKind, line};
+use super::super::actions::{ActionCall, line};
+use super::super::api_error::{ApiError, ApiResult};
 use super::super::view::ServerView;
+use super::audit::{Audit, AuditResult};
 use super::content::Content;
 use super::port::reply;
-use crate::database::pipeline::audit_action;
+use super::rights::Visitor;
+use super::routes::{AdminRoute, RouteHandler};
+use crate::client::api::parameters::{Parameters, read};
+use crate::events::Event;
 
 /// The maximum size of a request's body, bytes.
 const BODY_BYTES_MAX: usize = 16 << 10;
@@ -30,50 +35,26 @@ const HEAD_DELAY_MAX: Duration = Duration::from_secs(3);
 const HEARTBEAT: Duration = Duration::from_secs(1);
 /// How many lines wait for a slow caller.
 const LINES_MAX: usize = 256;
-const JSON_LINES: &str = "application/x-ndjson";
-
-/// Who has requested an action.
-pub(super) struct Operator {
-    /// The names of the caller's identities.
-    pub(super) user: String,
-    pub(super) ip: IpAddr,
-}
-
-impl Operator {
-    /// Writes to the audit log, if there is one.
-    pub(super) fn audit(&self, view: &ServerView, route: &ActionRoute, parameters: &[(String, String)], result: &str) {
-        let is_audited = match route.kind {
-            RouteKind::Open => false,
-            RouteKind::Read | RouteKind::Change => true,
-            RouteKind::Notice => result == "failure",
-        };
-        if is_audited && view.database.read().audits() {
-            audit_action(&self.user, self.ip, route.name, parameters, result);
-        }
-    }
-}
+pub(super) const JSON_LINES: &str = "application/x-ndjson";
 
 pub(super) async fn answer(
     view: &ServerView,
-    route: &'static ActionRoute,
+    route: &'static AdminRoute,
+    visitor: &Visitor,
     request: Request<Incoming>,
-    operator: Operator,
 ) -> Response<Content> {
     let (sender, mut lines) = mpsc::channel(LINES_MAX);
-    let parameters = parameters(request).await.and_then(|parameters| checked(view, route, parameters));
-    let call = parameters
-        .and_then(|parameters| ActionCall::new(view.clone(), operator.user.clone(), parameters, sender.clone()));
-    let call = match call {
-        Ok(call) => call,
+    let work = match parameters(request).await.and_then(|all| prepare(view, route, visitor, all, sender.clone())) {
+        Ok(work) => work,
         Err(error) => {
-            operator.audit(view, route, &[], "failure");
+            route.log(view, visitor, &[], AuditResult::Ended { is_success: false });
             return reply(error.status, Some(JSON_LINES), last_line(route, Err(error)));
         }
     };
     let (status_sender, mut status) = oneshot::channel();
     tokio::spawn(async move {
         let result = tokio::select! {
-            result = run(route, &call, &operator) => result,
+            result = work => result,
             never = heartbeat(&sender) => never,
         };
         let _too_late = status_sender.send(result.as_ref().map_or_else(|error| error.status, |_| StatusCode::OK));
@@ -95,23 +76,52 @@ pub(super) async fn answer(
     response
 }
 
-pub(super) async fn run(route: &ActionRoute, call: &ActionCall, operator: &Operator) -> ActionResult {
-    let changes = route.kind == RouteKind::Change && !call.dry_run;
-    if changes {
-        operator.audit(&call.view, route, call.parameters(), "invoked");
+/// Checks the parameters, and returns the work. Every route accepts `myid`, which names the server that the caller means to reach.
+pub(super) fn prepare(
+    view: &ServerView,
+    route: &'static AdminRoute,
+    visitor: &Visitor,
+    mut parameters: Parameters,
+    lines: mpsc::Sender<Bytes>,
+) -> ApiResult<BoxFuture<'static, ApiResult>> {
+    let RouteHandler::Action(prepare) = route.handler else {
+        return Err(ApiError::invalid("There is no such action."));
+    };
+    let own = view.info.ensemble.as_ref().map(|ensemble| ensemble.me.0.to_string());
+    if let Some((_, meant)) = parameters.iter().find(|(name, id)| name == "myid" && Some(id) != own.as_ref()) {
+        let own = own.map_or_else(|| "a standalone server".to_owned(), |id| format!("server {id}"));
+        let text = format!("this request is for server {meant}, but it has reached {own}; nothing was done");
+        return Err(ApiError { status: StatusCode::MISDIRECTED_REQUEST, text });
     }
-    let result = (route.run)(call).await;
-    operator.audit(&call.view, route, call.parameters(), if result.is_ok() { "success" } else { "failure" });
-    if changes {
-        let (action, user, from, id) = (route.name, &operator.user, operator.ip, call.parameter("id"));
-        let outcome = result.as_ref().ok().map(|done| done["message"].as_str().unwrap_or_default());
-        let error = result.as_ref().err().map(|error| &*error.text);
-        tracing::info!(target: "zkd::server::admin::actions", action, id, user, %from, outcome, error, "an operator's action has ended");
-    }
-    result
+    parameters.retain(|(name, _)| name != "myid");
+    let call = ActionCall { view: view.clone(), user: visitor.user.clone(), lines };
+    let work = prepare(call, &parameters).map_err(ApiError::invalid)?;
+    let (view, visitor, is_real) = (view.clone(), visitor.clone(), read(&parameters, "dry_run") != Ok(true));
+    Ok(Box::pin(async move {
+        if is_real {
+            route.log(&view, &visitor, &parameters, AuditResult::Invoked);
+        }
+        let result = work.await;
+        route.log(&view, &visitor, &parameters, AuditResult::Ended { is_success: result.is_ok() });
+        if is_real {
+            report_change(route, &visitor, read::<String>(&parameters, "id").ok().as_deref(), &result);
+        }
+        result
+    }))
 }
 
-async fn heartbeat(lines: &mpsc::Sender<Bytes>) -> ActionResult {
+fn report_change(route: &AdminRoute, visitor: &Visitor, id: Option<&str>, result: &ApiResult) {
+    let Audit::Change(request, may_quote) = route.audit else { return };
+    let result = result.as_ref().map(|done| done["message"].as_str().unwrap_or_default()).map_err(|error| &*error.text);
+    let summary = &match result.map(|message| message.lines().next().filter(|_| may_quote)) {
+        Ok(Some(outcome)) => format!("handled an operator's request to {request}. {outcome}"),
+        Ok(None) => format!("handled an operator's request to {request}"),
+        Err(_) => format!("did not complete an operator's request to {request}; its log says why"),
+    };
+    Event::ActionEnded { action: route.primary(), id, user: &visitor.user, from: visitor.ip, result, summary }.report();
+}
+
+async fn heartbeat(lines: &mpsc::Sender<Bytes>) -> ApiResult {
     let mut ticks = interval(HEARTBEAT);
     ticks.tick().await;
     loop {
@@ -120,23 +130,23 @@ async fn heartbeat(lines: &mpsc::Sender<Bytes>) -> ActionResult {
     }
 }
 
-fn last_line(route: &ActionRoute, result: ActionResult) -> Bytes {
+fn last_line(route: &AdminRoute, result: ApiResult) -> Bytes {
     let (mut fields, error) = match result {
         Ok(Value::Object(fields)) => (fields, None),
         Ok(_) => (Map::new(), None),
         Err(error) => (Map::new(), Some(error.text)),
     };
-    fields.extend([("command".to_owned(), json!(route.name)), ("error".to_owned(), json!(error))]);
+    fields.extend([("command".to_owned(), json!(route.primary())), ("error".to_owned(), json!(error))]);
     line(&fields)
 }
 
 /// The parameters in the query, and those in the body as a form or a JSON object.
-async fn parameters(request: Request<Incoming>) -> Result<Vec<(String, String)>, ActionError> {
+async fn parameters(request: Request<Incoming>) -> ApiResult<Parameters> {
     let mut all: Vec<_> =
         form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes()).into_owned().collect();
     let read = timeout(BODY_TIMEOUT, Limited::new(request.into_body(), BODY_BYTES_MAX).collect()).await;
     let Ok(Ok(body)) = read else {
-        return Err(ActionError::invalid(format!(
+        return Err(ApiError::invalid(format!(
             "the request's body is incomplete, or longer than {BODY_BYTES_MAX} bytes"
         )));
     };
@@ -144,7 +154,7 @@ async fn parameters(request: Request<Incoming>) -> Result<Vec<(String, String)>,
     match body.trim_ascii() {
         body if body.starts_with(b"{") => {
             let fields: Map<String, Value> =
-                serde_json::from_slice(body).map_err(|error| ActionError::invalid(format!("invalid JSON: {error}")))?;
+                serde_json::from_slice(body).map_err(|error| ApiError::invalid(format!("invalid JSON: {error}")))?;
             let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             all.extend(
                 fields.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, value)| (name, text(value))),
@@ -153,32 +163,4 @@ async fn parameters(request: Request<Incoming>) -> Result<Vec<(String, String)>,
         body => all.extend(form_urlencoded::parse(body).into_owned()),
     }
     Ok(all)
-}
-
-/// Refuses unknown and repeated parameters. Every route accepts `myid`, which names the server that the caller means to reach.
-pub(super) fn checked(
-    view: &ServerView,
-    route: &ActionRoute,
-    mut parameters: Vec<(String, String)>,
-) -> Result<Vec<(String, String)>, ActionError> {
-    let own = view.info.ensemble.as_ref().map(|ensemble| ensemble.me.0.to_string());
-    if let Some((_, meant)) = parameters.iter().find(|(name, id)| name == "myid" && Some(id) != own.as_ref()) {
-        let own = own.map_or_else(|| "a standalone server".to_owned(), |id| format!("server {id}"));
-        let text = format!("this request is for server {meant}, but it has reached {own}; nothing was done");
-        return Err(ActionError { status: StatusCode::MISDIRECTED_REQUEST, text });
-    }
-    parameters.retain(|(name, _)| name != "myid");
-    for (at, (name, _)) in parameters.iter().enumerate() {
-        if !route.parameters.contains(&name.as_str()) {
-            let known = route.parameters.join(", ");
-            return Err(ActionError::invalid(format!(
-                "{} has no parameter {name:?}; its parameters are: {known}",
-                route.name
-            )));
-        }
-        if parameters[..at].iter().any(|(earlier, _)| earlier == name) {
-            return Err(ActionError::invalid(format!("the parameter {name} is repeated")));
-        }
-    }
-    Ok(parameters)
 }

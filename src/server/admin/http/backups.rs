@@ -1,25 +1,18 @@
-//! Backup commands: authorization, rate limiting, and the interface to the server that does the work.
+//! Backup commands: rate limiting, and the interface to the server that does the work.
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use hyper::StatusCode;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
-use crate::client::admin::DIGEST_IN_BASE64;
-use crate::database::auth::{AuthConfig, Identity};
-use crate::database::pipeline::Database;
 use crate::disk::BackgroundSpeed;
 use crate::wire::ids::{Now, Zxid};
-use crate::wire::proto::{Acl, AclBytes, Auth, Perms};
 
 use super::content::FilePart;
-use super::port::Caller;
 
 /// A new snapshot file.
 #[derive(Debug)]
@@ -196,80 +189,6 @@ impl Drop for RatePermit {
     }
 }
 
-/// The result of checking an `Authorization` header.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Permission {
-    Granted,
-    /// The login is invalid.
-    NotAuthenticated,
-    /// The ACL of the root does not give all permissions to this login.
-    NotAuthorized,
-    /// The caller is on another machine and has presented no identity that this server knows.
-    Anonymous,
-}
-
-/// Checks whether the login in a header `scheme data` has all permissions on the root (AD-27). They are not enough for a caller
-/// on another machine, because everybody has them until the ACL of the root is changed. Such a caller also needs a login that
-/// this server knows, unless `allows_anonymous`.
-pub(super) fn permission(database: &Database, header: &str, caller: &Caller, allows_anonymous: bool) -> Permission {
-    let Some(identities) = identities(database.auth(), header, caller) else { return Permission::NotAuthenticated };
-    let Some(root) = database.tree().find("/") else { return Permission::NotAuthorized };
-    let may = |perms| database.auth().allows(root.acl(), root.world_perms(), perms, &identities);
-    let each = [Perms::READ, Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN];
-    if !each.into_iter().all(may) {
-        Permission::NotAuthorized
-    } else if allows_anonymous || caller.is_local || identities.iter().any(|one| is_known(one, root.acl())) {
-        Permission::Granted
-    } else {
-        Permission::Anonymous
-    }
-}
-
-/// Whether the server knows an identity. An address proves nothing, nor does a digest login that no ACL entry has: a caller can
-/// invent name and password.
-fn is_known(identity: &Identity, root: AclBytes<'_>) -> bool {
-    let is_named = |entry: &Acl<'_>| {
-        entry.scheme.as_deref() == Some(&*identity.scheme) && entry.id.as_deref() == Some(&*identity.id)
-    };
-    match &*identity.scheme {
-        "super" | "x509" => true,
-        "digest" => root.entries().iter().any(is_named),
-        _ => false,
-    }
-}
-
-/// The names of a caller's identities, for the log; empty if the login is invalid.
-pub(super) fn user_names(auth_config: &AuthConfig, header: &str, caller: &Caller) -> String {
-    identities(auth_config, header, caller).map(|identities| auth_config.users(&identities)).unwrap_or_default()
-}
-
-fn identities(auth_config: &AuthConfig, header: &str, caller: &Caller) -> Option<Vec<Identity>> {
-    // Java's split() drops empty parts at the end.
-    let parts: Vec<_> = header.trim_end_matches(' ').split(' ').collect();
-    let decoded;
-    let (scheme, data) = match parts.as_slice() {
-        [DIGEST_IN_BASE64, data] => {
-            decoded = BASE64_STANDARD.decode(data).ok()?;
-            ("digest", Some(&*decoded))
-        }
-        [scheme] => (*scheme, None),
-        [scheme, data] => (*scheme, Some(data.as_bytes())),
-        _ => return None,
-    };
-    let auth = Auth { scheme: Some(scheme.into()), auth: data };
-    let known = caller.certificate_id.as_deref().map(|id| auth_config.certificate_identities(id)).unwrap_or_default();
-    let ip = match caller.ip {
-        None if scheme == "ip" => return None,
-        ip => ip.unwrap_or_else(|| caller.from.ip()),
-    };
-    let mut proven = auth_config.authenticate(&auth, ip, &known)?;
-    // A password stands alone: a member that forwards a user's request presents its own certificate.
-    if scheme == "ip" {
-        proven.extend(known);
-    }
-    Some(proven)
-}
-
 /// The maximum number of pieces that wait between the two threads.
 const PIECES_MAX: usize = 4;
 
@@ -307,60 +226,7 @@ impl Read for RequestBodyReader {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
-    use crate::database::tree::{Tree, TreeOptions};
-    use crate::wire::ids::SessionId;
-    use crate::wire::proto::OpCode;
-    use crate::wire::txn::{SetAclTxn, Txn, TxnHeader};
-
-    fn entry(scheme: &'static str, id: &'static str) -> Acl<'static> {
-        Acl { perms: Perms(31), scheme: Some(scheme.into()), id: Some(id.into()) }
-    }
-
-    /// A database whose root has this ACL. It has a super user and accepts certificates.
-    fn database(acl: &[Acl<'_>]) -> Database {
-        let acl = AclBytes::encode_list(acl);
-        let acl = AclBytes::decode(&acl).expect("a list").1;
-        let header = TxnHeader { session: SessionId(7), cxid: 1, zxid: Zxid(1), time_ms: 1, op: OpCode::SET_ACL };
-        let mut tree = Tree::new(TreeOptions::default());
-        let txn = Txn::SetAcl(SetAclTxn { path: "/".into(), acl, version: 1 });
-        tree.apply(&header, &txn, &mut (), &mut Vec::new());
-        let super_digest = Some("super:g9oN2HttPfn8MMWJZ2r45Np/LIA=".into());
-        let auth = AuthConfig { super_digest, x509_enabled: true, ..AuthConfig::default() };
-        Database::new(tree, BTreeMap::new(), Zxid(1), Arc::new(auth))
-    }
-
-    fn caller(ip: [u8; 4], is_local: bool) -> Caller {
-        Caller { from: (ip, 1).into(), is_local, certificate_id: None, ip: Some(ip.into()) }
-    }
-
-    #[test]
-    fn the_last_forwarded_address_is_the_callers() {
-        let database = database(&[entry("ip", "192.0.2.7")]);
-        let ask = |headers: &[&'static str]| {
-            let named =
-                headers.iter().map(|value| ("x-forwarded-for".parse().expect("a name"), value.parse().expect("text")));
-            let caller = caller([127, 0, 0, 1], true).behind_proxy(&named.collect());
-            (permission(&database, "ip", &caller, true), caller.is_local)
-        };
-        let granted = (Permission::Granted, false);
-        let not_authorized = |is_local| (Permission::NotAuthorized, is_local);
-        assert_eq!(ask(&[]), not_authorized(true), "the proxy itself");
-        assert_eq!(ask(&["192.0.2.7"]), granted);
-        assert_eq!(ask(&["127.0.0.1, 192.0.2.7"]), granted);
-        assert_eq!(ask(&["192.0.2.7, 192.0.2.8"]), not_authorized(false), "the caller may have invented the first one");
-        assert_eq!(
-            ask(&["192.0.2.7", "192.0.2.8"]),
-            not_authorized(false),
-            "the caller may have invented the first header"
-        );
-        assert_eq!(ask(&["127.0.0.1"]), not_authorized(true));
-        for invalid in ["", ",", "unknown", "192.0.2.7,"] {
-            assert_eq!(ask(&[invalid]), (Permission::NotAuthenticated, false), "{invalid:?}");
-        }
-    }
 
     #[test]
     fn one_successful_request_is_allowed_in_each_interval() {
@@ -382,31 +248,6 @@ mod tests {
         }
         drop(limiter.permit(Now::default()).expect("nor does a request without a result"));
         assert!(limiter.permit(Now::default()).is_ok());
-    }
-
-    #[test]
-    fn callers_on_other_machines_need_a_known_login() {
-        let open = database(&[entry("world", "anyone")]);
-        // The hash is that of joe:secret.
-        let named = database(&[entry("world", "anyone"), entry("digest", "joe:oesAybBun9icKJjQSTRN8OBueSc=")]);
-        let caller = |is_local| caller([192, 0, 2, 1], is_local);
-        let ask = |database, header, is_local| permission(database, header, &caller(is_local), false);
-        for header in ["ip", "digest joe:secret", "digest super:superpw"] {
-            assert_eq!(ask(&open, header, true), Permission::Granted, "{header} on this machine");
-            assert_eq!(
-                permission(&open, header, &caller(false), true),
-                Permission::Granted,
-                "{header} if it is allowed"
-            );
-        }
-        assert_eq!(ask(&open, "ip", false), Permission::Anonymous);
-        assert_eq!(ask(&open, "digest joe:secret", false), Permission::Anonymous);
-        assert_eq!(ask(&named, "digest joe:wrong", false), Permission::Anonymous);
-        assert_eq!(ask(&named, "digest joe:secret", false), Permission::Granted);
-        assert_eq!(ask(&open, "digest super:superpw", false), Permission::Granted);
-        assert_eq!(ask(&open, "x509", false), Permission::NotAuthenticated);
-        let certified = Caller { certificate_id: Some("CN=backup".to_owned()), ..caller(false) };
-        assert_eq!(permission(&open, "x509", &certified, false), Permission::Granted);
     }
 
     #[test]

@@ -118,7 +118,7 @@ fn invalid(why: &str) -> BackupCommandError {
     BackupCommandError::InvalidRequest(why.to_owned())
 }
 
-fn set_header(response: &mut Response<Content>, name: &'static str, value: &str) {
+pub(super) fn set_header(response: &mut Response<Content>, name: &'static str, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         response.headers_mut().insert(HeaderName::from_static(name), value);
     }

@@ -1,14 +1,17 @@
 //! Reports over HTTP: the commands of the admin server (ops-surface.md 3), and metrics for Prometheus.
 
 mod actions;
+mod audit;
+mod backup_routes;
 mod backups;
-mod commands;
 mod connection_slots;
 mod console;
 mod content;
 mod downloads;
 mod port;
 mod probes;
+mod rights;
+mod routes;
 mod server;
 mod shed;
 
@@ -21,7 +24,7 @@ use hyper::{Method, Request, Response, StatusCode};
 
 pub use backups::{BackupCommandError, BackupService, StoredSnapshot, StoredTxns, TakenSnapshot};
 pub use content::FilePart;
-pub use server::{AdminServer, AdminServerConfig};
+pub use server::AdminServer;
 
 use self::content::Content;
 use self::port::{Caller, HttpHandler, HttpPort, not_allowed, not_found, reply};

@@ -50,6 +50,10 @@ const USE_ONLY_HTTPS: HeaderValue = HeaderValue::from_static("max-age=86400; inc
 pub(super) struct Caller {
     /// The address of the connection.
     pub(super) from: SocketAddr,
+    /// The address of this machine that it has connected to.
+    pub(super) to: IpAddr,
+    /// Whether its certificate is that of a member.
+    pub(super) is_member: bool,
     /// Whether the caller is on this machine.
     pub(super) is_local: bool,
     /// The x509 id of the caller's certificate, if it is trusted.
@@ -71,9 +75,9 @@ impl Caller {
 
 /// Answers HTTP requests.
 pub(super) trait HttpHandler: Send + Sync + 'static {
-    /// Is called for each new connection. Returns the x509 id of its certificate, if that is trusted.
-    fn on_connect(&self, _stream: &Stream) -> impl Future<Output = Option<String>> + Send {
-        async { None }
+    /// Is called for each new connection, to note what its certificate proves.
+    fn on_connect(&self, _stream: &Stream, _caller: &mut Caller) -> impl Future<Output = ()> + Send {
+        async {}
     }
 
     /// Answers one request.
@@ -160,7 +164,7 @@ async fn serve_connection(
     slot: &Arc<ConnectionSlot>,
     handler: &Arc<impl HttpHandler>,
 ) {
-    let is_local = is_local(&socket, from);
+    let Ok(to) = socket.local_addr().map(|own| own.ip().to_canonical()) else { return };
     crate::platform::keep_little_unsent(&socket2::SockRef::from(&socket));
     let stream = match accept_tls(tls_mode, socket, idle).await {
         Ok(stream) => stream,
@@ -171,10 +175,9 @@ async fn serve_connection(
             return tracing::debug!(%from, %error, "an HTTP connection failed before its first request");
         }
     };
-    let (caller, is_secure) = (
-        Caller { from, is_local, certificate_id: handler.on_connect(&stream).await, ip: Some(from.ip()) },
-        stream.is_secure(),
-    );
+    let (is_local, is_secure) = (from.ip().is_loopback() || from.ip() == to, stream.is_secure());
+    let mut caller = Caller { from, to, is_member: false, is_local, certificate_id: None, ip: Some(from.ip()) };
+    handler.on_connect(&stream, &mut caller).await;
     let answer = service_fn(|request| {
         let (handler, caller, busy) = (Arc::clone(handler), caller.clone(), slot.mark_busy());
         async move {
@@ -198,11 +201,6 @@ async fn serve_connection(
 /// Makes the TLS handshake if there is one. The idle timeout also limits this time.
 async fn accept_tls(tls_mode: &TlsMode, socket: TcpStream, idle: Duration) -> io::Result<Stream> {
     timeout(idle, tls_mode.open(socket)).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-}
-
-/// Whether both ends of a connection are on this machine.
-fn is_local(socket: &TcpStream, from: SocketAddr) -> bool {
-    from.ip().is_loopback() || socket.local_addr().is_ok_and(|own| own.ip().to_canonical() == from.ip())
 }
 
 /// A connection that fails if the client does not read the response for the length of the idle timeout.

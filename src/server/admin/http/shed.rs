@@ -1,16 +1,35 @@
 //! `shed_connections`: closes some of the client connections, so that these clients go to other servers.
 
+use std::time::Duration;
+
 use http_body_util::{BodyExt, Limited};
+use hyper::StatusCode;
 use hyper::body::Incoming;
 use serde_json::Value;
+use tokio::time::timeout;
 
+use super::super::json::field;
 use super::super::view::ServerView;
+use super::routes::{HttpCall, HttpResult};
+use super::server::document;
 
 /// The maximum size of the request body, bytes.
 const BODY_BYTES_MAX: usize = 4096;
 
+pub(super) async fn run(HttpCall { admin, route, visitor, request }: HttpCall<'_>) -> HttpResult {
+    let read = timeout(Duration::from_millis(admin.config.idle_ms), read_percentage(request.into_body())).await;
+    let percentage = match read.unwrap_or_else(|_| Err("Request body is required".to_owned())) {
+        Ok(percentage) => percentage,
+        Err(why) => return Ok(document(StatusCode::BAD_REQUEST, route, vec![field("error", why)])),
+    };
+    let count = shed_connections(&admin.view, percentage);
+    tracing::info!(from = %visitor.from, count, percentage, "closed client connections for the command shed_connections");
+    let fields = vec![field("connections_shed", count), field("percentage_requested", percentage)];
+    Ok(document(StatusCode::OK, route, fields))
+}
+
 /// Reads the percentage of connections to close from a request body like `{"percentage": 25}`.
-pub(super) async fn read_percentage(body: Incoming) -> Result<i64, String> {
+async fn read_percentage(body: Incoming) -> Result<i64, String> {
     match Limited::new(body, BODY_BYTES_MAX).collect().await {
         Ok(body) => parse_percentage(&body.to_bytes()),
         Err(error) => Err(unreadable(&error.to_string())),
@@ -42,7 +61,7 @@ fn parse_percentage(body: &[u8]) -> Result<i64, String> {
 }
 
 /// Closes each connection with this probability, and returns how many it has closed.
-pub(super) fn shed_connections(view: &ServerView, percentage: i64) -> usize {
+fn shed_connections(view: &ServerView, percentage: i64) -> usize {
     let chosen: Vec<_> = view.connections.all().into_iter().filter(|_| fastrand::i64(0..100) < percentage).collect();
     for connection in &chosen {
         let waker = connection.lock().close();

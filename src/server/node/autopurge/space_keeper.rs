@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use super::remove_files;
 use super::space_plan::SpaceFacts;
 use super::space_warnings::SpaceWarnings;
-use super::{old_files, remove_files};
 use crate::database::pipeline::SharedDatabase;
 use crate::database::storage::compression::Compression;
 use crate::database::storage::log_files::{files_from, list_logs};
@@ -15,6 +15,7 @@ use crate::database::storage::retention::SNAPSHOTS_MIN;
 use crate::database::tree::RECORD_BYTES;
 use crate::disk::{DiskUsage, RealDisk, free_padding};
 use crate::metrics::Metrics;
+use crate::operations::purge::{LastAttempt, PurgeSteps, is_committed, old_files};
 use crate::server::node::event_loop::EventLoopHandle;
 use crate::server::node::settings::ServerSettings;
 use crate::server::node::snapshot_writer::SnapshotTask;
@@ -22,8 +23,6 @@ use crate::wire::ids::Zxid;
 
 /// What a snapshot has for each session: its id and its timeout.
 const SESSION_BYTES: u64 = 8 + 4;
-/// The time after which work that has brought no space is tried again.
-const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Each new log is empty for a moment. After this time it is waiting for space.
 const EMPTY_LOG_MAX: Duration = Duration::from_millis(100);
 /// The time until the next check if the directories cannot be read, or the server keeps no log.
@@ -31,22 +30,6 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The event loop has stopped.
 struct ServerStopped;
-
-/// The last attempt at some work. It is not repeated at once on the same files.
-struct LastAttempt<T>(Option<(T, Instant)>);
-
-impl<T: PartialEq> LastAttempt<T> {
-    fn is_recent(&self, state: &T) -> bool {
-        self.0.as_ref().is_some_and(|(last, at)| last == state && at.elapsed() < RETRY_INTERVAL)
-    }
-
-    fn note(&mut self, state: T) {
-        self.0 = Some((state, Instant::now()));
-    }
-}
-
-/// The newest snapshot, and the first txn of the newest log. While they stay the same, a purge finds nothing new.
-type NewestFiles = (Option<Zxid>, Option<Zxid>);
 
 pub(super) struct SpaceKeeper {
     disk: Arc<RealDisk>,
@@ -57,14 +40,11 @@ pub(super) struct SpaceKeeper {
     /// `None` without autopurge.
     purge_interval: Option<Duration>,
     keep: usize,
-    /// When `purge_interval` last began.
-    purged_at: Option<Instant>,
-    early_purge: LastAttempt<NewestFiles>,
-    /// With the newest committed snapshot.
-    futile_giving_up: LastAttempt<(NewestFiles, Option<Zxid>)>,
+    began: Instant,
+    steps: PurgeSteps,
     /// With the newest snapshot.
     urgent_snapshot: LastAttempt<Option<Zxid>>,
-    /// [`DiskUsage::next_log`], and when it was first seen.
+    /// The log that is still empty, and when it was first seen.
     next_log: Option<(Zxid, Instant)>,
     /// The log gets the space of the reserve, because only a commit can make old files removable.
     yields_reserve: bool,
@@ -83,10 +63,9 @@ impl SpaceKeeper {
             is_compressed: snapshots.compression != Compression::Plain,
             purge_interval: settings.purge_interval,
             keep: settings.purge_keep.max(SNAPSHOTS_MIN),
-            purged_at: None,
-            early_purge: LastAttempt(None),
-            futile_giving_up: LastAttempt(None),
-            urgent_snapshot: LastAttempt(None),
+            began: Instant::now(),
+            steps: PurgeSteps::default(),
+            urgent_snapshot: LastAttempt::default(),
             next_log: None,
             yields_reserve: false,
             logged_bytes: 0,
@@ -107,10 +86,13 @@ impl SpaceKeeper {
         }
     }
 
+    fn now_ms(&self) -> u64 {
+        self.began.elapsed().as_millis() as u64
+    }
+
     fn purge_if_due(&mut self) {
-        if self.purge_interval.is_some_and(|interval| self.purged_at.is_none_or(|at| at.elapsed() >= interval)) {
+        if self.purge_interval.is_some_and(|interval| self.steps.is_due(self.now_ms(), interval.as_millis() as u64)) {
             self.purge();
-            self.purged_at = Some(Instant::now());
         }
     }
 
@@ -132,35 +114,30 @@ impl SpaceKeeper {
         let rest = began.elapsed().saturating_mul(10).min(IDLE_INTERVAL);
         // This comes before all that takes time: a log with a backlog takes any free space at once.
         self.grow_reserve(&usage, &facts, false);
-        let newest =
-            (usage.snapshots.last().map(|file| file.zxid), usage.next_log.max(usage.logs.last().map(|log| log.zxid)));
-        if facts.keep.is_some() && facts.is_tight() && !self.early_purge.is_recent(&newest) {
-            self.early_purge.note(newest);
+        let newest = usage.files.snapshots.last().map(|file| file.zxid);
+        if facts.keep.is_some() && facts.is_tight() && self.steps.is_due_early(self.now_ms(), &usage.files) {
             self.purge();
             return Ok(Duration::ZERO);
         }
         let limit = facts.log_limit();
-        let Some((committed, applied)) =
-            self.event_loop.inspect_files(move |peer| peer.limit_log(limit)).ok_or(ServerStopped)?
-        else {
+        let Some(known) = self.event_loop.inspect_files(move |peer| peer.limit_log(limit)).ok_or(ServerStopped)? else {
             self.resize_reserve(0);
             return Ok(IDLE_INTERVAL);
         };
         let with_time = |zxid| self.next_log.filter(|(seen, _)| *seen == zxid).unwrap_or((zxid, began));
-        self.next_log = usage.next_log.map(with_time);
+        self.next_log = usage.files.next_log.map(with_time);
         let stays_unwritten = self.next_log.is_some_and(|(_, since)| began - since >= EMPTY_LOG_MAX);
         let log_waits = facts.log_may_be_full() && (stays_unwritten || self.metrics.pulse.disk_is_full());
         let is_short = log_waits || facts.is_short();
         self.metrics.disk_space.log_limit_bytes.store(limit, Relaxed);
         self.metrics.disk_space.is_short.store(is_short, Relaxed);
-        // The beginning of an epoch is not a txn, and the history before it is committed.
-        let is_committed = |zxid: Zxid| zxid <= applied && (zxid <= committed || zxid.counter() == 0);
         // Only a leader can tell a member that a snapshot is committed, and it looks for one only once its log is written.
-        let awaits_commit = usage.unfinished_snapshot_bytes == 0 && newest.0.is_some_and(|zxid| !is_committed(zxid));
+        let awaits_commit =
+            usage.unfinished_snapshot_bytes == 0 && newest.is_some_and(|zxid| !is_committed(zxid, known));
         self.yields_reserve &= awaits_commit;
-        if is_short && facts.keep.is_some() && self.give_up_oldest(&usage, newest, is_committed) {
+        if is_short && facts.keep.is_some() && self.give_up_oldest(&usage, known) {
             if let Ok((usage, facts)) = self.measure() {
-                let committed = usage.snapshots.iter().filter(|file| is_committed(file.zxid));
+                let committed = usage.files.snapshots.iter().filter(|file| is_committed(file.zxid, known));
                 self.grow_reserve(&usage, &facts, committed.count() > 1);
             }
             return Ok(Duration::ZERO);
@@ -174,13 +151,13 @@ impl SpaceKeeper {
         }
         // The size of a compressed snapshot is only an upper bound.
         if log_waits && (facts.snapshot_fits() || self.is_compressed) {
-            self.begin_snapshot(newest.0)?;
+            self.begin_snapshot(newest)?;
         }
-        self.warnings.update(&facts, usage.snapshots.len() >= self.keep);
+        self.warnings.update(&facts, usage.files.snapshots.len() >= self.keep);
         self.metrics.disk_space.reserve_bytes.store(self.disk.reserve().bytes(), Relaxed);
         let logged_bytes = self.metrics.logged_bytes.load(Relaxed);
         let has_logged = std::mem::replace(&mut self.logged_bytes, logged_bytes) != logged_bytes;
-        Ok(facts.check_interval(has_logged || (usage.next_log.is_some() && !stays_unwritten)).max(rest))
+        Ok(facts.check_interval(has_logged || (usage.files.next_log.is_some() && !stays_unwritten)).max(rest))
     }
 
     fn measure(&self) -> io::Result<(DiskUsage, SpaceFacts)> {
@@ -190,8 +167,8 @@ impl SpaceKeeper {
         let facts = SpaceFacts {
             snapshot_volume: usage.snapshot_volume,
             log_volume: usage.log_volume,
-            snapshots: usage.bytes_of(usage.snapshots.iter().map(|file| &file.name)),
-            logs: usage.bytes_of(usage.logs.iter().map(|file| &file.name)),
+            snapshots: usage.files.bytes_of(usage.files.snapshots.iter().map(|file| &file.name)),
+            logs: usage.files.bytes_of(usage.files.logs.iter().map(|file| &file.name)),
             reserved: held + usage.unfinished_snapshot_bytes,
             next_snapshot: self.next_snapshot_bytes(&usage),
             keep: self.purge_interval.map(|_| self.keep as u64),
@@ -205,43 +182,38 @@ impl SpaceKeeper {
             let (tree, sessions) = (database.tree(), database.sessions().len() as u64 * SESSION_BYTES);
             (tree.approximate_bytes() + tree.len() as u64 * RECORD_BYTES + sessions, tree.memory_bytes() + sessions)
         };
-        let newest = usage.newest_snapshot_bytes();
+        let newest = usage.files.newest_snapshot_bytes();
         // Only the newest snapshot shows how much the ACLs take.
         let plain = plain.max(newest.min(with_acls));
-        match usage.snapshots.last() {
+        match usage.files.snapshots.last() {
             Some(file) if self.is_compressed => {
-                let logs = files_from(&usage.logs, Zxid(file.zxid.0.saturating_add(1)));
-                plain.min(newest + usage.bytes_of(logs.iter().map(|log| &log.name)))
+                let logs = files_from(&usage.files.logs, Zxid(file.zxid.0.saturating_add(1)));
+                plain.min(newest + usage.files.bytes_of(logs.iter().map(|log| &log.name)))
             }
             _ => plain,
         }
     }
 
     /// Goes one step below `autopurge.snapRetainCount`. Returns whether the files have changed.
-    fn give_up_oldest(&mut self, usage: &DiskUsage, newest: NewestFiles, is_committed: impl Fn(Zxid) -> bool) -> bool {
-        let state = (newest, usage.snapshots.iter().map(|file| file.zxid).rfind(|zxid| is_committed(*zxid)));
-        if self.futile_giving_up.is_recent(&state) {
-            return false;
-        }
-        let old = usage.next_to_give_up(&*self.disk, is_committed);
+    fn give_up_oldest(&mut self, usage: &DiskUsage, known: (Zxid, Zxid)) -> bool {
+        let Some(old) = self.steps.give_up(self.now_ms(), &*self.disk, &usage.files, known) else { return false };
         // If a snapshot has been finished or removed meanwhile, the usual purge may be enough.
-        if self.measure().is_ok_and(|(now, _)| now.snapshots != usage.snapshots) {
+        if self.measure().is_ok_and(|(now, _)| now.files.snapshots != usage.files.snapshots) {
             return true;
         }
-        let old = old.filter(|old| remove_files(&*self.disk, old));
-        match &old {
-            Some(old) => self.warnings.note_given_up(old.snapshots.len(), usage.snapshots.len() - old.snapshots.len()),
-            None => self.futile_giving_up.note(state),
+        let are_gone = remove_files(&*self.disk, &old);
+        if are_gone {
+            self.warnings.note_given_up(old.snapshots.len(), usage.files.snapshots.len() - old.snapshots.len());
         }
-        old.is_some()
+        are_gone
     }
 
     /// Begins a snapshot if the database has changed since the newest one, so that the logs can be purged.
     fn begin_snapshot(&mut self, newest: Option<Zxid>) -> Result<(), ServerStopped> {
-        if !self.urgent_snapshot.is_recent(&newest) {
+        if !self.urgent_snapshot.is_recent(&newest, self.now_ms()) {
             let after = newest.unwrap_or(Zxid::ZERO);
             if self.event_loop.inspect_files(move |peer| peer.snapshot_for_space(after)).ok_or(ServerStopped)? {
-                self.urgent_snapshot.note(newest);
+                self.urgent_snapshot.note(newest, self.now_ms());
             }
         }
         Ok(())

@@ -29,7 +29,7 @@ def digest_id(name: str, password: str) -> str:
 
 
 def make_ensemble(binary: str, extra: dict[str, str] | None = None) -> Ensemble:
-    settings = {"admin.enableServer": "true", "admin.serverAddress": "127.0.0.1", "admin.console": "write",
+    settings = {"admin.enableServer": "true", "admin.serverAddress": "127.0.0.1", "admin.console": "write", "admin.operators": "ip:127.0.0.1",
                 "DigestAuthenticationProvider.superDigest": digest_id(*SUPER), "IPAuthenticationProvider.usexforwardedfor": "true"}
     ensemble = Ensemble(zkd(binary), 3, settings | (extra or {}))
     for member in ensemble:

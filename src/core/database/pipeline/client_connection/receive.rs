@@ -211,6 +211,9 @@ fn receive_or_refuse(
     }
     let asks_event_loop = header.op.kind() == OpKind::Write || header.op == OpCode::SYNC;
     if asks_event_loop && refusal.is_none() {
+        if matches!(header.op, OpCode::DELETE | OpCode::MULTI | OpCode::TRY_REMOVE | OpCode::REMOVE_RECURSIVE) {
+            connection.deletion_note.lock().expect(database.tree(), state.session, header.op, body);
+        }
         let identities = Arc::clone(&state.identities);
         let queue = state.queue.get_or_insert_default();
         queue.push_write(body.len(), size);

@@ -12,6 +12,7 @@ use std::task::Waker;
 use super::{Core, drop_request};
 use crate::database::pipeline::{ClientConnection, ConnectionPhase, Origin, WriteRequest};
 use crate::database::session::Heartbeat;
+use crate::events::Event;
 use crate::replication::peer::local_sessions::LocalSessions;
 use crate::wire::ids::{ConnectionId, Epoch, Now, SessionId};
 use crate::wire::proto::{ErrorCode, OpCode};
@@ -241,7 +242,7 @@ impl Core {
         clients.forwarded.answer_first(&database, now, wake);
         let is_gone = |write: &mut WriteRequest| write.connection.lock().phase() != ConnectionPhase::Open;
         writes.extract_if(.., is_gone).for_each(|write| drop_request(&write.connection, wake));
-        info!(connections, writes = writes.len(), "clients that stayed connected are served again");
+        Event::ClientsResumed { connections, writes: writes.len() }.report();
         writes
     }
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::{Core, OracleAnswer};
 use crate::config::{ServerAddress, ServerSpec};
+use crate::events::Event;
 use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
 use crate::replication::peer::role_status::Mode;
@@ -197,7 +198,7 @@ impl Core {
 
     fn members_in_force(&mut self, kept_log: bool) {
         self.snapshots.has_unlogged |= !kept_log && self.wants_log();
-        info!(version = %self.members().zxid(), "active ensemble configuration: {}", one_line(self.members()));
+        Event::MembersChanged { version: self.members().zxid(), members: &one_line(self.members()) }.report();
         self.members_changed();
     }
 

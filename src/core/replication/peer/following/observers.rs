@@ -12,6 +12,7 @@ use super::super::learner_handler::{
 use super::super::learner_sync::{LearnersEpoch, Rejected, log_read, sample_syncs, synchronise_waiting};
 use super::super::role_status::RoleStatus;
 use super::super::{LearnerPort, Output};
+use crate::events::Event;
 use crate::metrics::Counter;
 use crate::replication::zab::{LearnerInfo, LearnerRequest, LoggedTxn, MoveMessage, PROTOCOL_VERSION, Packet};
 use crate::wire::ids::{LinkId, Now, SessionId, Sid, Zxid};
@@ -74,6 +75,7 @@ impl Observers {
     /// An observer's connection is gone.
     pub(super) fn gone(&mut self, core: &mut Core, link: LinkId) {
         let Some(learner) = self.learners.remove(&link) else { return };
+        learner.report_gone();
         core.outbox.learner_gone(link);
         if let LearnerStage::ReadingLog { .. } = learner.stage {
             core.log.history.release();
@@ -83,7 +85,7 @@ impl Observers {
 
     fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
         if let Some(learner) = self.learners.get(&link) {
-            warn!(observer = learner.sid.map(|sid| sid.0), reason, "closing an observer's connection");
+            Event::ClosedObserver { observer: learner.sid.map(|sid| sid.0), reason }.report();
             core.outbox.close_learner(link);
             self.gone(core, link);
         }
@@ -129,7 +131,7 @@ impl Observers {
                     core.outbox.send_to_learner(link, &Packet::UpToDate);
                     learner.stage = LearnerStage::Serving;
                     let method = learner.synced_by;
-                    info!(observer = learner.sid.map(|sid| sid.0), "an observer is synchronised");
+                    Event::ObserverJoined { observer: learner.sid.map(|sid| sid.0) }.report();
                     sample_syncs(&self.learners, core, method);
                     self.report_status(core);
                 }

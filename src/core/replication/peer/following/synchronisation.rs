@@ -15,6 +15,7 @@ use super::{LeaderEpoch, Learner, LearnerPhase, UNKNOWN_ORIGIN};
 use crate::database::pipeline::{DatabaseBuilder, Origin};
 use crate::database::storage::epochs::EpochFile;
 use crate::database::storage::log_files::follows;
+use crate::events::Event;
 use crate::replication::peer::Output;
 use crate::replication::peer::core::{Core, Upstream};
 use crate::replication::peer::leave::{Leave, Outcome};
@@ -256,7 +257,7 @@ impl Learner {
         synchronisation.record_leader(core);
         synchronisation.snapshot = Some(load.last_zxid());
         core.take_over(now, load, wake);
-        info!(zxid = %core.log.last, "the leader's snapshot has arrived");
+        Event::SnapshotArrived { zxid: core.log.last }.report();
         Ok(())
     }
 
@@ -338,12 +339,7 @@ impl Learner {
         let epochs = synchronisation.epochs(core);
         let Synchronisation { epoch, received, committed, designated, leader_members, .. } = synchronisation;
         core.outbox.send_to_leader(&Packet::Ack(epoch.zxid()));
-        info!(
-            leader = self.leader.0,
-            epoch = epoch.number,
-            observer = self.is_observer,
-            "this server follows the leader"
-        );
+        Event::Follows { leader: self.leader.0, epoch: epoch.number, observer: self.is_observer }.report();
         let began_with = core.log.last.max(epoch.zxid());
         let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(self.leader, next));
         core.commit(began_with);

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::establishment::NewEpoch;
 use super::hand_over::Transfer;
 use super::{Leader, LeaderPhase};
+use crate::events::Event;
 use crate::metrics::{AdvancedSummary, Counter};
 use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::LearnerStage;
@@ -58,7 +59,7 @@ impl Broadcast {
         core.database.write().begin_epoch(zxid);
         core.database.read().confirm(epoch.joined_ms);
         core.log.in_flight.confirm(0);
-        info!(epoch = epoch.number, "this server leads the ensemble");
+        Event::Leads { epoch: epoch.number }.report();
         // This may complete a reconfiguration of the last leader, and the new members may not include this server as a voter.
         // The others see that at UPTODATE, and hold an election.
         let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(core.me(), next));
@@ -140,7 +141,7 @@ impl Leader {
             // An Apache server may acknowledge NEWLEADER before the history is on its disk (zab.md 12).
             learner.acked = learner.acked.max(learner.synced_upto);
         }
-        info!(server = learner.sid.map(|sid| sid.0), observer = learner.is_observer(), "a server follows this leader");
+        Event::MemberJoined { server: learner.sid.map(|sid| sid.0), observer: learner.is_observer() }.report();
         let follower = learner.follower();
         let method = learner.synced_by;
         if let Some(sid) = follower.filter(|_| learner.acked > Zxid::ZERO) {
@@ -208,7 +209,7 @@ impl Leader {
         if !core.stays_leader(me, next) {
             let successor = designated_leader(&self.learners, core, next);
             leader = successor.unwrap_or(me);
-            warn!(successor = successor.map(|sid| sid.0), "a reconfiguration transfers leadership to another server");
+            Event::Replaced { successor: successor.map(|sid| sid.0) }.report();
             broadcast.replaced = Some(Replaced { successor, until_ms: now.steady_ms + core.leave_timeout_ms() });
         }
         let designated = leader.0.into();

@@ -9,6 +9,7 @@
 use std::task::Waker;
 
 use super::{Leader, LeaderPhase};
+use crate::events::Event;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::Outcome;
 use crate::replication::peer::succession::{Attempts, Succession, Successor, keeps_up, pause_max_ms};
@@ -130,7 +131,7 @@ impl Leader {
         asker: Option<Asker>,
         reason: &str,
     ) -> Outcome {
-        info!(successor = successor.0, reason, "this leader begins to hand over to another server");
+        Event::HandOverBegan { successor: successor.0, reason }.report();
         // In an epoch without txns, this server and the learners that got its snapshot report the beginning of the epoch as their
         // last zxid. To the successor they would seem ahead: they could not be part of its quorum, and would need a snapshot.
         if self.succession(core, now).last.is_none()
@@ -169,7 +170,7 @@ impl Leader {
                     // Closing the connections at once could discard the packet.
                     broadcast.replace_by(successor, now.steady_ms + core.heartbeat_ms());
                 } else {
-                    info!(successor = successor.0, "this leader is shutting down and hands over to another server");
+                    Event::HandsOverToStop { successor: successor.0 }.report();
                 }
             }
         }
@@ -188,7 +189,7 @@ impl Leader {
                 format!("server {sid} and a quorum did not catch up within {} ms", pause_max_ms(core))
             }
         };
-        warn!(reason, "this leader could not hand over, and serves on");
+        Event::HandOverFailed { reason: &reason }.report();
         if let Some(asker) = pause.asker {
             tell(core, asker, Err(reason));
         }

@@ -7,7 +7,6 @@ use jiff::SignedDuration;
 use tokio::time::{Instant, sleep_until};
 
 use super::super::sessions::{SESSIONS_AT_ONCE, connected_here};
-use super::super::{ActionCall, ActionError};
 use crate::database::pipeline::ClientConnection;
 use crate::database::tree::Tree;
 use crate::server::admin::view::ServerView;
@@ -15,7 +14,6 @@ use crate::wire::ids::SessionId;
 
 /// Java's client waits for up to 2 s before it reconnects, so a session with a shorter timeout than this may expire, ms.
 const TIMEOUT_MS_MIN: u64 = 2500;
-const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
 /// After a delay, at most the clients of this much time are closed at once.
 const CATCH_UP_MAX: Duration = Duration::from_millis(100);
 /// This many ephemerals of a session are examined to recognise ClickHouse.
@@ -75,19 +73,6 @@ fn is_clickhouse_replica(tree: &Tree, session: SessionId) -> bool {
     ephemerals.any(|znode| znode.name() == "is_active" && znode.path().rsplit('/').nth(2) == Some("replicas"))
 }
 
-/// The parameter `over`, or the default for this many clients.
-pub(in super::super) fn duration_parameter(call: &ActionCall, clients: u64) -> Result<Duration, ActionError> {
-    Ok(optional_duration(call, "over")?.unwrap_or_else(|| default_duration(clients)))
-}
-
-/// The parameter with this name.
-pub(super) fn optional_duration(call: &ActionCall, name: &str) -> Result<Option<Duration>, ActionError> {
-    let expected = "a duration of at most 24h, such as 30s";
-    let Some(given) = call.parsed::<SignedDuration>(name, expected)? else { return Ok(None) };
-    let valid = Duration::try_from(given).ok().filter(|given| *given <= DURATION_MAX);
-    valid.map(Some).ok_or_else(|| ActionError::invalid(format!("{name}={given:#}: expected {expected}")))
-}
-
 /// A duration for a sentence.
 pub(in super::super) fn about(duration: Duration) -> String {
     format!("about {:#}", SignedDuration::from_secs(duration.as_secs().max(1).cast_signed()))
@@ -95,7 +80,7 @@ pub(in super::super) fn about(duration: Duration) -> String {
 
 /// The time for moving this many clients, unless the operator chooses one: 5 s for 100 clients, 50 s for 10,000. Every client
 /// costs its next server a handshake, a login and its watches, so the rate grows more slowly than their number.
-fn default_duration(clients: u64) -> Duration {
+pub(in super::super) fn default_duration(clients: u64) -> Duration {
     Duration::from_millis(500) * u32::try_from(clients.isqrt().max(1)).unwrap_or(u32::MAX)
 }
 

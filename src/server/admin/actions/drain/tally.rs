@@ -2,42 +2,14 @@
 
 use std::collections::HashSet;
 
-use serde::Serialize;
-
 use super::movable::present_clients;
+use crate::client::api::{DrainTally, RemainingClient};
 use crate::net::{Departure, DepartureState};
 use crate::server::admin::view::ServerView;
 
 /// The most clients that a result names.
 const NAMED_MAX: usize = 20;
 const RETURNED: &str = "it came back; it may know no other server, or cannot reach one";
-
-/// The clients of a draining member.
-#[derive(Debug, Default, Serialize)]
-pub(super) struct DrainTally {
-    /// Connected, and still to be closed.
-    pub(super) waiting: u64,
-    /// Closed, and not seen at another member yet.
-    pub(super) reconnecting: u64,
-    pub(super) moved: u64,
-    /// Closed, and never seen again. Includes `abandoned`.
-    pub(super) expired: u64,
-    /// The part of `waiting` that will lose its sessions, because it never resumes one.
-    pub(super) cannot_resume: u64,
-    /// Such clients that were closed.
-    pub(super) abandoned: u64,
-    /// Those that cannot move.
-    pub(super) remaining: u64,
-    pub(super) remaining_clients: Vec<RemainingClient>,
-}
-
-/// A client that cannot move.
-#[derive(Debug, Serialize)]
-pub(super) struct RemainingClient {
-    pub(super) session: String,
-    pub(super) address: String,
-    pub(super) reason: &'static str,
-}
 
 impl DrainTally {
     pub(super) fn of(view: &ServerView) -> Self {
@@ -85,7 +57,7 @@ impl DrainTally {
         self.remaining += 1;
         if self.remaining_clients.len() < NAMED_MAX {
             let (session, address) = (session.to_string(), address.to_string());
-            self.remaining_clients.push(RemainingClient { session, address, reason });
+            self.remaining_clients.push(RemainingClient { session, address, reason: reason.to_owned() });
         }
     }
 

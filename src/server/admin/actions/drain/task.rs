@@ -5,44 +5,39 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::super::sessions::{SESSIONS_AT_ONCE, connected_at, connected_here};
+use super::super::survey::{destinations, liveness};
 use super::movable::{ClosingPace, PresentClient, present_clients};
-use super::safety::destinations;
 use crate::client::overview::Overview;
-use crate::net::{Departure, DepartureState, DrainPhase};
+use crate::events::Event;
+use crate::net::{Departure, DepartureState};
+use crate::operations::drain::{DrainStep, DrainSteps};
 use crate::replication::peer::Mode;
 use crate::server::admin::view::ServerView;
 use crate::wire::ids::SessionId;
 
 /// How often the clients are listed and the other members are asked.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// A leader keeps its clients for this long, so that they do not reconnect in the middle of its handover.
-const HANDOVER_WAIT: Duration = Duration::from_secs(10);
-/// The drain pauses after this many looks in a row have found no member that takes clients. One can be due to an election.
-const LOOKS_BEFORE_PAUSE: u32 = 2;
 
-/// Runs until the drain with this number has ended. `has_destination` is false if it was forced although no other member takes
-/// clients; then it does not pause for that reason.
-pub(super) async fn run(view: ServerView, number: u64, pace: ClosingPace, has_destination: bool) {
-    tokio::join!(send_away(&view, number, pace), follow(&view, number, has_destination));
+/// Runs until the drain with this number has ended.
+pub(super) async fn run(view: ServerView, number: u64, pace: ClosingPace, steps: DrainSteps) {
+    let steps = Mutex::new(steps);
+    tokio::join!(send_away(&view, number, pace, &steps), follow(&view, number, &steps));
+}
+
+fn next_step(view: &ServerView, steps: &Mutex<DrainSteps>) -> DrainStep {
+    steps.lock().next(view.clock.now().steady_ms, view.mode())
 }
 
 fn is_current(view: &ServerView, number: u64) -> bool {
     view.connections.drain.number() == Some(number)
 }
 
-async fn send_away(view: &ServerView, number: u64, mut pace: ClosingPace) {
-    let handover_end = Instant::now() + HANDOVER_WAIT;
-    let may_close = || {
-        let has_role = match view.mode() {
-            Mode::Leader => Instant::now() >= handover_end,
-            Mode::Follower | Mode::Observer | Mode::Standalone => true,
-            Mode::Looking | Mode::ReadOnly => false,
-        };
-        has_role && is_current(view, number) && view.connections.drain.phase() == DrainPhase::Active
-    };
+async fn send_away(view: &ServerView, number: u64, mut pace: ClosingPace, steps: &Mutex<DrainSteps>) {
+    let may_close = || is_current(view, number) && next_step(view, steps) == DrainStep::SendAway;
     while is_current(view, number) {
         let deadline = Instant::now() + LOOK_INTERVAL;
         let clients = clients_to_close(view);
@@ -92,35 +87,28 @@ fn close(view: &ServerView, client: &PresentClient) {
 }
 
 /// Follows the other members, and the sessions that have left.
-async fn follow(view: &ServerView, number: u64, mut has_destination: bool) {
+async fn follow(view: &ServerView, number: u64, steps: &Mutex<DrainSteps>) {
     let drain = &view.connections.drain;
-    let (mut known, mut looks_in_vain) = (None::<Vec<u8>>, 0);
     loop {
         let overview = view.peers.overview(view).await;
         if !is_current(view, number) {
             return;
         }
-        let found = destinations(view, &overview);
-        has_destination |= !found.is_empty();
-        looks_in_vain = if found.is_empty() && view.mode() != Mode::Looking { looks_in_vain + 1 } else { 0 };
-        set_paused(view, has_destination && looks_in_vain >= LOOKS_BEFORE_PAUSE);
-        if known.is_some_and(|known| found.iter().any(|id| !known.contains(id))) {
+        let has_new_destination = steps.lock().look(&liveness(view, &overview));
+        set_paused(view, next_step(view, steps) == DrainStep::Pause);
+        if has_new_destination {
             // Clients that found no other server may know the one that has come up.
             drain.with_departures(|all| all.retain(|_, departure| departure.state != DepartureState::Returned));
         }
-        settle(view, &overview, &found).await;
-        known = Some(found);
+        settle(view, &overview, &destinations(view, &overview)).await;
         sleep(LOOK_INTERVAL).await;
     }
 }
 
 fn set_paused(view: &ServerView, is_paused: bool) {
     match (view.connections.drain.set_paused(is_paused), is_paused) {
-        (true, true) => tracing::warn!(
-            "pausing the drain: no other member can take clients, so this server accepts them again. Do not stop it; check the \
-             other members with `zkd status`"
-        ),
-        (true, false) => tracing::info!("continuing the drain"),
+        (true, true) => Event::DrainPaused.report(),
+        (true, false) => Event::DrainContinued.report(),
         (false, _) => {}
     }
 }

@@ -1,7 +1,8 @@
 //! What the operator has to do: set up a new server, retire an old one, or change the static configuration.
 
-use super::change::{Liveness, MemberChange, entries, failures_tolerated, host_of, id_list};
 use crate::config::ServerSpec;
+use crate::operations::health::{Liveness, failures_tolerated};
+use crate::operations::member_change::{MemberChange, entries, host_of, id_list};
 use crate::replication::zab::Ensemble;
 use crate::wire::ids::Sid;
 
@@ -74,12 +75,12 @@ pub(super) fn static_steps(change: &MemberChange, current: &Ensemble, live: &Liv
     }
     let is_up = |sid: Sid| live.is_running(sid) && !(change.moves_id(current) && change.leaving == Some(sid));
     let is_staying = |sid: Sid| staying.iter().any(|(other, _)| *other == sid);
-    let down = current.voters().filter(|sid| !is_up(*sid) && !is_staying(*sid)).count();
-    let has_spare = failures_tolerated(current, down) > 0 && failures_tolerated(&next, 0) > 0;
+    let has_spare = failures_tolerated([current], |sid| is_up(sid) || is_staying(sid)) > Some(0)
+        && failures_tolerated([&next], |_| true) > Some(0);
     for (sid, server) in &staying {
         let (id, host) = (sid.0, host_of(server));
         let name = format!("server {id} on {host}{}", if leader == Some(*sid) { ", the leader" } else { "" });
-        let wait = if has_spare && down == 0 {
+        let wait = if has_spare && current.voters().all(|sid| is_up(sid) || is_staying(sid)) {
             "Then run `zkd status --wait 60`.".to_owned()
         } else {
             format!("Then wait until `zkd status` shows that server {id} has a role.")

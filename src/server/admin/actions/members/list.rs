@@ -1,18 +1,18 @@
 //! The route `members`: the configuration, and the state of each member.
 
-use serde_json::{Value, json};
-
-use super::super::{ActionCall, ActionResult};
-use super::change::{Liveness, host_of};
-use super::entry::is_wildcard;
-use super::survey::{committed, liveness};
+use super::super::survey::{committed, liveness};
+use super::super::{ActionCall, ApiResult};
+use crate::client::api::{ListMembers, ListedMember, MemberList};
 use crate::client::overview::{Absence, Endpoint, Member, Overview};
-use crate::config::{ServerAddress, ServerRole, ServerSpec};
+use crate::config::{ServerAddress, ServerRole, ServerSpec, is_wildcard};
+use crate::operations::health::Liveness;
+use crate::operations::member_change::host_of;
 use crate::wire::ids::Sid;
 
-pub(super) async fn run(call: &ActionCall) -> ActionResult {
+pub(in crate::server::admin) async fn run(call: &ActionCall, _: ListMembers) -> ApiResult<MemberList> {
     let Some(settings) = &call.view.info.ensemble else {
-        return Ok(json!({ "message": "This is a standalone server: it has no members.", "members": [] }));
+        let message = "This is a standalone server: it has no members.".to_owned();
+        return Ok(MemberList { message, ..MemberList::default() });
     };
     let overview = call.overview().await;
     let (current, live) = (committed(&call.view)?, liveness(&call.view, &overview));
@@ -25,16 +25,16 @@ pub(super) async fn run(call: &ActionCall) -> ActionResult {
         message += &format!(" Server {} has no leader, so its list may be out of date.", settings.me.0);
     }
     let members: Vec<_> = current.servers().map(|(_, server)| describe(server, &overview, &live)).collect();
-    Ok(json!({
-        "message": message,
-        "config_version": current.zxid().to_string(),
-        "reconfig_enabled": settings.reconfig_enabled,
-        "leader": live.leader.map(|leader| leader.0),
-        "members": members,
-    }))
+    Ok(MemberList {
+        message,
+        config_version: Some(current.zxid().to_string()),
+        reconfig_enabled: settings.reconfig_enabled,
+        leader: live.leader.map(|leader| leader.0),
+        members,
+    })
 }
 
-fn describe(server: &ServerSpec, overview: &Overview, live: &Liveness) -> Value {
+fn describe(server: &ServerSpec, overview: &Overview, live: &Liveness) -> ListedMember {
     let member = overview.member(server.id);
     let info = member.and_then(|member| member.info.as_ref());
     let known = overview.members.iter().filter_map(|other| other.info.as_ref()).flat_map(|other| &other.members);
@@ -57,26 +57,26 @@ fn describe(server: &ServerSpec, overview: &Overview, live: &Liveness) -> Value 
         |port: fn(&ServerAddress) -> u16| server.addresses.iter().map(|at| at.at(port(at))).collect::<Vec<_>>();
     // Only this release reports a priority and a drain.
     let current_info = info.filter(|info| info.ports.is_some());
-    json!({
-        "id": server.id,
-        "voter": server.role == ServerRole::Participant,
-        "state": state(member, live.following.contains(&Sid(server.id))),
-        "error": member.and_then(|member| member.error.as_ref()),
-        "behind": member.and_then(|member| member.behind),
-        "quorum_addresses": addresses(|at| at.quorum_port),
-        "election_addresses": addresses(|at| at.election_port),
-        "client_address": client.map(with_host),
-        "secure_client_address": secure_client.map(with_host),
-        "admin": member.and_then(|member| member.admin.as_ref()),
-        "leader_priority": current_info.map(|info| info.leader_priority),
-        "draining": current_info.map(|info| info.draining),
-        "entry": format!("server.{}={server}", server.id),
-    })
+    ListedMember {
+        id: server.id,
+        voter: server.role == ServerRole::Participant,
+        state: state(member, live.following.contains(&Sid(server.id))).to_owned(),
+        error: member.and_then(|member| member.error.clone()),
+        behind: member.and_then(|member| member.behind),
+        quorum_addresses: addresses(|at| at.quorum_port),
+        election_addresses: addresses(|at| at.election_port),
+        client_address: client.map(with_host),
+        secure_client_address: secure_client.map(with_host),
+        admin: member.and_then(|member| member.admin.as_ref()).map(ToString::to_string),
+        leader_priority: current_info.map(|info| info.leader_priority),
+        draining: current_info.map(|info| info.draining),
+        entry: format!("server.{}={server}", server.id),
+    }
 }
 
 fn state(member: Option<&Member>, is_following: bool) -> &str {
     match member.map(|member| (&member.info, member.absence)) {
-        Some((Some(info), _)) => &info.role,
+        Some((Some(info), _)) => info.role.name(),
         Some((None, Absence::Silent)) => "not responding",
         _ if is_following => "connected",
         Some((None, Absence::Down)) => "down",

@@ -6,14 +6,15 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
-use super::super::{ActionCall, ActionError};
-use super::change::{Liveness, MemberChange, entries};
+use super::super::survey::{committed, liveness};
+use super::super::{ActionCall, ApiError};
 use super::instructions::start_observer;
-use super::survey::{committed, liveness, must_reconnect_to_vote};
 use crate::client::ClientError;
 use crate::client::overview::{Member, MemberInfo};
-use crate::config::ServerSpec;
 use crate::net::OwnRights;
+use crate::operations::member_change::{MemberChange, entries};
+use crate::operations::member_steps::{ChangeStep, ChangeSteps};
+use crate::replication::peer::Mode;
 use crate::replication::zab::Ensemble;
 use crate::server::admin::own_client::own_client;
 use crate::wire::ids::Sid;
@@ -25,20 +26,6 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 const CONTINUE: &str = "run the same command again to continue";
 
-/// Checks that the change is safe now.
-pub(super) fn check(
-    change: &MemberChange,
-    current: &Ensemble,
-    live: &Liveness,
-    force: bool,
-) -> Result<(), ActionError> {
-    if live.leader.is_none() {
-        let text = "no leader is known to this server or to the members that it can reach; see `zkd status`";
-        return Err(ActionError::refused(text));
-    }
-    change.check_quorum(current, live, force).map_err(ActionError::refused)
-}
-
 /// Returns the new configuration, once the ensemble works with it.
 pub(super) async fn carry_out(
     call: &ActionCall,
@@ -46,92 +33,79 @@ pub(super) async fn carry_out(
     before: &Ensemble,
     wait: Duration,
     force: bool,
-) -> Result<Ensemble, ActionError> {
-    let mut current = before.clone();
-    let newcomer = change.newcomer(before);
-    if let Some((new, staged)) = newcomer.as_ref().zip(change.staged(before)) {
-        if staged != current {
-            current = reconfigure(call, &current, &staged).await?;
-            call.progress(format!("Added server.{}={new}", new.id));
-        }
-        wait_until_caught_up(call, new, &current, wait).await?;
-    }
-    let target = change.applied_to(&current);
-    if target == current {
-        return Ok(current);
-    }
-    let live = liveness(&call.view, &*call.overview().await);
-    if let Some(Sid(id)) = newcomer.map(|new| Sid(new.id)) {
-        let halted =
-            |error: ActionError| ActionError::failed(format!("server {id} remains an observer: {}", error.text));
-        check(change, &current, &live, force).map_err(halted)?;
-        let (view, next) = (call.view.clone(), target.clone());
-        if let Ok(Some(reason)) = spawn_blocking(move || view.event_loop.too_small_voter(next)).await {
-            return Err(halted(ActionError::refused(format!("{reason}; then {CONTINUE}"))));
-        }
-        // The leader requires a quorum of the new voters among its followers, and an observer is not a follower. A server that is
-        // not in the configuration is one.
-        if !target.is_quorum(|sid| sid.0 != id && live.following.contains(&sid)) {
-            call.progress(format!(
-                "The new quorum needs server {id}, so it first reconnects as a follower without a vote."
-            ));
-            let without = MemberChange { leaving: Some(Sid(id)), joining: None }.applied_to(&current);
-            current = reconfigure(call, &current, &without).await?;
-        }
-    }
-    if let Some(leader) = live.leader.filter(|leader| !target.is_voter(*leader)) {
-        call.progress(format!("Server {} is the leader, and hands over as part of the change.", leader.0));
-    }
-    let done = reconfigure(call, &current, &target).await?;
-    wait_until_settled(call, change, &done).await?;
-    Ok(done)
-}
-
-/// Waits until the observer `new` has everything that the leader had a moment ago.
-async fn wait_until_caught_up(
-    call: &ActionCall,
-    new: &ServerSpec,
-    staged: &Ensemble,
-    wait: Duration,
-) -> Result<(), ActionError> {
-    let (id, began) = (new.id, Instant::now());
-    let (mut earlier_zxid, mut next_report, mut is_explained) = (None, began + POLL_INTERVAL, false);
+) -> Result<Ensemble, ApiError> {
+    let (mut steps, mut current) = (ChangeSteps::new(change.clone(), force), before.clone());
+    let (mut since, mut next_report, mut is_explained) = (Instant::now(), Instant::now() + POLL_INTERVAL, false);
+    let halted = |why: String| match change.newcomer(before) {
+        Some(new) => ApiError::failed(format!("server {} remains an observer: {why}", new.id)),
+        None => ApiError::refused(why),
+    };
+    let unsettled = |missing: &str| {
+        let seconds = STEP_TIMEOUT.as_secs();
+        ApiError::failed(format!("the configuration has changed, but {missing} within {seconds} s; see `zkd status`"))
+    };
     loop {
         let overview = call.overview().await;
-        let now = committed(&call.view)?;
-        if now.version() > staged.version() {
-            return Err(changed_meanwhile(&now));
-        }
-        let is_following = liveness(&call.view, &overview).following.contains(&Sid(id));
-        let leader_zxid = overview.leader().and_then(|leader| leader.info.as_ref()).map(MemberInfo::zxid);
-        let goal = std::mem::replace(&mut earlier_zxid, leader_zxid).or(leader_zxid).unwrap_or_default();
-        let member = overview.member(id);
-        let info = member.and_then(|member| member.info.as_ref());
-        if call.is_abandoned() {
-            return Err(ActionError::failed(format!("the caller has disconnected; server {id} remains an observer")));
-        }
-        if is_following && info.is_none_or(|info| info.role == "observer" && info.zxid() >= goal) {
-            call.progress(format!("Server {id} has caught up."));
-            return Ok(());
-        }
-        if info.is_none() && !std::mem::replace(&mut is_explained, true) {
-            call.progress(format!(
-                "Server {id} has not connected yet. If you have not set it up:\n{}",
-                start_observer(new, staged)
-            ));
-        }
-        if began.elapsed() >= wait {
-            return Err(ActionError::failed(format!(
-                "server {id} has not caught up within {} s ({}), and remains an observer; {CONTINUE}, or undo it with `zkd \
-                 member remove {id}`",
-                wait.as_secs(),
-                state(member)
-            )));
-        }
-        if Instant::now() >= next_report {
-            let left = wait.saturating_sub(began.elapsed()).as_secs_f64().ceil();
-            call.progress(format!("Waiting up to {left} s for server {id}: {}.", state(member)));
-            next_report = Instant::now() + PROGRESS_INTERVAL;
+        let live = liveness(&call.view, &overview);
+        match steps.next(&current, &live).map_err(|why| halted(why.to_string()))? {
+            ChangeStep::AddObserver(new, staged) => {
+                (current, since) = (reconfigure(call, &current, &staged).await?, Instant::now());
+                call.progress(format!("Added server.{}={new}", new.id));
+            }
+            ChangeStep::AwaitObserver(_) | ChangeStep::CaughtUp(_) if call.is_abandoned() => {
+                return Err(halted("the caller has disconnected".to_owned()));
+            }
+            ChangeStep::AwaitObserver(new) => {
+                let (id, state, now) = (new.id, state(overview.member(new.id)), committed(&call.view)?);
+                if now.version() > current.version() {
+                    return Err(changed_meanwhile(&now));
+                }
+                if !live.states.contains_key(&Sid(id)) && !std::mem::replace(&mut is_explained, true) {
+                    let steps = start_observer(&new, &current);
+                    call.progress(format!("Server {id} has not connected yet. If you have not set it up:\n{steps}"));
+                }
+                let Some(left) = wait.checked_sub(since.elapsed()) else {
+                    return Err(ApiError::failed(format!(
+                        "server {id} has not caught up within {} s ({state}), and remains an observer; {CONTINUE}, or undo it \
+                         with `zkd member remove {id}`",
+                        wait.as_secs()
+                    )));
+                };
+                if Instant::now() >= next_report {
+                    call.progress(format!("Waiting up to {} s for server {id}: {state}.", left.as_secs_f64().ceil()));
+                    next_report = Instant::now() + PROGRESS_INTERVAL;
+                }
+            }
+            ChangeStep::CaughtUp(Sid(id)) => {
+                call.progress(format!("Server {id} has caught up."));
+                // Its data limit reaches this server a moment later.
+                sleep(POLL_INTERVAL).await;
+                let (view, next) = (call.view.clone(), change.applied_to(&current));
+                if next != current
+                    && let Ok(Some(reason)) = spawn_blocking(move || view.event_loop.too_small_voter(next)).await
+                {
+                    return Err(halted(format!("{reason}; then {CONTINUE}")));
+                }
+                continue;
+            }
+            ChangeStep::Detach(Sid(id), without) => {
+                call.progress(format!(
+                    "The new quorum needs server {id}, so it first reconnects as a follower without a vote."
+                ));
+                current = reconfigure(call, &current, &without).await?;
+            }
+            ChangeStep::Activate(target) => {
+                if let Some(Sid(leader)) = live.leader.filter(|leader| !target.is_voter(*leader)) {
+                    call.progress(format!("Server {leader} is the leader, and hands over as part of the change."));
+                }
+                (current, since) = (reconfigure(call, &current, &target).await?, Instant::now());
+            }
+            ChangeStep::Done => return Ok(current),
+            _ if since.elapsed() < STEP_TIMEOUT => {}
+            ChangeStep::AwaitLeader => return Err(unsettled("no leader was seen")),
+            ChangeStep::AwaitVoter(Sid(id)) => {
+                return Err(unsettled(&format!("server {id} was not seen to follow the leader as a voter")));
+            }
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -140,9 +114,9 @@ async fn wait_until_caught_up(
 /// Why a new server is not ready.
 fn state(member: Option<&Member>) -> String {
     match member.and_then(|member| Some((member.info.as_ref()?, member.behind))) {
-        Some((info, Some(behind))) if info.role == "observer" => format!("it is {behind} transactions behind"),
+        Some((info, Some(behind))) if info.role == Mode::Observer => format!("it is {behind} transactions behind"),
         Some((MemberInfo { no_service: Some(why), .. }, _)) => format!("it is running, but not serving: {why}"),
-        Some((info, _)) => format!("it is running, in the role {}", info.role),
+        Some((info, _)) => format!("it is running, in the role {}", info.role.name()),
         None => {
             let why = member.and_then(|member| member.error.as_deref()).unwrap_or("its address is unknown");
             format!(
@@ -152,37 +126,14 @@ fn state(member: Option<&Member>) -> String {
     }
 }
 
-/// Waits until the new configuration has a leader, and the joining server follows it as a voter.
-async fn wait_until_settled(call: &ActionCall, change: &MemberChange, done: &Ensemble) -> Result<(), ActionError> {
-    let deadline = Instant::now() + STEP_TIMEOUT;
-    let joining = change.joining.as_ref().map(|new| Sid(new.id)).filter(|sid| done.is_voter(*sid));
-    loop {
-        sleep(POLL_INTERVAL).await;
-        let overview = call.overview().await;
-        let live = liveness(&call.view, &overview);
-        let missing = match joining {
-            _ if live.leader.is_none_or(|leader| !done.is_voter(leader)) => "no leader was seen".to_owned(),
-            Some(sid) if !live.following.contains(&sid) || must_reconnect_to_vote(&overview, sid) => {
-                format!("server {} was not seen to follow the leader as a voter", sid.0)
-            }
-            Some(_) | None => return Ok(()),
-        };
-        if Instant::now() >= deadline {
-            let seconds = STEP_TIMEOUT.as_secs();
-            let text = format!("the configuration has changed, but {missing} within {seconds} s; see `zkd status`");
-            return Err(ActionError::failed(text));
-        }
-    }
-}
-
 /// Replaces the configuration `current` with the members of `next`. Returns them with their version.
-async fn reconfigure(call: &ActionCall, current: &Ensemble, next: &Ensemble) -> Result<Ensemble, ActionError> {
+async fn reconfigure(call: &ActionCall, current: &Ensemble, next: &Ensemble) -> Result<Ensemble, ApiError> {
     let deadline = Instant::now() + STEP_TIMEOUT;
     loop {
         let why = match request(call, next, current.version()).await {
             Ok(text) => {
                 let invalid =
-                    |error| ActionError::failed(format!("the leader has returned an invalid configuration: {error}"));
+                    |error| ApiError::failed(format!("the leader has returned an invalid configuration: {error}"));
                 return Ensemble::parse(&String::from_utf8_lossy(&text)).map_err(invalid);
             }
             Err(error) => passing_reason(&error)?,
@@ -194,7 +145,7 @@ async fn reconfigure(call: &ActionCall, current: &Ensemble, next: &Ensemble) -> 
             return if now.servers().eq(next.servers()) { Ok(now) } else { Err(changed_meanwhile(&now)) };
         }
         if Instant::now() >= deadline {
-            return Err(ActionError::failed(format!(
+            return Err(ApiError::failed(format!(
                 "the reconfiguration was not confirmed within {} s: {why}; see `zkd member list`, and {CONTINUE}",
                 STEP_TIMEOUT.as_secs()
             )));
@@ -204,7 +155,7 @@ async fn reconfigure(call: &ActionCall, current: &Ensemble, next: &Ensemble) -> 
 
 /// Sends one request, in a session of its own. Returns the text of the new configuration.
 async fn request(call: &ActionCall, next: &Ensemble, version: i64) -> Result<Vec<u8>, ClientError> {
-    let client = own_client(&call.view, OwnRights::Super { user: call.user().to_owned() })?;
+    let client = own_client(&call.view, OwnRights::Super { user: call.user.clone() })?;
     let members = entries(next).join(",");
     let sent = spawn_blocking(move || {
         let response = client.reconfigure(None, None, Some(&members), version).wait();
@@ -215,7 +166,7 @@ async fn request(call: &ActionCall, next: &Ensemble, version: i64) -> Result<Vec
 }
 
 /// Explains an error after which another attempt may succeed. Any other ends the action.
-fn passing_reason(error: &ClientError) -> Result<&'static str, ActionError> {
+fn passing_reason(error: &ClientError) -> Result<&'static str, ApiError> {
     let lost = [ErrorCode::CONNECTION_LOSS, ErrorCode::REQUEST_TIMEOUT, ErrorCode::SESSION_EXPIRED];
     match error {
         _ if lost.into_iter().any(|code| error.is(code)) => Ok("this server has no working connection to a leader"),
@@ -223,14 +174,14 @@ fn passing_reason(error: &ClientError) -> Result<&'static str, ActionError> {
         _ if error.is(ErrorCode::RECONFIG_IN_PROGRESS) => Ok("another reconfiguration is in progress"),
         _ if error.is(ErrorCode::BAD_VERSION) => Ok("the leader has another version of the configuration"),
         _ if error.is(ErrorCode::RECONFIG_DISABLED) => {
-            Err(ActionError::failed("the leader does not have reconfigEnabled=true; set it on all members"))
+            Err(ApiError::failed("the leader does not have reconfigEnabled=true; set it on all members"))
         }
-        _ => Err(ActionError::failed(format!("the leader has refused the new configuration ({error}); see its log"))),
+        _ => Err(ApiError::failed(format!("the leader has refused the new configuration ({error}); see its log"))),
     }
 }
 
-fn changed_meanwhile(now: &Ensemble) -> ActionError {
-    ActionError::failed(format!(
+fn changed_meanwhile(now: &Ensemble) -> ApiError {
+    ApiError::failed(format!(
         "another request has changed the configuration meanwhile, to version {}, so this one has stopped; see `zkd member \
          list`, and {CONTINUE}",
         now.zxid()

@@ -4,8 +4,9 @@ use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
 use super::super::ActionCall;
-use super::super::drain::{PresentClient, destinations};
+use super::super::drain::PresentClient;
 use super::super::sessions::{connected_at, connected_here};
+use super::super::survey::destinations;
 use crate::net::Comebacks;
 use crate::server::admin::view::ServerView;
 use crate::wire::ids::{ConnectionId, SessionId};

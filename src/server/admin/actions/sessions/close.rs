@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::super::drain::own_name;
-use super::super::{ActionCall, ActionError, ActionResult};
-use super::report::counted;
+use super::super::survey::own_name;
+use super::super::{ActionCall, ApiError, ApiResult};
 use super::rows::ephemeral_paths;
-use super::{connection_of, session_parameter, unknown_session};
+use super::{connection_of, unknown_session};
+use crate::client::api::sessions::{SessionIdText, counted};
+use crate::client::api::{EndSession, SessionClosed};
 use crate::replication::peer::{Input, Mode};
 use crate::terminal::safe_text::Safe;
 
@@ -20,11 +20,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(call: &ActionCall) -> ActionResult {
+pub(in crate::server::admin) async fn run(
+    call: &ActionCall,
+    EndSession { id: session, dry_run }: EndSession,
+) -> ApiResult<SessionClosed> {
     let view = &call.view;
-    let session = session_parameter(call)?.ok_or_else(|| ActionError::invalid("the parameter id is missing"))?;
     if matches!(view.mode(), Mode::Looking | Mode::ReadOnly) {
-        return Err(ActionError::refused(format!(
+        return Err(ApiError::refused(format!(
             "{} has no leader, so it cannot close a session; check the ensemble with `zkd status`",
             own_name(view)
         )));
@@ -38,11 +40,14 @@ pub(super) async fn run(call: &ActionCall) -> ActionResult {
         let database = view.database.read();
         (database.tree().num_ephemerals_of(session), ephemeral_paths(&database, session, PATHS_MAX.0))
     };
-    let result = |message: String| {
-        let (session, closed) = (session.to_string(), !call.dry_run);
-        json!({ "message": message, "session": session, "ephemerals": count, "ephemeral_paths": paths, "closed": closed })
+    let result = |message| SessionClosed {
+        message,
+        session: SessionIdText(session),
+        ephemerals: count,
+        ephemeral_paths: paths.clone(),
+        closed: !dry_run,
     };
-    if call.dry_run {
+    if dry_run {
         let effect = effect("would delete", count, &paths);
         return Ok(result(format!("Dry run: nothing was changed. Closing session {session} {effect}")));
     }
@@ -50,7 +55,7 @@ pub(super) async fn run(call: &ActionCall) -> ActionResult {
     let (mut repeat_at, deadline) = (Instant::now(), Instant::now() + WAIT_MAX);
     while exists() {
         if Instant::now() >= deadline {
-            return Err(ActionError::failed(format!(
+            return Err(ApiError::failed(format!(
                 "session {session} still exists after {} s, and may be closed later; check the ensemble with `zkd status`",
                 WAIT_MAX.as_secs()
             )));

@@ -4,23 +4,14 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use serde::{Deserialize, Serialize};
 
-use super::report::SessionIdText;
+use crate::client::api::{Action, ConnectedIds, ListConnected};
 use crate::client::overview::Overview;
 use crate::server::admin::view::ServerView;
 use crate::wire::ids::SessionId;
 
 /// How long a member has to respond.
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(3);
-
-/// The response of `connected_sessions`.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct ConnectedIds {
-    /// The member that responds. An address can lead to another one than was meant.
-    pub(super) member: Option<u8>,
-    pub(super) sessions: Vec<SessionIdText>,
-}
 
 /// The sessions of some members.
 #[derive(Debug, Default)]
@@ -41,7 +32,8 @@ pub(in super::super) async fn connected_at(
     let connector = &connector;
     let ask = |id: u8| async move {
         let url = overview.member(id).filter(|member| member.info.is_some())?.admin.as_ref()?;
-        let response = connector.get(url, "connected_sessions").await.ok()?;
+        let response = connector.get(url, ListConnected::NAME).await.ok()?;
+        // An address can lead to another member than was meant.
         serde_json::from_value::<ConnectedIds>(response).ok().filter(|response| response.member == Some(id))
     };
     let requests: Vec<_> = members.iter().copied().map(ask).collect();

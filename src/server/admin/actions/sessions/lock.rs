@@ -2,7 +2,7 @@
 
 use std::collections::BinaryHeap;
 
-use super::report::{LockContender, LockQueue, SessionIdText};
+use crate::client::api::sessions::{LockContender, LockQueue, SessionIdText};
 use crate::database::tree::{Tree, ZnodeOwner, ZnodeRef};
 
 /// What the names of readers contain in the read-write locks of Curator, kazoo and ZooKeeper's recipe.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::task::yield_now;
 
-use super::report::{SessionIdText, SessionRow};
+use crate::client::api::sessions::{SessionIdText, SessionRow};
 use crate::database::auth::{AuthConfig, Identity};
 use crate::database::pipeline::{ClientConnection, ConnectionPhase, Database};
 use crate::database::tree::{ZnodeOwner, ZnodeRef};
@@ -61,7 +61,8 @@ impl SessionFilter {
     }
 
     fn has_address(&self, client: SocketAddr) -> bool {
-        self.address.is_none_or(|(ip, port)| ip == client.ip() && port.is_none_or(|port| port == client.port()))
+        self.address
+            .is_none_or(|(ip, port)| ip.to_canonical() == client.ip() && port.is_none_or(|port| port == client.port()))
     }
 
     fn has_user(&self, row: &SessionRow) -> bool {

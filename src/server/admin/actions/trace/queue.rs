@@ -28,9 +28,11 @@ pub(super) struct TraceFilter {
 
 /// One event, as the route sends it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct TraceLine {
     pub(crate) time_ms: i64,
     pub(crate) member: Option<u8>,
+    #[cfg_attr(test, ts(as = "String"))]
     pub(crate) kind: TraceKind,
     pub(crate) session: Option<String>,
     pub(crate) client: Option<String>,

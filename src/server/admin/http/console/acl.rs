@@ -1,14 +1,12 @@
 //! Shows and changes ACLs. The hash in a digest entry never reaches the page, which refers to an existing entry by its position.
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
-use super::super::super::view::ServerView;
-use super::error::{ConsoleError, ConsoleResult};
-use super::logins::{ConsoleLogin, digest_identities};
+use super::logins::digest_identities;
+use super::{ApiError, ApiResult, HttpCall, HttpResult, body, log_change, respond};
 use crate::database::auth::{AuthConfig, Identity};
 use crate::wire::proto::{Acl, AclBytes, Perms};
 
@@ -36,42 +34,56 @@ struct EditedEntry {
     perms: String,
 }
 
-pub(super) fn shown_entry(acl: &Acl<'_>) -> Value {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct ShownAcl {
+    scheme: String,
+    id: String,
+    perms: String,
+}
+
+pub(super) fn shown_entry(acl: &Acl<'_>) -> ShownAcl {
     let id = acl.id.as_deref().unwrap_or_default();
     let id = if acl.scheme.as_deref() == Some("digest") { id.split(':').next().unwrap_or_default() } else { id };
-    json!({ "scheme": acl.scheme, "id": id, "perms": acl.perms.letters().collect::<String>() })
+    let scheme = acl.scheme.as_deref().unwrap_or_default().to_owned();
+    ShownAcl { scheme, id: id.to_owned(), perms: acl.perms.letters().collect() }
 }
 
 /// Sets the ACL. If the user would lose permissions that it takes to undo this, nothing changes and the result has a `warning`.
-pub(super) async fn set_acl(view: &ServerView, login: &Arc<ConsoleLogin>, edit: AclEdit) -> ConsoleResult {
-    let AclEdit { path, version, entries, force } = edit;
+pub(in super::super) async fn set_acl(HttpCall { admin, route, visitor, request }: HttpCall<'_>) -> HttpResult {
+    let AclEdit { path, version, entries, force } = body(request).await?;
+    log_change(route, visitor, &path);
     if entries.is_empty() {
-        return Err(ConsoleError::invalid("An ACL needs at least one entry."));
+        return Err(ApiError::invalid("An ACL needs at least one entry."));
     }
     // Hashes are masked for users without the permission `admin`. The server refuses their change, so no mask is ever stored.
     let asked = path.clone();
-    let (current, stat) = login.with_client(view, move |client| Ok(client.get_acl(&asked).wait()?)).await?;
+    let (current, stat) = visitor.with_client(&admin.view, move |client| Ok(client.get_acl(&asked).wait()?)).await?;
     if stat.aversion != version {
-        return Err(ConsoleError::outdated());
+        return Err(ApiError::outdated());
     }
-    let auth = view.database.read().auth().clone();
-    let acl = entries.into_iter().map(|entry| resolve(entry, &current, &auth)).collect::<ConsoleResult<Vec<_>>>()?;
-    if let Some(warning) = lockout_warning(&path, &acl, &auth, &login.identities(&auth)).filter(|_| !force) {
-        return Ok(json!({ "warning": warning }));
+    let auth = admin.view.database.read().auth().clone();
+    let acl = entries.into_iter().map(|entry| resolve(entry, &current, &auth)).collect::<ApiResult<Vec<_>>>()?;
+    if let Some(warning) = lockout_warning(&path, &acl, &auth, &visitor.identities).filter(|_| !force) {
+        return respond(json!({ "warning": warning }));
     }
-    login.with_client(view, move |client| Ok(client.set_acl(&path, &acl, version).wait().map(|_| json!({}))?)).await
+    visitor
+        .with_client(&admin.view, move |client| {
+            respond(client.set_acl(&path, &acl, version).wait().map(|_| json!({}))?)
+        })
+        .await
 }
 
-fn resolve(entry: EditedEntry, current: &[Acl<'static>], auth: &AuthConfig) -> ConsoleResult<Acl<'static>> {
+fn resolve(entry: EditedEntry, current: &[Acl<'static>], auth: &AuthConfig) -> ApiResult<Acl<'static>> {
     let named = Perms::LETTERS.into_iter().filter(|(_, letter)| entry.perms.contains(*letter));
     let perms = named.fold(Perms(0), |all, (perm, _)| all | perm);
     if let Some(position) = entry.keep {
-        let kept = current.get(position).ok_or_else(ConsoleError::outdated)?;
+        let kept = current.get(position).ok_or_else(ApiError::outdated)?;
         return Ok(Acl { perms: perms | Perms(kept.perms.0 & !Perms::ALL.0), ..kept.clone() });
     }
     let id = match &*entry.scheme {
         "digest" if entry.id.is_empty() || entry.id.contains(':') || entry.password.is_empty() => {
-            return Err(ConsoleError::invalid("A digest entry needs a name without a colon, and a password."));
+            return Err(ApiError::invalid("A digest entry needs a name without a colon, and a password."));
         }
         "digest" => {
             let identities = digest_identities(auth, &format!("{}:{}", entry.id, entry.password)).unwrap_or_default();
@@ -93,7 +105,7 @@ fn lockout_warning(path: &str, acl: &[Acl<'_>], auth: &AuthConfig, identities: &
         ))
     } else if path == "/" && !Perms::LETTERS.into_iter().all(|(perm, _)| may(perm)) {
         Some(
-            "This ACL does not give your login all permissions on /, which it needs for sessions, actions and backups."
+            "This ACL does not give your login all permissions on /, which it needs for snapshots and backups."
                 .to_owned(),
         )
     } else {
@@ -113,7 +125,7 @@ mod tests {
     #[test]
     fn a_kept_entry_keeps_its_hash_and_the_page_never_sees_it() {
         let current = [digest("bob", "cdrwa")];
-        assert_eq!(shown_entry(&current[0]), json!({ "scheme": "digest", "id": "bob", "perms": "cdrwa" }));
+        assert_eq!(json!(shown_entry(&current[0])), json!({ "scheme": "digest", "id": "bob", "perms": "cdrwa" }));
         let entry = |keep| EditedEntry { keep: Some(keep), perms: "r".into(), ..EditedEntry::default() };
         assert_eq!(resolve(entry(0), &current, &AuthConfig::default()).ok(), Some(digest("bob", "r")));
         assert!(resolve(entry(1), &current, &AuthConfig::default()).is_err());

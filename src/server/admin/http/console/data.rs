@@ -1,17 +1,16 @@
 //! Reads and changes znodes for the console, as a client of this server.
 
-use std::sync::Arc;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::super::super::view::ServerView;
-use super::acl::shown_entry;
-use super::error::{ConsoleError, ConsoleResult};
-use super::logins::ConsoleLogin;
-use crate::client::{ClientError, CreateMode, Watch};
+use super::acl::{ShownAcl, shown_entry};
+use super::{
+    ApiError, HttpCall, HttpResult, REQUEST_BYTES_MAX, limited_body, log_change, parameter, path_parameter, respond,
+};
+use crate::client::{Client, ClientError, CreateMode, Watch};
 use crate::database::tree::ZnodeOwner;
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::proto::{ErrorCode, Stat};
@@ -19,31 +18,20 @@ use crate::wire::proto::{ErrorCode, Stat};
 /// The maximum number of children in one response.
 const CHILDREN_MAX: usize = 1000;
 
-/// Which children of a znode the page asks for.
-pub(super) struct ChildrenPage {
-    /// Only names that contain this text, in any case.
-    pub(super) filter: String,
-    /// The name before the first one.
-    pub(super) after: String,
-    pub(super) limit: Option<usize>,
-}
-
 pub(super) fn child_path(parent: &str, name: &str) -> String {
     format!("{}/{name}", parent.trim_end_matches('/'))
 }
 
-pub(super) async fn children(
-    view: &ServerView,
-    login: &Arc<ConsoleLogin>,
-    path: String,
-    page: ChildrenPage,
-) -> ConsoleResult {
-    let (limit, filter) = (page.limit.unwrap_or(CHILDREN_MAX).clamp(1, CHILDREN_MAX), page.filter.to_lowercase());
-    login
+/// Lists up to `limit` names that come after `after`, and contain `filter` in any case.
+pub(in super::super) async fn children(HttpCall { admin, visitor, request, .. }: HttpCall<'_>) -> HttpResult {
+    let (view, path) = (&admin.view, path_parameter(&request));
+    let [filter, after, limit] = ["filter", "after", "limit"].map(|name| parameter(&request, name).unwrap_or_default());
+    let (limit, filter) = (limit.parse().unwrap_or(CHILDREN_MAX).clamp(1, CHILDREN_MAX), filter.to_lowercase());
+    visitor
         .with_client(view, move |client| {
             let (mut names, _) = client.get_children(&path, Watch::No).wait()?;
             let total = names.len();
-            names.retain(|name| **name > *page.after && (filter.is_empty() || name.to_lowercase().contains(&filter)));
+            names.retain(|name| **name > *after && (filter.is_empty() || name.to_lowercase().contains(&filter)));
             let shown = &names[..limit.min(names.len())];
             let asked: Vec<_> = shown.iter().map(|name| client.exists(&child_path(&path, name), Watch::No)).collect();
             let mut children = Vec::with_capacity(shown.len());
@@ -55,32 +43,33 @@ pub(super) async fn children(
                         .push(json!({ "name": name, "children": stat.flatten().map_or(0, |stat| stat.num_children) })),
                 }
             }
-            Ok(json!({ "children": children, "last": shown.last(), "left": names.len() - shown.len(), "total": total }))
+            respond(json!({ "children": children, "last": shown.last(), "left": names.len() - shown.len(), "total": total }))
         })
         .await
 }
 
 /// A user may have the permission to read the data of a znode but not its ACL, or the other way round. The other one is null.
-pub(super) async fn znode(view: &ServerView, login: &Arc<ConsoleLogin>, path: String) -> ConsoleResult {
+pub(in super::super) async fn znode(HttpCall { admin, visitor, request, .. }: HttpCall<'_>) -> HttpResult {
+    let (view, path) = (&admin.view, path_parameter(&request));
     let (encoding, watches) = {
         let database = view.database.read();
         (database.tree().options().ttl_encoding, database.with_watches(|watches| watches.count_at(&path)))
     };
-    login
+    visitor
         .with_client(view, move |client| {
             let (data, acl) = (client.get_data(&path, Watch::No), client.get_acl(&path));
             let (data, acl) = (unless_forbidden(data.wait())?, unless_forbidden(acl.wait())?);
             let stat = data.as_ref().map(|(_, stat)| stat).or_else(|| acl.as_ref().map(|(_, stat)| stat));
-            let stat = stat
-                .ok_or_else(|| ConsoleError::forbidden(format!("The ACL of {path} does not permit you to read it.")))?;
-            Ok(json!({
-                "path": path,
-                "data": data.as_ref().map(|(data, _)| BASE64.encode(data.as_deref().unwrap_or_default())),
-                "stat": stat_fields(stat),
-                "owner": owner(ZnodeOwner::from_stored(stat.ephemeral_owner, encoding)),
-                "acl": acl.as_ref().map(|(acl, _)| acl.iter().map(shown_entry).collect::<Vec<_>>()),
-                "watches": watches,
-            }))
+            let stat =
+                stat.ok_or_else(|| ApiError::forbidden(format!("The ACL of {path} does not permit you to read it.")))?;
+            respond(ShownZnode {
+                path,
+                data: data.as_ref().map(|(data, _)| BASE64.encode(data.as_deref().unwrap_or_default())),
+                stat: stat_fields(stat),
+                owner: owner(ZnodeOwner::from_stored(stat.ephemeral_owner, encoding)),
+                acl: acl.as_ref().map(|(acl, _)| acl.iter().map(shown_entry).collect()),
+                watches,
+            })
         })
         .await
 }
@@ -92,20 +81,52 @@ fn unless_forbidden<T>(result: Result<T, ClientError>) -> Result<Option<T>, Clie
     }
 }
 
-fn stat_fields(stat: &Stat) -> Value {
-    let zxid = |zxid| Zxid(zxid).to_string();
-    json!({
-        "czxid": zxid(stat.czxid), "mzxid": zxid(stat.mzxid), "pzxid": zxid(stat.pzxid), "ctime": stat.ctime, "mtime": stat.mtime,
-        "version": stat.version, "aversion": stat.aversion, "children": stat.num_children,
-    })
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct ShownZnode {
+    path: String,
+    data: Option<String>,
+    stat: ShownStat,
+    owner: ShownOwner,
+    acl: Option<Vec<ShownAcl>>,
+    watches: usize,
 }
 
-fn owner(owner: ZnodeOwner) -> Value {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct ShownStat {
+    czxid: String,
+    mzxid: String,
+    pzxid: String,
+    ctime: i64,
+    mtime: i64,
+    version: i32,
+    aversion: i32,
+    children: i32,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(tag = "kind", rename_all = "lowercase")]
+enum ShownOwner {
+    Persistent,
+    Ephemeral { session: String },
+    Container,
+    Ttl { ttl_ms: i64 },
+}
+
+fn stat_fields(stat: &Stat) -> ShownStat {
+    let [czxid, mzxid, pzxid] = [stat.czxid, stat.mzxid, stat.pzxid].map(|zxid| Zxid(zxid).to_string());
+    let Stat { ctime, mtime, version, aversion, num_children: children, .. } = *stat;
+    ShownStat { czxid, mzxid, pzxid, ctime, mtime, version, aversion, children }
+}
+
+fn owner(owner: ZnodeOwner) -> ShownOwner {
     match owner {
-        ZnodeOwner::Nobody => json!({ "kind": "persistent" }),
-        ZnodeOwner::Session(SessionId(session)) => json!({ "kind": "ephemeral", "session": format!("{session:#x}") }),
-        ZnodeOwner::Container => json!({ "kind": "container" }),
-        ZnodeOwner::Ttl(ttl_ms) => json!({ "kind": "ttl", "ttl_ms": ttl_ms }),
+        ZnodeOwner::Nobody => ShownOwner::Persistent,
+        ZnodeOwner::Session(SessionId(session)) => ShownOwner::Ephemeral { session: format!("{session:#x}") },
+        ZnodeOwner::Container => ShownOwner::Container,
+        ZnodeOwner::Ttl(ttl_ms) => ShownOwner::Ttl { ttl_ms },
     }
 }
 
@@ -130,28 +151,28 @@ pub(super) fn data_bytes_max(view: &ServerView) -> usize {
     view.database.read().limits().request_bytes_max.saturating_sub(OTHER_BYTES)
 }
 
-/// `create`, `set` and `delete`.
-pub(super) async fn change(
-    view: &ServerView,
-    login: &Arc<ConsoleLogin>,
-    what: &str,
-    change: ConsoleEdit,
-) -> ConsoleResult {
-    let ConsoleEdit { path, data, version } = change;
-    let data = BASE64.decode(data).map_err(|error| ConsoleError::invalid(error.to_string()))?;
-    let bytes_max = data_bytes_max(view);
+pub(in super::super) async fn create(call: HttpCall<'_>) -> HttpResult {
+    change(call, |client, path, data, _| client.create(path, Some(data), CreateMode::Persistent).wait().map(drop)).await
+}
+
+pub(in super::super) async fn set(call: HttpCall<'_>) -> HttpResult {
+    change(call, |client, path, data, version| client.set_data(path, Some(data), version).wait().map(drop)).await
+}
+
+pub(in super::super) async fn delete(call: HttpCall<'_>) -> HttpResult {
+    change(call, |client, path, _, version| client.delete(path, version).wait()).await
+}
+
+async fn change(call: HttpCall<'_>, send: fn(&Client, &str, &[u8], i32) -> Result<(), ClientError>) -> HttpResult {
+    let bytes_max = data_bytes_max(&call.admin.view);
+    // Data are sent in base64.
+    let edit = limited_body(call.request, (bytes_max / 3).saturating_mul(4).saturating_add(REQUEST_BYTES_MAX)).await?;
+    let ConsoleEdit { path, data, version } = edit.ok_or_else(|| ApiError::too_long(bytes_max))?;
+    log_change(call.route, call.visitor, &path);
+    let data = BASE64.decode(data).map_err(|error| ApiError::invalid(error.to_string()))?;
     if data.len() + path.len() > bytes_max {
-        return Err(ConsoleError::too_long(bytes_max));
+        return Err(ApiError::too_long(bytes_max));
     }
-    let what = what.to_owned();
-    login
-        .with_client(view, move |client| {
-            match &*what {
-                "create" => drop(client.create(&path, Some(&data), CreateMode::Persistent).wait()?),
-                "set" => drop(client.set_data(&path, Some(&data), version).wait()?),
-                _ => client.delete(&path, version).wait()?,
-            }
-            Ok(json!({}))
-        })
-        .await
+    call.visitor.with_client(&call.admin.view, move |client| Ok(send(client, &path, &data, version)?)).await?;
+    respond(json!({}))
 }

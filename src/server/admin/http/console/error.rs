@@ -1,33 +1,12 @@
 //! Errors that the page shows, and the words for those of the ZooKeeper client.
 
 use hyper::StatusCode;
-use serde_json::Value;
 
+use super::ApiError;
 use crate::client::ClientError;
 use crate::wire::proto::ErrorCode;
 
-/// An error that the page shows.
-#[derive(Debug)]
-pub(super) struct ConsoleError {
-    pub(super) status: StatusCode,
-    pub(super) text: String,
-}
-
-pub(super) type ConsoleResult<T = Value> = Result<T, ConsoleError>;
-
-impl ConsoleError {
-    pub(super) fn new(status: StatusCode, text: impl Into<String>) -> Self {
-        Self { status, text: text.into() }
-    }
-
-    pub(super) fn invalid(text: impl Into<String>) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, text)
-    }
-
-    pub(super) fn forbidden(text: impl Into<String>) -> Self {
-        Self::new(StatusCode::FORBIDDEN, text)
-    }
-
+impl ApiError {
     /// Somebody else has changed the znode.
     pub(super) fn outdated() -> Self {
         Self::new(StatusCode::CONFLICT, "This znode has changed since it was loaded. Reload the page.")
@@ -41,7 +20,7 @@ impl ConsoleError {
     }
 }
 
-impl From<ClientError> for ConsoleError {
+impl From<ClientError> for ApiError {
     fn from(error: ClientError) -> Self {
         let ClientError::Code { code, path } = &error else { return Self::invalid(error.to_string()) };
         let path = path.as_deref().unwrap_or("this znode");

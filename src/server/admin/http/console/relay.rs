@@ -2,7 +2,7 @@
 //! too few connections to have one for each member.
 //!
 //! Each line of the response is a JSON object with `member`, and `progress`, `item`, `result` or `error`. The line `{}` only shows
-//! that this server is alive.
+//! that this server is alive. A last line with `merged` has the sessions of all members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,17 +10,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::sync::mpsc::{self, Receiver, Sender};
+use tokio::sync::mpsc::{self, Sender};
 use tokio::time::interval;
 
-use super::super::super::actions::{ActionCall, ActionRoute, line, routes};
+use super::super::super::actions::line;
 use super::super::super::view::ServerView;
-use super::super::actions::{Operator, checked, run};
-use super::error::{ConsoleError, ConsoleResult};
+use super::super::actions::{JSON_LINES, prepare};
+use super::super::routes::RouteHandler;
 use super::reports::admin_url;
+use super::{AdminRoute, ApiError, Content, HttpCall, HttpResult, Methods, Rights, Visitor, body, reply};
 use crate::client::admin::{ActionEvent, AdminError, Credentials};
+use crate::client::api::parameters::{Parameters, read};
+use crate::client::api::rebalance::RebalancePasses;
+use crate::client::api::{Action, ListSessions, Rebalance};
 use crate::client::overview::{Member, Overview};
 
 const HEARTBEAT: Duration = Duration::from_secs(2);
@@ -31,7 +36,7 @@ const LINES_MAX: usize = 1024;
 
 /// What the page asks for. It names members by id, so a password goes only to addresses that members have announced.
 #[derive(Deserialize)]
-pub(super) struct RelayRequest {
+struct RelayRequest {
     route: String,
     calls: Vec<MemberCall>,
 }
@@ -43,89 +48,107 @@ struct MemberCall {
     parameters: BTreeMap<String, String>,
 }
 
-impl RelayRequest {
-    /// # Errors
-    /// If there is no such route, or a member is named twice.
-    pub(super) fn route(&self) -> ConsoleResult<&'static ActionRoute> {
-        if self.calls.iter().map(|call| call.member).collect::<BTreeSet<_>>().len() < self.calls.len() {
-            return Err(ConsoleError::invalid("A member is named twice."));
+pub(in super::super) async fn act(HttpCall { admin, visitor, request, .. }: HttpCall<'_>) -> HttpResult {
+    let (view, RelayRequest { route, calls }) = (&admin.view, body(request).await?);
+    if calls.iter().map(|call| call.member).collect::<BTreeSet<_>>().len() < calls.len() {
+        return Err(ApiError::invalid("A member is named twice."));
+    }
+    let route = AdminRoute::find(&route, false).filter(|route| matches!(route.handler, RouteHandler::Action(_)));
+    let route = route.ok_or_else(|| ApiError::invalid("There is no such action."))?;
+    let permitted = if route.methods == Methods::Post { visitor.check_writable() } else { Ok(()) };
+    if let Err(refusal) = permitted.and_then(|()| visitor.check(Rights::Operator)) {
+        route.log_refusal(view, visitor, &refusal);
+        // To the page, 401 means that its login has ended.
+        return Err(ApiError::forbidden(refusal.text));
+    }
+    let calls: Vec<_> = calls.into_iter().map(|call| (call.member, Parameters::from_iter(call.parameters))).collect();
+    let changes = route.methods == Methods::Post && calls.iter().any(|(_, all)| read(all, "dry_run") != Ok(true));
+    // Other members see only this server's address.
+    if changes {
+        tracing::info!(from = %visitor.from, user = visitor.user, action = route.primary(), "action requested through the console");
+    }
+    let (overview, login) = (admin.console.reports.members(view).await, visitor.console_login()?.credentials.clone());
+    let (needs_https, (lines, rest)) = (admin.config.has_tls(), mpsc::channel(LINES_MAX));
+    let relay = Relay { view: view.clone(), overview, route, visitor: visitor.clone(), login, needs_https, lines };
+    // When the response is dropped, the members see their caller disconnect.
+    tokio::spawn(async move {
+        tokio::select! {
+            () = relay.run(&calls, changes) => {}
+            () = heartbeat(&relay.lines) => {}
+            () = relay.lines.closed() => {}
         }
-        routes().find(|route| route.name == self.route).ok_or_else(|| ConsoleError::invalid("There is no such action."))
-    }
-
-    pub(super) fn is_dry_run(&self) -> bool {
-        self.calls.iter().all(|call| call.parameters.get("dry_run").is_some_and(|value| value == "true"))
-    }
+    });
+    Ok(reply(StatusCode::OK, Some(JSON_LINES), "").map(|_| Content::Lines { first: None, rest }))
 }
 
 /// A request of a user whose rights this server has checked. The other members check the login again.
-pub(super) struct Relay {
-    pub(super) view: ServerView,
-    pub(super) overview: Arc<Overview>,
-    pub(super) route: &'static ActionRoute,
-    pub(super) operator: Operator,
-    pub(super) login: Credentials,
+struct Relay {
+    view: ServerView,
+    overview: Arc<Overview>,
+    route: &'static AdminRoute,
+    visitor: Visitor,
+    login: Credentials,
     /// Whether this admin server has HTTPS.
-    pub(super) needs_https: bool,
+    needs_https: bool,
+    lines: Sender<Bytes>,
 }
 
 impl Relay {
-    /// Returns the lines of the response. When they are dropped, the members see their caller disconnect.
-    pub(super) fn start(self, request: RelayRequest) -> Receiver<Bytes> {
-        let (lines, receiver) = mpsc::channel(LINES_MAX);
-        let relay = Arc::new(self);
-        tokio::spawn(async move {
-            tokio::select! {
-                _ = join_all(request.calls.into_iter().map(|call| relay.call(call, &lines))) => {}
-                () = heartbeat(&lines) => {}
-                () = lines.closed() => {}
+    async fn run(&self, calls: &[(Option<u8>, Parameters)], changes: bool) {
+        let Some((_, parameters)) = calls.first() else { return };
+        let mut results = join_all(calls.iter().map(|(id, parameters)| self.call(*id, parameters))).await;
+        if self.route.primary() == ListSessions::NAME
+            && let Ok(request) = ListSessions::read(parameters)
+        {
+            let merged =
+                request.merge(results.into_iter().filter_map(|(_, list)| serde_json::from_value(list.ok()?).ok()));
+            let _gone = self.lines.send(line(&json!({ "merged": merged }))).await;
+        } else if self.route.primary() == Rebalance::NAME && changes {
+            let mut passes = RebalancePasses::default();
+            passes.next(&self.overview);
+            loop {
+                for (id, result) in results {
+                    passes.note(id, result.map(|json| serde_json::from_value(json).unwrap_or_default()));
+                }
+                let overview = self.view.peers.overview(&self.view).await;
+                let Some(mut members) = passes.next(&overview) else { return };
+                members.retain(|member| calls.iter().any(|(id, _)| *id == member.id));
+                results = join_all(members.iter().map(|member| self.call(member.id, parameters))).await;
             }
-        });
-        receiver
+        }
     }
 
-    async fn call(self: &Arc<Self>, MemberCall { member: id, parameters }: MemberCall, lines: &Sender<Bytes>) {
+    async fn call(&self, id: Option<u8>, parameters: &Parameters) -> (Option<u8>, Result<Value, String>) {
         let outcome = match self.overview.members.iter().find(|member| member.id == id) {
             None => Err("It is not a member of this ensemble.".to_owned()),
-            Some(member) if member.named => self.run_here(id, parameters, lines).await,
-            Some(member) => self.forward(member, parameters, lines).await,
+            Some(member) if member.named => self.run_here(id, parameters.clone()).await,
+            Some(member) => self.forward(member, parameters).await,
         };
-        let last = match outcome {
+        let last = match &outcome {
             Ok(result) => json!({ "member": id, "message": result["message"], "result": result }),
             Err(error) => json!({ "member": id, "error": error }),
         };
-        let _gone = lines.send(line(&last)).await;
+        let _gone = self.lines.send(line(&last)).await;
+        (id, outcome)
     }
 
-    async fn run_here(
-        self: &Arc<Self>,
-        id: Option<u8>,
-        parameters: BTreeMap<String, String>,
-        lines: &Sender<Bytes>,
-    ) -> Result<Value, String> {
+    async fn run_here(&self, id: Option<u8>, parameters: Parameters) -> Result<Value, String> {
         let (sender, mut reported) = mpsc::channel(LINES_MAX);
-        let call = checked(&self.view, self.route, parameters.into_iter().collect())
-            .and_then(|parameters| ActionCall::new(self.view.clone(), self.operator.user.clone(), parameters, sender))
-            .map_err(|error| error.text)?;
         // In a task of its own, the action goes on if the browser disconnects.
-        let relay = Arc::clone(self);
-        let running = tokio::spawn(async move { run(relay.route, &call, &relay.operator).await });
+        let running = tokio::spawn(
+            prepare(&self.view, self.route, &self.visitor, parameters, sender).map_err(|error| error.text)?,
+        );
         while let Some(text) = reported.recv().await {
             if let Ok(Value::Object(mut fields)) = serde_json::from_slice(&text) {
                 fields.insert("member".to_owned(), json!(id));
-                let _gone = lines.send(line(&fields)).await;
+                let _gone = self.lines.send(line(&fields)).await;
             }
         }
         running.await.map_err(|error| error.to_string())?.map_err(|error| error.text)
     }
 
-    async fn forward(
-        &self,
-        member: &Member,
-        parameters: BTreeMap<String, String>,
-        lines: &Sender<Bytes>,
-    ) -> Result<Value, String> {
-        let url = admin_url(member)?;
+    async fn forward(&self, member: &Member, parameters: &Parameters) -> Result<Value, String> {
+        let (url, lines) = (admin_url(member)?, &self.lines);
         if self.needs_https && !url.secure {
             return Err(
                 "Its admin server has no HTTPS, so your password was not sent. Set admin.forceHttps=true there."
@@ -134,7 +157,6 @@ impl Relay {
         }
         let mut connector = self.view.peers.connector().with_login(self.login.clone());
         connector.timeout = Some(SILENCE_MAX);
-        let parameters: Vec<_> = parameters.iter().map(|(name, value)| (name.as_str(), value.clone())).collect();
         let mut dropped = 0_u64;
         let pass_on = |event| match event {
             ActionEvent::Progress(text) => {
@@ -144,7 +166,7 @@ impl Relay {
                 dropped += u64::from(lines.try_send(line(&json!({ "member": member.id, "item": item }))).is_err());
             }
         };
-        let outcome = connector.act((url, member.id), self.route.name, &parameters, pass_on).await;
+        let outcome = connector.act((url, member.id), self.route.primary(), parameters, pass_on).await;
         if dropped > 0 {
             let _gone = lines
                 .send(line(&json!({ "member": member.id, "item": { "kind": "dropped", "count": dropped } })))
@@ -152,8 +174,7 @@ impl Relay {
         }
         outcome.map_err(|error| match error {
             AdminError::Refused { status, .. } if [401, 403].contains(&status.as_u16()) => {
-                "It does not accept your login from this server. Log in as the super user, or with a login that the ACL of the \
-                 znode / lists with all permissions."
+                "It does not accept your login from this server. Log in as the superuser, or as a user in admin.operators."
                     .to_owned()
             }
             error => error.to_string(),

@@ -1,4 +1,4 @@
-//! What all members report without a login, collected by this server: the browser may not be able to reach the others.
+//! What all members report, collected by this server: the browser may not be able to reach the others.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,11 +10,13 @@ use tokio::time::timeout;
 
 use super::super::super::history;
 use super::super::super::json::Json;
-use super::super::super::top::top;
+use super::super::super::path_reader::PathReader;
+use super::super::super::top;
 use super::super::super::view::ServerView;
-use crate::client::admin::AdminUrl;
+use super::{Admin, HttpCall, HttpResult, Rights, parameter, respond};
+use crate::client::admin::{AdminUrl, Connector};
+use crate::client::api::top::merge;
 use crate::client::overview::{Member, Overview};
-use crate::server::recent_events::without_paths;
 
 /// The members are asked at most once in this time, however many browsers there are.
 const AGE_MAX: Duration = Duration::from_secs(1);
@@ -61,40 +63,6 @@ impl<T> SharedReport<T> {
     }
 }
 
-/// A command of the admin server that needs no login.
-#[derive(Clone, Copy)]
-pub(super) enum OpenReport {
-    History,
-    Top,
-}
-
-impl OpenReport {
-    const fn command(self) -> &'static str {
-        match self {
-            Self::History => "history",
-            Self::Top => "top",
-        }
-    }
-
-    pub(super) fn of_this_server(self, view: &ServerView) -> Value {
-        match self {
-            Self::History => history::report(view),
-            Self::Top => json!(Json::from(top(view))),
-        }
-    }
-
-    async fn of(self, view: &ServerView, member: &Member) -> Result<Value, String> {
-        if member.named {
-            return Ok(self.of_this_server(view));
-        }
-        let (connector, url) = (view.peers.connector(), admin_url(member)?);
-        match timeout(MEMBER_TIMEOUT, connector.get(url, self.command())).await {
-            Ok(answer) => answer.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("Its admin server did not answer within {} s.", MEMBER_TIMEOUT.as_secs())),
-        }
-    }
-}
-
 /// The admin server of a member that has just answered, or why there is none to ask.
 pub(super) fn admin_url(member: &Member) -> Result<&AdminUrl, String> {
     if let Some(why) = &member.error {
@@ -113,45 +81,80 @@ pub(super) struct MemberReports {
     overview: SharedReport<Overview>,
     history: SharedReport<Vec<Value>>,
     top: SharedReport<Vec<Value>>,
+    top_for_operators: SharedReport<Vec<Value>>,
 }
 
 impl MemberReports {
-    /// Some warnings name a znode. Unless `shows_paths`, it is left out.
-    pub(super) async fn ensemble(&self, view: &ServerView, shows_paths: bool) -> Value {
-        let (mut overview, age) = self.overview.get(AGE_MAX, view.peers.overview(view)).await;
-        if !shows_paths {
-            let Overview { verdict, members, .. } = Arc::make_mut(&mut overview);
-            let warnings =
-                members.iter_mut().filter_map(|member| member.info.as_mut()).flat_map(|info| &mut info.warnings);
-            for warning in warnings {
-                let hidden = without_paths(warning);
-                verdict.text = verdict.text.replace(&**warning, &hidden);
-                *warning = hidden;
-            }
-        }
-        json!({ "verdict": overview.verdict, "members": overview.members, "age_ms": age.as_millis() as u64 })
-    }
-
     /// The members as they were a moment ago.
     pub(super) async fn members(&self, view: &ServerView) -> Arc<Overview> {
         self.overview.get(MEMBERS_AGE_MAX, view.peers.overview(view)).await.0
     }
+}
 
-    /// For each member, its `report` or an `error`.
-    pub(super) async fn of_all(&self, view: &ServerView, report: OpenReport) -> Value {
-        let load = async {
-            let overview = self.members(view).await;
-            let answers = overview.members.iter().map(|member| async move {
-                let answer = report.of(view, member).await;
-                json!({ "id": member.id, "report": answer.as_ref().ok(), "error": answer.as_ref().err() })
-            });
-            Arc::new(join_all(answers).await)
-        };
-        let shared = match report {
-            OpenReport::History => &self.history,
-            OpenReport::Top => &self.top,
-        };
-        let (members, age) = shared.get(AGE_MAX, load).await;
-        json!({ "members": *members, "age_ms": age.as_millis() as u64, "now_ms": view.clock.now().wall_ms })
+pub(in super::super) async fn ensemble(HttpCall { admin, visitor, .. }: HttpCall<'_>) -> HttpResult {
+    let (mut overview, age) = admin.console.reports.overview.get(AGE_MAX, admin.view.peers.overview(&admin.view)).await;
+    if visitor.check(Rights::ReadZnodes).is_err() {
+        Arc::make_mut(&mut overview).hide_paths();
+    }
+    respond(json!({ "verdict": overview.verdict, "members": overview.members, "age_ms": age.as_millis() as u64 }))
+}
+
+pub(in super::super) async fn history(HttpCall { admin, request, .. }: HttpCall<'_>) -> HttpResult {
+    let own = || history::report(&admin.view);
+    if parameter(&request, "members").is_none() {
+        return respond(own());
+    }
+    respond(of_all(admin, &admin.console.reports.history, "history", admin.view.peers.connector(), &own).await)
+}
+
+pub(in super::super) async fn top(HttpCall { admin, visitor, request, .. }: HttpCall<'_>) -> HttpResult {
+    let Ok(login) = visitor.console_login() else { return respond(json!({ "members": [] })) };
+    let (view, reports, reader) = (&admin.view, &admin.console.reports, visitor.path_reader());
+    let own = |reader| json!(Json::from(top::top(view, reader)));
+    if parameter(&request, "members").is_none() {
+        return respond(own(reader));
+    }
+    let mut connector = Connector { guards_password: admin.config.has_tls(), ..view.peers.connector() };
+    connector.login = matches!(reader, PathReader::Operator).then(|| login.credentials.clone());
+    let shared = if connector.login.is_some() { &reports.top_for_operators } else { &reports.top };
+    let mut all = of_all(admin, shared, "top", connector, &|| own(PathReader::Operator)).await;
+    // The others have judged by this server's address and certificate.
+    let members = all["members"].as_array_mut().into_iter().flatten();
+    let lists = members.filter_map(|member| member["report"].as_object_mut()).flat_map(|report| report.values_mut());
+    for path in lists.filter_map(Value::as_array_mut).flatten().filter_map(|row| row.get_mut("path")) {
+        *path = reader.shorten(&view.database.read(), path.as_str().unwrap_or_default()).into();
+    }
+    let id = |member: &Value| member["id"].as_u64().and_then(|id| id.try_into().ok());
+    let merged =
+        |name| merge(name, all["members"].as_array().into_iter().flatten().map(|one| (id(one), &one["report"])));
+    all["ensemble"] = json!({ "clients": merged("clients"), "paths": merged("paths") });
+    respond(all)
+}
+
+/// For each member, its `report` or an `error`.
+async fn of_all(
+    admin: &Admin,
+    shared: &SharedReport<Vec<Value>>,
+    command: &str,
+    connector: Connector,
+    own: &(dyn Fn() -> Value + Sync),
+) -> Value {
+    let connector = &connector;
+    let load = async {
+        let overview = admin.console.reports.members(&admin.view).await;
+        let answers = overview.members.iter().map(|member| async move {
+            let answer = if member.named { Ok(own()) } else { ask(connector, member, command).await };
+            json!({ "id": member.id, "report": answer.as_ref().ok(), "error": answer.as_ref().err() })
+        });
+        Arc::new(join_all(answers).await)
+    };
+    let (members, age) = shared.get(AGE_MAX, load).await;
+    json!({ "members": *members, "age_ms": age.as_millis() as u64, "now_ms": admin.view.clock.now().wall_ms })
+}
+
+async fn ask(connector: &Connector, member: &Member, command: &str) -> Result<Value, String> {
+    match timeout(MEMBER_TIMEOUT, connector.get_with_login(admin_url(member)?, command)).await {
+        Ok(answer) => answer.map_err(|error| error.to_string()),
+        Err(_) => Err(format!("Its admin server did not answer within {} s.", MEMBER_TIMEOUT.as_secs())),
     }
 }

@@ -1,15 +1,11 @@
 //! Counts and deletes a znode with everything below it, as a client.
 
-use std::sync::Arc;
-
 use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::super::super::view::ServerView;
 use super::data::child_path;
-use super::error::{ConsoleError, ConsoleResult};
-use super::logins::ConsoleLogin;
+use super::{ApiError, ApiResult, HttpCall, HttpResult, body, log_change, path_parameter, respond};
 use crate::client::{Client, Watch};
 use crate::database::tree::{TtlEncoding, ZnodeOwner};
 use crate::wire::proto::ErrorCode;
@@ -34,16 +30,19 @@ struct ListedSubtree {
 }
 
 /// What a deletion would remove.
-pub(super) async fn count(view: &ServerView, login: &Arc<ConsoleLogin>, path: String) -> ConsoleResult {
+pub(in super::super) async fn count(HttpCall { admin, visitor, request, .. }: HttpCall<'_>) -> HttpResult {
+    let (view, path) = (&admin.view, path_parameter(&request));
     let encoding = view.database.read().tree().options().ttl_encoding;
-    let subtree = login.with_client(view, move |client| list(client, path, encoding)).await?;
-    Ok(json!({ "znodes": subtree.paths.len(), "ephemerals": subtree.ephemerals }))
+    let subtree = visitor.with_client(view, move |client| list(client, path, encoding)).await?;
+    respond(json!({ "znodes": subtree.paths.len(), "ephemerals": subtree.ephemerals }))
 }
 
 /// Deletes children before their parents, and stops after the first batch with a failure. This is not atomic.
-pub(super) async fn delete(view: &ServerView, login: &Arc<ConsoleLogin>, deletion: SubtreeDeletion) -> ConsoleResult {
+pub(in super::super) async fn delete(HttpCall { admin, route, visitor, request }: HttpCall<'_>) -> HttpResult {
+    let (view, deletion) = (&admin.view, body::<SubtreeDeletion>(request).await?);
+    log_change(route, visitor, &deletion.path);
     let encoding = view.database.read().tree().options().ttl_encoding;
-    login
+    visitor
         .with_client(view, move |client| {
             let paths = list(client, deletion.path, encoding)?.paths;
             if paths.len() > deletion.znodes {
@@ -52,7 +51,7 @@ pub(super) async fn delete(view: &ServerView, login: &Arc<ConsoleLogin>, deletio
                     deletion.znodes,
                     paths.len()
                 );
-                return Err(ConsoleError::new(StatusCode::CONFLICT, text));
+                return Err(ApiError::new(StatusCode::CONFLICT, text));
             }
             let mut deleted = 0;
             for batch in paths.rchunks(BATCH) {
@@ -60,19 +59,19 @@ pub(super) async fn delete(view: &ServerView, login: &Arc<ConsoleLogin>, deletio
                 let results = sent.into_iter().map(|response| response.wait().err());
                 let failures: Vec<_> = results.flatten().filter(|error| !error.is(ErrorCode::NO_NODE)).collect();
                 deleted += batch.len() - failures.len();
-                if let Some(failure) = failures.into_iter().next().map(ConsoleError::from) {
+                if let Some(failure) = failures.into_iter().next().map(ApiError::from) {
                     let text = format!("Stopped after deleting {deleted} of {} znodes. {}", paths.len(), failure.text);
-                    return Err(ConsoleError::new(failure.status, text));
+                    return Err(ApiError::new(failure.status, text));
                 }
             }
-            Ok(json!({ "deleted": deleted }))
+            respond(json!({ "deleted": deleted }))
         })
         .await
 }
 
-fn list(client: &Client, root: String, encoding: TtlEncoding) -> ConsoleResult<ListedSubtree> {
+fn list(client: &Client, root: String, encoding: TtlEncoding) -> ApiResult<ListedSubtree> {
     if root == "/" || root == "/zookeeper" {
-        return Err(ConsoleError::invalid(format!("{root} belongs to the server and cannot be deleted.")));
+        return Err(ApiError::invalid(format!("{root} belongs to the server and cannot be deleted.")));
     }
     let mut subtree = ListedSubtree { paths: Vec::new(), ephemerals: 0 };
     let mut waiting = vec![root];
@@ -88,7 +87,7 @@ fn list(client: &Client, root: String, encoding: TtlEncoding) -> ConsoleResult<L
             if subtree.paths.len() + waiting.len() + names.len() >= ZNODES_MAX {
                 let text =
                     format!("The console deletes at most {ZNODES_MAX} znodes at once. Use deleteall in zkd cli.");
-                return Err(ConsoleError::invalid(text));
+                return Err(ApiError::invalid(text));
             }
             let owner = ZnodeOwner::from_stored(stat.ephemeral_owner, encoding);
             subtree.ephemerals += usize::from(matches!(owner, ZnodeOwner::Session(_)));

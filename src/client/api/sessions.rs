@@ -1,19 +1,23 @@
 //! The responses of the session routes, which `zkd session` reads.
 
 use std::cmp::Reverse;
+use std::collections::HashSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::ListSessions;
 use crate::wire::ids::SessionId;
 
 /// The most rows or paths in one response.
-pub(crate) const LIMIT_MAX: usize = 10_000;
+pub(crate) const LIMIT_MAX: u64 = 10_000;
+pub(crate) const LIMIT_DEFAULT: usize = 100;
 /// The most session ids that one request may name.
 pub(crate) const IDS_MAX: usize = 200;
 
 /// What one member knows of a session.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct SessionRow {
     pub(crate) id: SessionIdText,
     /// Whether its client is connected to `member`. Otherwise only the timeout and the ephemerals are known.
@@ -37,6 +41,7 @@ pub(crate) struct SessionRow {
 /// The response of `sessions`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct SessionList {
     /// The number of sessions that pass the filters, whatever the limit is.
     pub(crate) matching: usize,
@@ -45,8 +50,41 @@ pub(crate) struct SessionList {
     pub(crate) unasked: Vec<u8>,
 }
 
+impl ListSessions {
+    /// Makes one list of those of several members.
+    pub(crate) fn merge(&self, lists: impl IntoIterator<Item = SessionList>) -> SessionList {
+        let mut all = SessionList::default();
+        for list in lists {
+            all.matching = all.matching.saturating_add(list.matching);
+            all.sessions.extend(list.sessions);
+            all.unasked.extend(list.unasked);
+        }
+        // A session that has just moved, or whose member another one could not ask, has two rows.
+        let (rows, mut seen) = (all.sessions.len(), HashSet::new());
+        all.sessions.sort_by_key(|row| (!row.connected, row.age_ms));
+        all.sessions.retain(|row| seen.insert(row.id));
+        all.matching = all.matching.saturating_sub(rows - all.sessions.len());
+        self.keep_first(&mut all.sessions);
+        all
+    }
+
+    pub(crate) fn keep_first(&self, rows: &mut Vec<SessionRow>) {
+        self.sort
+            .unwrap_or(SessionOrder::Rate)
+            .keep_first(rows, self.limit.map_or(LIMIT_DEFAULT, |limit| limit.0 as usize));
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum ShownSession {
+    Session(SessionDetails),
+    Lock(LockQueue),
+}
+
 /// The response of `session` for an id.
 #[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct SessionDetails {
     pub(crate) session: SessionRow,
     pub(crate) ephemeral_paths: Vec<String>,
@@ -55,6 +93,7 @@ pub(crate) struct SessionDetails {
 
 /// The response of `session` for a path.
 #[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct LockQueue {
     pub(crate) path: String,
     /// The number of holders and waiters, whatever the limit is.
@@ -67,6 +106,7 @@ pub(crate) struct LockQueue {
 
 /// A znode that holds a lock or waits for it.
 #[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct LockContender {
     pub(crate) path: String,
     /// `None` if the znode is not ephemeral.
@@ -77,6 +117,7 @@ pub(crate) struct LockContender {
 
 /// The order of a list of sessions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) enum SessionOrder {
     /// Most requests per second first.
     Rate,
@@ -92,7 +133,7 @@ pub(crate) enum SessionOrder {
 
 impl SessionOrder {
     /// Keeps the first `limit` rows, in order. Among equals, a session without a connection comes first, as the unusual one.
-    pub(crate) fn keep_first(self, rows: &mut Vec<SessionRow>, limit: usize) {
+    fn keep_first(self, rows: &mut Vec<SessionRow>, limit: usize) {
         let key = |row: &SessionRow| {
             let size = match self {
                 Self::Rate => row.requests_per_second,
@@ -114,7 +155,8 @@ impl SessionOrder {
 /// A session id that is a string in JSON, because JavaScript's numbers have only 53 bits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-pub(crate) struct SessionIdText(pub(crate) SessionId);
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(crate) struct SessionIdText(#[cfg_attr(test, ts(type = "string"))] pub(crate) SessionId);
 
 impl From<SessionIdText> for String {
     fn from(id: SessionIdText) -> Self {

@@ -2,50 +2,44 @@
 
 use std::collections::BTreeSet;
 
-use super::entry::{NewEntry, is_wildcard, places};
-use crate::config::{ServerRole, ServerSpec};
+use super::health::{Liveness, failures_tolerated};
+use super::member_entry::{NewEntry, places};
+use crate::config::{ServerRole, ServerSpec, is_wildcard};
 use crate::replication::zab::Ensemble;
 use crate::wire::ids::Sid;
 
 /// One member leaves, one joins, or both.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct MemberChange {
-    pub(super) leaving: Option<Sid>,
+pub struct MemberChange {
+    /// The member that leaves, or gets another entry.
+    pub leaving: Option<Sid>,
     /// With the role that it has in the end.
-    pub(super) joining: Option<ServerSpec>,
+    pub joining: Option<ServerSpec>,
 }
 
 /// The settings that limit which members an ensemble can have.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct MemberLimits {
+pub struct MemberLimits {
     /// `standaloneEnabled`.
-    pub(super) standalone_enabled: bool,
+    pub standalone_enabled: bool,
     /// `multiAddress.enabled`.
-    pub(super) several_addresses: bool,
+    pub several_addresses: bool,
     /// Whether `oraclePath` is set.
-    pub(super) has_oracle: bool,
+    pub has_oracle: bool,
 }
 
-/// Which members are up.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Liveness {
-    pub(super) leader: Option<Sid>,
-    /// The leader, and the servers that it counts as synchronised. For some seconds this includes one that has frozen.
-    pub(super) following: BTreeSet<Sid>,
-    /// The servers that have just responded, are part of the running ensemble, and are not draining in order to be stopped.
-    pub(super) responding: BTreeSet<Sid>,
-    /// The servers that have just responded, in any state.
-    pub(super) answering: BTreeSet<Sid>,
-}
-
-impl Liveness {
-    pub(super) fn is_running(&self, sid: Sid) -> bool {
-        self.following.contains(&sid) || self.answering.contains(&sid)
-    }
+/// Why a change is not safe now.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{risk}; {advice}")]
+pub struct UnsafeChange {
+    /// What would happen.
+    pub risk: String,
+    advice: String,
 }
 
 impl MemberChange {
-    pub(super) fn add(current: &Ensemble, NewEntry { server, .. }: NewEntry) -> Result<Self, String> {
+    /// Adds a member, or gives an observer a vote.
+    pub fn add(current: &Ensemble, NewEntry { server, .. }: NewEntry) -> Result<Self, String> {
         let id = server.id;
         if let Some(known) = current.server(Sid(id)) {
             let is_promotion = known == &ServerSpec { role: ServerRole::Observer, ..server.clone() };
@@ -59,12 +53,14 @@ impl MemberChange {
         Ok(Self { leaving: None, joining: Some(server) })
     }
 
-    pub(super) fn remove(current: &Ensemble, old: Sid) -> Result<Self, String> {
+    /// Removes a member.
+    pub fn remove(current: &Ensemble, old: Sid) -> Result<Self, String> {
         current.server(old).ok_or_else(|| not_a_member(current, old))?;
         Ok(Self { leaving: Some(old), joining: None })
     }
 
-    pub(super) fn replace(current: &Ensemble, old: Sid, mut entry: NewEntry) -> Result<Self, String> {
+    /// Replaces a member, with the same id or another.
+    pub fn replace(current: &Ensemble, old: Sid, mut entry: NewEntry) -> Result<Self, String> {
         let new = Sid(entry.server.id);
         let Some(known) = current.server(old) else {
             let is_done = current.server(new).is_some_and(|known| known.addresses == entry.server.addresses)
@@ -88,33 +84,33 @@ impl MemberChange {
     }
 
     /// The members after the change, with the version of `current`.
-    pub(super) fn applied_to(&self, current: &Ensemble) -> Ensemble {
+    pub fn applied_to(&self, current: &Ensemble) -> Ensemble {
         let staying = current.servers().filter(|(sid, _)| Some(*sid) != self.leaving).map(|(_, server)| server);
         // Of two entries with one id, the later one applies.
         Ensemble::new(current.version(), staying.chain(&self.joining).cloned())
     }
 
     /// The joining server as an observer, unless it is a voter already and so has the data.
-    pub(super) fn newcomer(&self, current: &Ensemble) -> Option<ServerSpec> {
+    pub fn newcomer(&self, current: &Ensemble) -> Option<ServerSpec> {
         let joining = self.joining.as_ref()?;
         let votes = current.is_voter(Sid(joining.id)) && !self.moves_id(current);
         (!votes).then(|| ServerSpec { role: ServerRole::Observer, ..joining.clone() })
     }
 
     /// The members while the [newcomer](Self::newcomer) catches up.
-    pub(super) fn staged(&self, current: &Ensemble) -> Option<Ensemble> {
+    pub fn staged(&self, current: &Ensemble) -> Option<Ensemble> {
         Some(Self { leaving: None, joining: Some(self.newcomer(current)?) }.applied_to(current))
     }
 
     /// Whether an existing id goes to a server at another address.
-    pub(super) fn moves_id(&self, current: &Ensemble) -> bool {
+    pub fn moves_id(&self, current: &Ensemble) -> bool {
         self.joining.as_ref().is_some_and(|joining| {
             current.server(Sid(joining.id)).is_some_and(|known| known.addresses != joining.addresses)
         })
     }
 
     /// Checks what does not depend on the state of the members.
-    pub(super) fn check_members(&self, current: &Ensemble, limits: MemberLimits) -> Result<(), String> {
+    pub fn check_members(&self, current: &Ensemble, limits: MemberLimits) -> Result<(), String> {
         let by_hand = "change the complete configuration by hand, as the manual describes under \"Add, remove and replace servers\"";
         if !current.is_majority() {
             return Err(format!("this ensemble has groups or weights, which this command cannot assign; {by_hand}"));
@@ -153,63 +149,64 @@ impl MemberChange {
 
     /// Checks that the ensemble keeps its quorum. A [newcomer](Self::newcomer) counts as up, because the change waits for it.
     /// `force` accepts that no further failure is tolerated, but never the loss of the quorum.
-    pub(super) fn check_quorum(&self, current: &Ensemble, live: &Liveness, force: bool) -> Result<(), String> {
-        if let Some(old) = self.leaving.filter(|old| self.moves_id(current) && live.is_running(*old)) {
-            return Err(format!(
-                "a server with the id {0} is running, and two servers must not share an id; stop it first (see `zkd member \
-                 drain {0}`), or give the new server a new id, which keeps all voters up during the change",
-                old.0
-            ));
+    pub fn check_quorum(&self, current: &Ensemble, live: &Liveness, force: bool) -> Result<(), UnsafeChange> {
+        let refuse = |risk: &str, advice: &str| Err(UnsafeChange { risk: risk.to_owned(), advice: advice.to_owned() });
+        if live.leader.is_none() {
+            return refuse("no leader is known to this server or to the members that it can reach", "see `zkd status`");
+        }
+        if let Some(Sid(id)) = self.leaving.filter(|old| self.moves_id(current) && live.is_running(*old)) {
+            return refuse(
+                &format!("a server with the id {id} is running, and two servers must not share an id"),
+                &format!(
+                    "stop it first (see `zkd member drain {id}`), or give the new server a new id, which keeps all voters up \
+                     during the change"
+                ),
+            );
         }
         let next = self.applied_to(current);
         if next.same_quorums(current) {
             return Ok(());
         }
         let newcomer = self.newcomer(current).map(|server| Sid(server.id));
-        let absent = |up: &BTreeSet<Sid>| -> Vec<Sid> {
-            next.voters().filter(|sid| !up.contains(sid) && Some(*sid) != newcomer).collect()
-        };
-        let (voters, down) = (id_list(next.voters()), absent(&live.following));
-        if !next.is_quorum(|sid| !down.contains(&sid)) {
-            return Err(format!(
-                "the voters would be {voters}, and too few of them are up for a quorum (down: {}); start or remove the \
-                 members that are down first",
-                id_list(down)
-            ));
+        let is_up = |sid| Some(sid) == newcomer || live.following.contains(&sid);
+        let stays = |sid| Some(sid) == newcomer || is_up(sid) && live.stays(sid);
+        let (voters, down) = (id_list(next.voters()), id_list(next.voters().filter(|sid| !is_up(*sid))));
+        if !next.is_quorum(is_up) {
+            return refuse(
+                &format!("the voters would be {voters}, and too few of them are up for a quorum (down: {down})"),
+                "start or remove the members that are down first",
+            );
         }
-        let silent = absent(&live.responding.intersection(&live.following).copied().collect());
+        let silent = id_list(next.voters().filter(|sid| !stays(*sid)));
         // Where a server keeps its id, the voter that was dead is an observer by the time of the last step.
         let drops_dead_voter = self
             .leaving
             .is_some_and(|old| Some(old) == newcomer || current.is_voter(old) && !live.following.contains(&old));
-        if !force && !silent.is_empty() && !drops_dead_voter && failures_tolerated(&next, silent.len()) == 0 {
-            return Err(format!(
-                "the voters would be {voters}, and one more failure would lose the quorum (down, draining or not responding: {}); \
-                 start, resume, remove or replace those members first, or accept the risk with --force",
-                id_list(silent)
-            ));
+        if !force && !silent.is_empty() && !drops_dead_voter && failures_tolerated([&next], stays) < Some(1) {
+            return refuse(
+                &format!(
+                    "the voters would be {voters}, and one more failure would lose the quorum (down, draining or not \
+                     responding: {silent})"
+                ),
+                "start, resume, remove or replace those members first, or accept the risk with --force",
+            );
         }
         Ok(())
     }
 }
 
-/// How many more voters may fail, if `down` of them have failed already.
-pub(super) fn failures_tolerated(members: &Ensemble, down: usize) -> usize {
-    (members.voters().count().saturating_sub(1) / 2).saturating_sub(down)
-}
-
 /// `1, 2, 3`.
-pub(super) fn id_list(sids: impl IntoIterator<Item = Sid>) -> String {
+pub fn id_list(sids: impl IntoIterator<Item = Sid>) -> String {
     sids.into_iter().map(|sid| sid.0.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 /// The `server.N` entries, one for each member.
-pub(super) fn entries(members: &Ensemble) -> Vec<String> {
+pub fn entries(members: &Ensemble) -> Vec<String> {
     members.servers().map(|(sid, server)| format!("server.{}={server}", sid.0)).collect()
 }
 
 /// The first host in an entry.
-pub(super) fn host_of(server: &ServerSpec) -> &str {
+pub fn host_of(server: &ServerSpec) -> &str {
     server.addresses.first().map_or("", |address| &address.host)
 }
 
@@ -224,7 +221,8 @@ fn sockets(server: &ServerSpec) -> BTreeSet<(&str, u16)> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::entry::parse_entry;
+    use super::super::health::MemberState;
+    use super::super::member_entry::parse_entry;
     use super::*;
 
     fn voters(count: u8) -> Ensemble {
@@ -233,7 +231,8 @@ mod tests {
 
     fn up(ids: &[u8]) -> Liveness {
         let all: BTreeSet<_> = ids.iter().copied().map(Sid).collect();
-        Liveness { leader: all.first().copied(), following: all.clone(), responding: all.clone(), answering: all }
+        let states = all.iter().map(|sid| (*sid, MemberState::default())).collect();
+        Liveness { leader: all.first().copied(), following: all, states, ..Liveness::default() }
     }
 
     fn change(current: &Ensemble, old: Option<u8>, entry: Option<&str>) -> Result<MemberChange, String> {
@@ -276,7 +275,7 @@ mod tests {
 
     #[test]
     fn a_frozen_member_that_the_leader_still_counts_is_not_relied_on() {
-        let (current, live) = (voters(3), Liveness { responding: up(&[1, 2]).responding, ..up(&[1, 2, 3]) });
+        let (current, live) = (voters(3), Liveness { states: up(&[1, 2]).states, ..up(&[1, 2, 3]) });
         assert!(change(&current, Some(2), None).unwrap().check_quorum(&current, &live, false).is_err());
         assert!(change(&current, Some(3), None).unwrap().check_quorum(&current, &live, false).is_ok());
     }

@@ -1,6 +1,6 @@
 //! Reads the `server.N` entry of a new member as an operator types or pastes it.
 
-use crate::config::{ClientAddress, ServerAddress, ServerRole, ServerSpec};
+use crate::config::{HostPort, ServerAddress, ServerRole, ServerSpec, is_wildcard};
 use crate::replication::zab::Ensemble;
 use crate::wire::ids::Sid;
 
@@ -9,14 +9,15 @@ const EXAMPLES: &str = "for example 4=zk4, 4=zk4:2888:3888 or server.4=zk4:2888:
 
 /// The entry of a new member, with all its ports.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct NewEntry {
-    pub(super) server: ServerSpec,
+pub struct NewEntry {
+    /// The entry.
+    pub server: ServerSpec,
     /// Whether the text names the role. Otherwise `server` is a participant.
-    pub(super) has_role: bool,
+    pub has_role: bool,
 }
 
 /// Parses `[server.]ID=ADDRESS` or `ID ADDRESS`. Missing ports are those on which the `current` members agree.
-pub(super) fn parse_entry(text: &str, current: &Ensemble) -> Result<NewEntry, String> {
+pub fn parse_entry(text: &str, current: &Ensemble) -> Result<NewEntry, String> {
     if text.len() > ENTRY_BYTES_MAX {
         return Err(format!("the entry has {} bytes; the limit is {ENTRY_BYTES_MAX}", text.len()));
     }
@@ -65,21 +66,16 @@ pub(super) fn parse_entry(text: &str, current: &Ensemble) -> Result<NewEntry, St
 }
 
 /// Parses `4` or `server.4`.
-pub(super) fn parse_id(text: &str) -> Result<Sid, String> {
+pub fn parse_id(text: &str) -> Result<Sid, String> {
     let digits = text.trim().trim_start_matches("server.");
     let shown: String = text.chars().take(40).collect();
     digits.parse().map(Sid).map_err(|_| format!("invalid server id {shown:?}: expected a number from 0 to 255"))
 }
 
 /// All hosts and ports in an entry.
-pub(super) fn places(server: &ServerSpec) -> impl Iterator<Item = (&str, u16)> {
+pub fn places(server: &ServerSpec) -> impl Iterator<Item = (&str, u16)> {
     let peers = server.addresses.iter().flat_map(|at| [(&*at.host, at.quorum_port), (&*at.host, at.election_port)]);
     peers.chain([&server.client, &server.secure_client].into_iter().flatten().map(|at| (&*at.host, at.port)))
-}
-
-/// Whether a host stands for all addresses of a machine.
-pub(super) fn is_wildcard(host: &str) -> bool {
-    host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
 const fn is_host_character(c: char) -> bool {
@@ -101,10 +97,10 @@ fn agreed<T: PartialEq>(servers: &[&ServerSpec], value: impl Fn(&ServerSpec) -> 
 }
 
 /// The client address of a server on `host` that is set up like `others`.
-fn usual(others: &[&ServerSpec], host: &str, of: fn(&ServerSpec) -> &Option<ClientAddress>) -> Option<ClientAddress> {
+fn usual(others: &[&ServerSpec], host: &str, of: fn(&ServerSpec) -> &Option<HostPort>) -> Option<HostPort> {
     let port = agreed(others, |other| Some(of(other).as_ref()?.port))?;
     let shared = agreed(others, |other| Some(of(other).as_ref()?.host.clone())).filter(|host| is_wildcard(host));
-    Some(ClientAddress { host: shared.unwrap_or_else(|| host.to_owned()), port })
+    Some(HostPort { host: shared.unwrap_or_else(|| host.to_owned()), port })
 }
 
 #[cfg(test)]

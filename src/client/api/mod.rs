@@ -1,0 +1,190 @@
+//! The requests and responses of the admin server's actions, for the server, the tools and the console. docs/admin-api.md describes
+//! their fields.
+
+pub(crate) mod parameters;
+pub(crate) mod rebalance;
+pub(crate) mod sessions;
+pub(crate) mod top;
+
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use self::parameters::{ClientFilter, Parameter, Parameters, UpTo, ZnodePath, read};
+use self::sessions::{LIMIT_MAX, SessionIdText, SessionList, SessionOrder, ShownSession};
+use crate::config::ConfigChanges;
+use crate::database::pipeline::TraceKind;
+use crate::wire::ids::{SessionId, Sid, Zxid};
+
+/// The longest trace, ms.
+pub(crate) const TRACE_MS_MAX: u64 = 3_600_000;
+/// The most events that a server sends in a second.
+pub(crate) const TRACE_RATE_MAX: u64 = 5000;
+
+/// The request for an action.
+pub(crate) trait Action: Sized {
+    /// The name of its route.
+    const NAME: &'static str;
+    type Response: Serialize + DeserializeOwned;
+    /// Refuses unknown parameters, so that a misspelt `dry_run` changes nothing.
+    fn read(parameters: &Parameters) -> Result<Self, String>;
+    fn parameters(&self) -> Parameters;
+}
+
+macro_rules! requests {
+    ($($route:literal: $name:ident { $($field:ident: $type:ty),* } -> $response:ty;)*) => {$(
+        #[derive(Clone, Debug)]
+        pub(crate) struct $name {
+            $(pub(crate) $field: $type,)*
+        }
+
+        impl Action for $name {
+            const NAME: &'static str = $route;
+            type Response = $response;
+
+            fn read(parameters: &Parameters) -> Result<Self, String> {
+                refuse_unknown($route, parameters, &[$(stringify!($field)),*])?;
+                Ok(Self { $($field: read(parameters, stringify!($field))?),* })
+            }
+
+            fn parameters(&self) -> Parameters {
+                present(&[$((stringify!($field), self.$field.text())),*])
+            }
+        }
+    )*};
+}
+
+fn refuse_unknown(route: &str, parameters: &Parameters, known: &[&str]) -> Result<(), String> {
+    let Some((name, _)) = parameters.iter().find(|(name, _)| !known.contains(&name.as_str())) else { return Ok(()) };
+    Err(format!("{route} has no parameter {name:?}; its parameters are: {}", known.join(", ")))
+}
+
+fn present(all: &[(&str, Option<String>)]) -> Parameters {
+    all.iter().filter_map(|(name, text)| Some(((*name).to_owned(), text.clone()?))).collect()
+}
+
+requests! {
+    "backup_completed": ReportBackup { zxid: Zxid, age_ms: u64 } -> Acknowledged;
+    "leader_move": MoveLeader { to: Option<Sid>, dry_run: bool } -> LeaderMoved;
+    "members": ListMembers {} -> MemberList;
+    "member_add": AddMember {
+        entry: String, observer: bool, wait: Option<u64>, force: bool, version: Option<String>, dry_run: bool
+    } -> MembersChanged;
+    "member_remove": RemoveMember { id: Sid, force: bool, version: Option<String>, dry_run: bool } -> MembersChanged;
+    "member_replace": ReplaceMember {
+        id: Sid, entry: String, observer: bool, wait: Option<u64>, force: bool, version: Option<String>, dry_run: bool
+    } -> MembersChanged;
+    "drain": DrainMember { over: Option<Duration>, within: Option<Duration>, force: bool, dry_run: bool } -> Drained;
+    "resume": ResumeMember { dry_run: bool } -> Resumed;
+    "rebalance": Rebalance { over: Option<Duration>, dry_run: bool } -> Rebalanced;
+    "reload": ReloadConfig { dry_run: bool } -> ConfigReloaded;
+    "sessions": ListSessions {
+        sort: Option<SessionOrder>, limit: Option<UpTo<LIMIT_MAX>>, path: Option<ZnodePath>, address: Option<ClientFilter>,
+        user: Option<String>, ids: Vec<SessionId>, detached: bool
+    } -> SessionList;
+    "session": ShowSession { id: Option<SessionId>, path: Option<ZnodePath>, limit: Option<UpTo<LIMIT_MAX>> } -> ShownSession;
+    "session_close": EndSession { id: SessionId, dry_run: bool } -> SessionClosed;
+    "connected_sessions": ListConnected {} -> ConnectedIds;
+    "trace": TracePath {
+        path: ZnodePath, duration_ms: Option<UpTo<TRACE_MS_MAX>>, limit: Option<UpTo<{ u64::MAX }>>,
+        rate: Option<UpTo<TRACE_RATE_MAX>>, only: Vec<TraceKind>, session: Option<String>
+    } -> Traced;
+}
+
+/// Servers of earlier releases lack some fields, which then have their defaults.
+macro_rules! responses {
+    ($($name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty),* })*) => {$(
+        #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+        #[cfg_attr(test, derive(ts_rs::TS))]
+        #[serde(default)]
+        pub(crate) struct $name {
+            $($(#[$attribute])* pub(crate) $field: $type,)*
+        }
+    )*};
+}
+
+responses! {
+    Acknowledged { message: String }
+    LeaderMoved {
+        message: String, from: Option<u8>, to: u8, moved: bool, dry_run: bool,
+        #[serde(skip_serializing_if = "Option::is_none")] epoch: Option<i32>,
+        #[serde(skip_serializing_if = "Option::is_none")] duration_ms: Option<u64>
+    }
+    MemberList { message: String, config_version: Option<String>, reconfig_enabled: bool, leader: Option<u8>, members: Vec<ListedMember> }
+    ListedMember {
+        id: u8, voter: bool, state: String, error: Option<String>, behind: Option<u64>, quorum_addresses: Vec<String>,
+        election_addresses: Vec<String>, client_address: Option<String>, secure_client_address: Option<String>,
+        admin: Option<String>, leader_priority: Option<u32>, draining: Option<bool>, entry: String
+    }
+    MembersChanged { message: String, outcome: ChangeOutcome, config_version: String, entries: Vec<String>, steps: Vec<String> }
+    Drained { message: String, may_stop: bool, #[serde(flatten)] tally: DrainTally }
+    DrainTally {
+        /// Connected, and still to be closed.
+        waiting: u64,
+        /// Closed, and not seen at another member yet.
+        reconnecting: u64,
+        moved: u64,
+        /// Closed, and never seen again. Includes `abandoned`.
+        expired: u64,
+        /// The part of `waiting` that will lose its sessions, because it never resumes one.
+        cannot_resume: u64,
+        /// Such clients that were closed.
+        abandoned: u64,
+        /// Those that cannot move.
+        remaining: u64,
+        remaining_clients: Vec<RemainingClient>
+    }
+    RemainingClient { session: String, address: String, reason: String }
+    Resumed { message: String, was_draining: bool }
+    Rebalanced { message: String, before: u64, after: u64, share: u64, surplus: u64, moved: u64, even: bool, lost: u64 }
+    SessionClosed { message: String, session: SessionIdText, ephemerals: usize, ephemeral_paths: Vec<String>, closed: bool }
+    ConnectedIds { member: Option<u8>, sessions: Vec<SessionIdText> }
+    Traced { message: String, events: u64, dropped: u64, ended_by: String }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum ChangeOutcome {
+    #[default]
+    Unchanged,
+    Changed,
+    /// A dry run.
+    Planned,
+    /// Without `reconfigEnabled`, the operator has to follow the steps.
+    Manual,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ConfigReloaded {
+    pub(crate) message: String,
+    #[serde(flatten)]
+    pub(crate) report: ReloadReport,
+}
+
+/// The result of a reload.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReloadReport {
+    /// The configuration file, if the server has one.
+    pub file: Option<String>,
+    /// What has changed, or would change.
+    #[serde(flatten)]
+    pub changes: ConfigChanges,
+}
+
+impl ReloadReport {
+    /// The numbers of changes, as the end of a sentence.
+    pub(crate) fn summary(&self, dry_run: bool) -> String {
+        let counted = |count: usize, one: &str, many: &str| match count {
+            0 => None,
+            1 => Some(format!("1 change {one}")),
+            count => Some(format!("{count} changes {many}")),
+        };
+        let done = if dry_run { "to apply" } else { "applied" };
+        let applied = counted(self.changes.applied.len(), done, done);
+        let waiting = counted(self.changes.needs_restart.len(), "needs a restart", "need a restart");
+        let parts: Vec<_> = applied.into_iter().chain(waiting).collect();
+        if parts.is_empty() { "no changes".to_owned() } else { parts.join("; ") }
+    }
+}

@@ -1,0 +1,65 @@
+//! Conditions that need an operator's attention for as long as they last.
+
+use std::net::SocketAddr;
+
+/// A longer path is cut, characters.
+const PATH_CHARS_MAX: usize = 200;
+
+/// What `zkd status` and the console say about a server. Sizes are in bytes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the texts below describe them")]
+pub enum Warning {
+    DataNearLimit { percent: u64, max: u64, growing: Option<(String, u64)> },
+    WatchesNearLimit { percent: u64, max: u64, client: SocketAddr, paths: usize },
+    ShortOfSequenceNumbers { parent: String },
+    NeedsPurge,
+    NoRoomForSnapshot,
+    RetainsFewerSnapshots,
+    Repairing { reason: String },
+    JustRepaired { reason: String },
+    Outvoted,
+    DigestDiffers,
+    DamagedFile { finding: String },
+}
+
+impl Warning {
+    /// A text that continues "Server 1". It names only the znodes for which `may_name` is true.
+    pub fn text(&self, may_name: impl Fn(&str) -> bool) -> String {
+        let mebibytes = |bytes: &u64| format!("{:.1} MiB", *bytes as f64 / f64::from(1 << 20));
+        let named = |path: &str| match may_name(path) {
+            true => format!("{:?}", path.chars().take(PATH_CHARS_MAX).collect::<String>()),
+            false => "a znode that its log names".to_owned(),
+        };
+        match self {
+            Self::DataNearLimit { percent, max, growing } => {
+                let growing = growing
+                    .as_ref()
+                    .map(|(path, bytes)| format!("; {} has grown to {}", named(path), mebibytes(bytes)));
+                format!("uses {percent} % of the {} for data{}", mebibytes(max), growing.unwrap_or_default())
+            }
+            Self::WatchesNearLimit { percent, max, client, paths } => {
+                format!(
+                    "uses {percent} % of the {} for watches; the client {client} watches {paths} paths",
+                    mebibytes(max)
+                )
+            }
+            Self::ShortOfSequenceNumbers { parent } => {
+                format!("is running out of sequence numbers below {}", named(parent))
+            }
+            Self::NeedsPurge => {
+                "is filling its disk with snapshots and logs: enable autopurge, or run zkCleanup.sh -n 3".into()
+            }
+            Self::NoRoomForSnapshot => "has no room on its disk for another snapshot".into(),
+            Self::RetainsFewerSnapshots => {
+                "keeps fewer snapshots than autopurge.snapRetainCount, because they do not fit on its disk".into()
+            }
+            Self::Repairing { reason } => {
+                format!("has a damaged database ({reason}), and does not vote until a leader has replaced it")
+            }
+            Self::JustRepaired { reason } => format!("has just replaced a damaged database by the leader's ({reason})"),
+            Self::Outvoted => "has a tree that differs from that of a quorum, and does not repair itself".into(),
+            Self::DigestDiffers => "has a tree whose digest differs from the leader's".into(),
+            Self::DamagedFile { finding } => format!("has a damaged file that its next start would need ({finding})"),
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! What this server knows of the members, for the checks of actions.
+
+use std::sync::Arc;
+
+use super::{ApiError, ApiResult};
+use crate::client::overview::{Member, Overview};
+use crate::operations::health::{Liveness, failures_tolerated};
+use crate::replication::peer::Mode;
+use crate::replication::zab::{Ensemble, Membership};
+use crate::server::admin::view::ServerView;
+use crate::wire::ids::Sid;
+
+pub(super) fn own_id(view: &ServerView) -> Option<u8> {
+    view.info.ensemble.as_ref().map(|ensemble| ensemble.me.0)
+}
+
+/// "server 2", for the middle of a sentence.
+pub(super) fn own_name(view: &ServerView) -> String {
+    own_id(view).map_or_else(|| "the server".to_owned(), |id| format!("server {id}"))
+}
+
+/// "server 2", or "servers 1, 3".
+pub(super) fn server_names(ids: &[u8]) -> String {
+    let list = ids.iter().map(u8::to_string).collect::<Vec<_>>().join(", ");
+    format!("{} {list}", if ids.len() == 1 { "server" } else { "servers" })
+}
+
+/// The members other than this one, with their ids.
+pub(super) fn other_members<'o>(
+    view: &ServerView,
+    overview: &'o Overview,
+) -> impl Iterator<Item = (u8, &'o Member)> + use<'o> {
+    let me = own_id(view);
+    overview.members.iter().filter(move |member| member.id != me).filter_map(|member| Some((member.id?, member)))
+}
+
+/// The other members that take clients.
+pub(super) fn destinations(view: &ServerView, overview: &Overview) -> Vec<u8> {
+    own_id(view).map_or_else(Vec::new, |me| overview.liveness(None).destinations(Sid(me)).map(|sid| sid.0).collect())
+}
+
+/// Whether this member has a leader, and the others are a quorum when all of them run. Then an objection may pass by itself.
+pub(super) fn is_dispensable(view: &ServerView) -> bool {
+    let (role_status, me) = (Arc::clone(&view.role_status.read()), own_id(view));
+    let are_enough =
+        |membership: &Membership| failures_tolerated(membership.configurations(), |sid| Some(sid.0) != me).is_some();
+    matches!(role_status.mode, Mode::Leader | Mode::Follower) && role_status.membership.as_ref().is_some_and(are_enough)
+}
+
+/// What speaks against stopping this member. The text continues a sentence.
+pub(super) fn objection(view: &ServerView, overview: &Overview) -> Option<String> {
+    let role_status = Arc::clone(&view.role_status.read());
+    let (Some(membership), Some(me)) = (&role_status.membership, own_id(view)) else {
+        return Some("it is a standalone server, so its clients have nowhere to go".to_owned());
+    };
+    let problem = liveness(view, overview).may_stop(membership, Sid(me)).err()?;
+    let trouble = |(id, member): (u8, &Member)| match &member.info {
+        Some(info) => Some(format!("server {id} {}", info.state().troubles().next()?)),
+        None => Some(format!("server {id} does not answer")),
+    };
+    let reasons: Vec<_> = other_members(view, overview).filter_map(trouble).collect();
+    Some(if reasons.is_empty() { problem.to_string() } else { format!("{problem} ({})", reasons.join("; ")) })
+}
+
+/// The active configuration.
+pub(super) fn committed(view: &ServerView) -> ApiResult<Ensemble> {
+    let members = view.role_status.read().membership.as_ref().map(|membership| membership.committed().clone());
+    members.ok_or_else(|| ApiError::refused("this server is still starting; try again, or ask another member"))
+}
+
+pub(super) fn liveness(view: &ServerView, overview: &Overview) -> Liveness {
+    overview.liveness(view.role_status.read().leader)
+}

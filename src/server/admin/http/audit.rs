@@ -1,0 +1,78 @@
+//! What the log, the audit log and the timeline say about a request.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use parking_lot::Mutex;
+
+use super::super::api_error::ApiError;
+use super::super::view::ServerView;
+use super::rights::Visitor;
+use super::routes::AdminRoute;
+use crate::database::pipeline::audit_action;
+
+/// A continuous backup downloads all the time, so each caller gets one line for each route in this time, ms.
+const SUMMARY_MS: u64 = 600_000;
+
+/// When a caller's download was last logged, ms.
+static SUMMARISED: Mutex<BTreeMap<(&str, IpAddr, String), u64>> = Mutex::new(BTreeMap::new());
+
+/// Which requests for a route are in the audit log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Audit {
+    Never,
+    Failures,
+    /// Failures, and a caller's successes from time to time.
+    Summary,
+    Each,
+    /// Each, also before it runs. The text says in the timeline what was requested, and the flag whether the result may be
+    /// quoted there: that of some routes can name clients.
+    Change(&'static str, bool),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum AuditResult {
+    Invoked,
+    Ended { is_success: bool },
+}
+
+impl AdminRoute {
+    pub(super) fn log(
+        &self,
+        view: &ServerView,
+        visitor: &Visitor,
+        parameters: &[(String, String)],
+        result: AuditResult,
+    ) {
+        let result = match (self.audit, result) {
+            (Audit::Change(..), AuditResult::Invoked) => "invoked",
+            (Audit::Never, _) | (_, AuditResult::Invoked) => return,
+            (_, AuditResult::Ended { is_success: false }) => "failure",
+            (Audit::Failures, _) => return,
+            (Audit::Summary, _) if !self.begins_summary(view.clock.now().steady_ms, visitor) => return,
+            _ => "success",
+        };
+        if view.database.read().audits() {
+            audit_action(&visitor.user, visitor.ip, self.primary(), parameters, result);
+        }
+    }
+
+    fn begins_summary(&self, now_ms: u64, Visitor { from, ip, user, .. }: &Visitor) -> bool {
+        let (mut logged, key) = (SUMMARISED.lock(), (self.primary(), *ip, user.clone()));
+        logged.retain(|_, at_ms| now_ms < *at_ms + SUMMARY_MS);
+        let is_first = !logged.contains_key(&key);
+        if is_first {
+            logged.insert(key, now_ms);
+            tracing::info!(%from, user, command = self.primary(), "a caller downloads the database");
+        }
+        is_first
+    }
+
+    pub(super) fn log_refusal(&self, view: &ServerView, visitor: &Visitor, refusal: &ApiError) {
+        if self.audit != Audit::Never {
+            let (from, command, why) = (visitor.from, self.primary(), &refusal.text);
+            tracing::warn!(target: "zkd::server::admin::http::server", %from, command, why, "refused a command of the admin server");
+        }
+        self.log(view, visitor, &[], AuditResult::Ended { is_success: false });
+    }
+}

@@ -1,0 +1,149 @@
+//! Checks every route against every kind of caller.
+
+use super::super::routes::ROUTES;
+use super::*;
+use crate::client::admin::Credentials;
+use crate::database::auth::digest_id;
+use crate::database::pipeline::Database;
+use crate::database::tree::{Tree, TreeOptions};
+use crate::replication::peer::Mode;
+use crate::server::admin::tests::member_view;
+use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::proto::{AclBytes, OpCode};
+use crate::wire::txn::{SetAclTxn, Txn, TxnHeader};
+
+/// The routes by what they do. A new one has to be added here. Those of the console begin with a slash.
+const KINDS: [(char, &str); 6] = [
+    (
+        '-',
+        "configuration connection_stat_reset connections dirs dump environment get_trace_mask hash initial_configuration \
+         is_read_only last_snapshot leader monitor observer_connection_stat_reset observers ruok server_stats stat_reset stats \
+         system_properties voting_view watch_summary watches watches_by_path zabstate set_trace_mask info history top members \
+         connected_sessions /session /login /ensemble /history /top",
+    ),
+    ('d', "snapshot snapshot_file txn_log restore shed_connections backup_completed"),
+    (
+        'o',
+        "sessions session trace session_close leader_move member_add member_remove member_replace drain resume rebalance reload",
+    ),
+    ('u', "/logout /act"),
+    ('r', "/children /znode /search /subtree"),
+    ('w', "/create /set /delete /delete_subtree /set_acl"),
+];
+
+/// The application `app` has added itself to the ACL of `/`.
+async fn visitor(facts: &str, header: &str) -> Visitor {
+    let has = |fact| facts.split(' ').any(|one| one == fact);
+    let entry = |perms, scheme: &'static str, id: String| Acl {
+        perms: Perms(perms),
+        scheme: Some(scheme.into()),
+        id: Some(id.into()),
+    };
+    let world = entry(if has("restricted") { 15 } else { 31 }, "world", "anyone".into());
+    let acl = AclBytes::encode_list(&[world, entry(31, "digest", digest_id(b"app:pw"))]);
+    let txn = Txn::SetAcl(SetAclTxn { path: "/".into(), acl: AclBytes::from_valid_bytes(&acl), version: 1 });
+    let mut tree = Tree::new(TreeOptions::default());
+    tree.apply(
+        &TxnHeader { session: SessionId(7), cxid: 1, zxid: Zxid(1), time_ms: 1, op: OpCode::SET_ACL },
+        &txn,
+        &mut (),
+        &mut Vec::new(),
+    );
+    let mut auth = AuthConfig { x509_enabled: true, ..AuthConfig::default() };
+    auth.super_digest = has("superuser").then(|| digest_id(b"super:pw").into());
+    auth.operators.extend(has("ann").then(|| Identity::new("digest", &digest_id(b"ann:pw"))));
+    auth.operators.extend(has("network").then(|| Identity::new("ip", "192.0.2.0/24")));
+    let mut view = member_view(Mode::Leader, None);
+    *view.database.write() = Database::new(tree, [].into(), Zxid(1), Arc::new(auth));
+    view.info.client_address = facts.split(' ').find_map(|fact| HostPort::parse(fact.strip_prefix("bound=")?, 2181));
+    if has("tls") {
+        (view.client_port, view.info.secure_client_address) = (Arc::default(), Some(HostPort::new(None, 2281)));
+    }
+    let console = if has("read-only") { ConsoleAccess::Read } else { ConsoleAccess::Write };
+    let config = AdminConfig {
+        console,
+        operators_by_root_acl: has("old-rule"),
+        allow_anonymous: has("anonymous"),
+        ..AdminConfig::default()
+    };
+    let [ip, to] = if has("local") { [[127, 0, 0, 1]; 2] } else { [[192, 0, 2, 7], [192, 0, 2, 1]] }.map(IpAddr::from);
+    let certificate_id = (has("certificate") || has("member")).then(|| "CN=host".to_owned());
+    let caller = Caller {
+        from: (ip, 1).into(),
+        to,
+        is_member: has("member"),
+        is_local: has("local"),
+        certificate_id,
+        ip: Some(ip),
+    };
+    let forwarded = facts.split(' ').filter_map(|fact| fact.strip_prefix("for=")?.parse().ok());
+    let caller = caller.behind_proxy(&forwarded.map(|value| ("x-forwarded-for".parse().unwrap(), value)).collect());
+    let mut visitor = Visitor::new(&view, &config, &caller, Some(header).filter(|header| !header.is_empty())).await;
+    let login = Arc::new(ConsoleLogin::new(String::new(), Credentials::digest("", "")).unwrap());
+    visitor.login = has("console").then_some((login, !has("other-site")));
+    visitor
+}
+
+#[tokio::test]
+async fn every_route_admits_only_the_callers_that_it_is_for() {
+    for (facts, header, admitted) in [
+        ("local", "", "-"),
+        ("local", "ip", "-do"),
+        ("local", "x509", "-"),
+        ("local restricted", "ip", "-"),
+        ("local superuser", "ip", "-d"),
+        ("local ann", "ip", "-d"),
+        ("local superuser", "digest super:wrong", "-"),
+        ("local superuser old-rule", "ip", "-do"),
+        ("", "ip", "-"),
+        ("anonymous", "ip", "-d"),
+        ("", "digest app:wrong", "-"),
+        ("restricted", "digest app:pw", "-d"),
+        ("superuser old-rule", "digest app:pw", "-do"),
+        ("superuser restricted", "digest super:pw", "-do"),
+        ("ann restricted", "digest ann:pw", "-do"),
+        ("ann network", "digest ann:wrong", "-"),
+        ("network restricted", "ip", "-do"),
+        ("network", "", "-"),
+        ("certificate", "x509", "-d"),
+        ("member superuser", "ip", "-do"),
+        ("member superuser", "digest any:body", "-"),
+        // Only the last forwarded address is from the proxy.
+        ("local for=127.0.0.1", "ip", "-do"),
+        ("local for=127.0.0.1,198.51.100.1", "ip", "-"),
+        ("local network for=192.0.2.7 for=198.51.100.1", "ip", "-"),
+        ("local network for=198.51.100.1,192.0.2.7", "ip", "-do"),
+        ("local for=unknown", "ip", "-"),
+        ("console", "digest any:body", "-urw"),
+        ("console other-site", "digest any:body", "-r"),
+        ("console read-only", "digest any:body", "-ur"),
+        ("console bound=127.0.0.1", "digest any:body", "-u"),
+        ("console bound=127.0.0.1 local", "digest any:body", "-dourw"),
+        ("console bound=127.0.0.1 local for=192.0.2.7", "digest any:body", "-u"),
+        ("console bound=198.51.100.1", "digest any:body", "-u"),
+        ("console bound=192.0.2.1", "digest any:body", "-urw"),
+        ("console tls", "digest app:pw", "-du"),
+        ("console tls certificate", "digest any:body", "-urw"),
+        ("console tls superuser", "digest super:pw", "-dourw"),
+    ] {
+        let visitor = visitor(facts, header).await;
+        for route in ROUTES {
+            let name = format!("{}{}", if route.is_console { "/" } else { "" }, route.primary());
+            let (kind, _) = KINDS.iter().find(|(_, names)| names.split(' ').any(|one| one == name)).expect(&name);
+            assert_eq!(visitor.check(route.rights).is_ok(), admitted.contains(*kind), "{name}: {facts}, {header}");
+            assert_eq!(route.audit != super::super::audit::Audit::Never, "do".contains(*kind), "the audit of {name}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn logs_name_only_verified_users() {
+    for (header, user) in [
+        ("digest super:pw", "super"),
+        ("digest super:x", "192.0.2.7"),
+        ("digest app:pw", "app"),
+        ("digest app:x", "192.0.2.7"),
+    ] {
+        assert_eq!(visitor("superuser", header).await.user, user);
+    }
+}
