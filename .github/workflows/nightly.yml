@@ -36,6 +36,20 @@ jobs:
             command: >-
               scripts/install-test-deps &&
               tests/compat/run faults/slow_schedules.py --zkd "$(scripts/build-static)" --first "$((GITHUB_RUN_NUMBER % 5 * 20))" --schedules 20
+          - name: Full volumes, bursts, floods and failover times
+            command: >-
+              scripts/install-test-deps && zkd=$(scripts/build-static) &&
+              tests/compat/run faults/small_volumes.py --zkd "$zkd" && tests/compat/run faults/disk_full.py --zkd "$zkd" &&
+              tests/compat/run faults/latency_under_bursts.py --zkd "$zkd" && tests/compat/run faults/flood.py --zkd "$zkd" --apache &&
+              tests/compat/run faults/failover_time.py --zkd "$zkd"
+          - name: No election under full load
+            command: scripts/install-test-deps && tests/compat/run faults/steady_leader.py --zkd "$(scripts/build-static)" --minutes 30
+          - name: Systems that are built on ZooKeeper
+            command: scripts/test-applications
+          - name: Instructions
+            command: apt-get install -y -qq --no-install-recommends valgrind && scripts/instructions
+          - name: Advisories, and the examples with their libraries
+            command: scripts/install-test-deps && scripts/lint --advisories
           - name: New seeds
             command: scripts/simulate --minutes 120 --from "$((GITHUB_RUN_NUMBER * 100000000))"
           - name: Planted bugs
