@@ -60,7 +60,7 @@ impl Remains {
                 let Some(LogEntry { header, txn, .. }) = entry else { return is_after_damage = true };
                 if header.zxid > from {
                     if std::mem::take(&mut is_after_damage) && remains.holes.len() < HOLES_MAX {
-                        let from_ms = from_ms.unwrap_or(header.time_ms.saturating_sub(FIRST_HOLE_MS));
+                        let from_ms = from_ms.unwrap_or_else(|| header.time_ms.saturating_sub(FIRST_HOLE_MS));
                         remains.holes.push((from.0 + 1..header.zxid.0, from_ms..=header.time_ms));
                     }
                     (from, from_ms) = (header.zxid, Some(header.time_ms));

@@ -97,7 +97,7 @@ impl ElectionLink {
             Beat::Send => {
                 let mut heartbeat = BytesMut::new();
                 heartbeat.buffer(Some(ELECTION_HEARTBEAT));
-                self.message.get_or_insert(heartbeat.freeze());
+                self.message.get_or_insert_with(|| heartbeat.freeze());
                 LinkStep::Send
             }
         }

@@ -124,8 +124,8 @@ pub(super) async fn session(HttpCall { admin, visitor, .. }: HttpCall<'_>) -> Ht
         may_read: reading.is_ok(),
         may_write: reading.is_ok() && is_writable,
         may_operate: operating.is_ok(),
-        read_refusal: login.and(reading.err()).map(|refusal| refusal.text),
-        operate_refusal: login.and(operating.err()).map(|refusal| refusal.text),
+        read_refusal: login.and_then(|_| reading.err()).map(|refusal| refusal.text),
+        operate_refusal: login.and_then(|_| operating.err()).map(|refusal| refusal.text),
         data_bytes_max: data::data_bytes_max(&admin.view),
     })
 }
