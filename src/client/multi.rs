@@ -18,7 +18,7 @@ pub enum Op<'a> {
         path: &'a str,
         /// Its data; `None` is null.
         data: Option<&'a [u8]>,
-        /// Its ACL. [`OPEN_ACL`](crate::wire::proto::OPEN_ACL) lets everybody change it.
+        /// Its ACL. [`OPEN_ACL`] lets everybody change it.
         acl: AclBytes<'a>,
         /// What kind of znode.
         mode: CreateMode,

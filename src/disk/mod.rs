@@ -1,6 +1,6 @@
 //! File I/O for the database. No other module opens its files.
 //!
-//! [`RealDisk`] is the [`Disk`](crate::database::storage::Disk) of a running server, and [`load_database`] reads the database
+//! [`RealDisk`] is the [`Disk`](crate::database::storage::Disk) of a running server, and [`load_database()`] reads the database
 //! from it at start. [`LogWriter`] is the thread that appends to the txn log and reports when txns are durable. File
 //! formats and decisions are in [`crate::database::storage`].
 

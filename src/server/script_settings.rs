@@ -42,7 +42,7 @@ pub(crate) fn record_call(server: &mut Command) {
     }
 }
 
-/// Whether a server has called the script, which must then [`print`] and exit.
+/// Whether a server has called the script, which must then [`print()`] and exit.
 pub(crate) fn is_asked() -> bool {
     env::var_os(ONLY_PRINT).is_some()
 }

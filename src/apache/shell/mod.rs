@@ -4,6 +4,8 @@
 //! between standard output and standard error, and the exit status match Apache's. There is one difference: a malformed number
 //! fails only the command, not the whole shell.
 
+#![allow(rustdoc::broken_intra_doc_links, reason = "the help text has brackets")]
+
 mod command_error;
 mod commands;
 mod completion;

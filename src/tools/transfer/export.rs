@@ -1,5 +1,7 @@
 //! `zkd export`: writes a subtree to standard output.
 
+#![allow(rustdoc::broken_intra_doc_links, reason = "the help text has brackets")]
+
 use std::borrow::Cow;
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};

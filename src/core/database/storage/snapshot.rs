@@ -41,7 +41,7 @@ pub struct SnapshotDigest {
     /// The last txn that the digest covers. Zero if the writer has applied no txn since it started or since a leader
     /// sent it its database.
     pub zxid: Zxid,
-    /// The algorithm, as in [`TxnDigest`](crate::wire::txn::TxnDigest).
+    /// The algorithm, as in [`TxnDigest`].
     pub version: i32,
     /// The sum of the digests of all znodes.
     pub tree: u64,
