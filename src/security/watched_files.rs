@@ -44,6 +44,11 @@ impl WatchedFiles {
         Self { paths, state }
     }
 
+    /// Whether the files differ from those in use, and were not accepted.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.state.lock().failure.is_some()
+    }
+
     /// Calls `read` if the files differ from those that it last accepted. Returns its result if that should be logged: a failure
     /// that only repeats the previous one is `None`.
     pub(crate) fn reload(&self, read: impl FnOnce() -> Result<(), String>) -> Option<Result<(), String>> {

@@ -34,11 +34,16 @@ struct StatusDocument<'a> {
 pub(super) fn run(remote: &Remote, display: Display) -> anyhow::Result<ExitCode> {
     let began = Instant::now();
     loop {
-        let overview = remote.survey();
+        let mut overview = remote.survey();
         let is_healthy = overview.verdict.level == Level::Healthy;
         if display.wait.is_some_and(|wait| !is_healthy && began.elapsed() < wait) {
             sleep(WAIT_STEP);
             continue;
+        }
+        // Without credentials there is nothing to learn, and a firewall at the admin port would cost time.
+        if remote.connector.login.is_some() || remote.connector.requires_tls {
+            let sentences = remote.block_on(overview.differing_secrets(&remote.connector));
+            overview.verdict.text.extend(sentences.iter().flat_map(|sentence| [" ", sentence]));
         }
         match (remote.json, display.watch) {
             (true, _) => {

@@ -1,8 +1,11 @@
 //! What the admin server shows to whom, and what the logs say about it. The unit tests of the route table have all kinds of callers.
 
+use std::fs;
+
+use zkd::wire::ids::Sid;
 use zkd::wire::proto::OPEN_ACL;
 
-use crate::support::{ADMIN_SERVER, EPHEMERAL, Server, admin_address, ask_admin, eventually, succeed, zkd};
+use crate::support::{ADMIN_SERVER, EPHEMERAL, Ensemble, Server, admin_address, ask_admin, eventually, succeed, zkd};
 
 /// The digest of `super:two words`.
 const SUPER: &str = "DigestAuthenticationProvider.superDigest=super:598wB2h6sSpJ0oRkQjocry1C+LQ=\n";
@@ -53,4 +56,20 @@ fn the_log_names_who_deletes_once_and_not_the_users_of_locks() {
     let line = wait_for_line(&server, "has deleted a znode");
     assert!(line.contains("bob") && line.contains("client=127."), "{line}");
     assert_eq!(server.log().matches("has deleted a znode").count(), 1);
+}
+
+#[test]
+fn status_names_differing_settings_and_compares_superusers_only_for_an_operator() {
+    let ensemble = Ensemble::start(3, &format!("{ADMIN_SERVER}{SUPER}"));
+    let (third, login) = (&ensemble[Sid(3)], "digest:super:two words");
+    let address = third.client_address().to_string();
+    let status = |login| succeed(&["status", "--wait", "60", "--timeout", "20s", "--auth", login, &address]);
+    assert!(!status(login).contains("differ"));
+    let changed = fs::read_to_string(third.config_file()).unwrap() + "maxEphemeralsPerSession=7\nsuperUser=retired\n";
+    fs::write(third.config_file(), changed).unwrap();
+    succeed(&["reload", "--timeout", "20s", "--auth", login, "--server", &address]);
+    let (shown, to_others) = (status(login), status("digest:bob:invented"));
+    assert!(shown.contains("superUser differs: one value on servers 1, 2; another on server 3."), "{shown}");
+    assert!(to_others.contains("maxEphemeralsPerSession differs: none on servers 1, 2; 7 on server 3."), "{to_others}");
+    assert!(!(to_others + &third.four_letter_word("info").unwrap()).contains("superUser"));
 }

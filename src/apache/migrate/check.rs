@@ -1,6 +1,6 @@
 //! `zkd migrate check`: reads an Apache server's configuration and data as zkd does at startup, but changes nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::env;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -120,7 +120,7 @@ fn check_server(config: &Config, report: &mut MigrationReport) {
         Err(error) => return report.problems.push(format!("{:#}", anyhow::Error::from(error))),
     };
     report.server = Some(describe_server(config));
-    report.same_everywhere = same_everywhere(config);
+    report.same_everywhere = config.settings_to_match();
     let notes = config.notes.iter().filter(|note| note.level == NoteLevel::Warning).map(|note| note.text.clone());
     report.notes.extend(notes.filter(|text| !report.keys.ignored.contains(text)));
     if let Err(problem) = check_data(&settings, config, report) {
@@ -170,19 +170,6 @@ fn describe_server(config: &Config) -> String {
         }
         Some(_) | None => "standalone".to_owned(),
     }
-}
-
-fn same_everywhere(config: &Config) -> BTreeMap<&'static str, String> {
-    BTreeMap::from([
-        ("digest.enabled", config.digest.to_string()),
-        ("extendedTypesEnabled", config.extended_types.to_string()),
-        ("emulate353TTLNodes", config.emulate_353.to_string()),
-        ("closeSessionTxn.enabled", config.close_session_txn.to_string()),
-        ("jute.maxbuffer", config.frame_bytes_max.to_string()),
-        ("reconfigEnabled", config.reconfig.to_string()),
-        ("localSessionsEnabled", config.quorum.local_sessions.to_string()),
-        ("tickTime", config.tick_ms.to_string()),
-    ])
 }
 
 fn check_data(settings: &ServerSettings, config: &Config, report: &mut MigrationReport) -> anyhow::Result<()> {

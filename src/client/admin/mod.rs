@@ -158,7 +158,7 @@ impl Connector {
         result(url, command, status, text.as_bytes())
     }
 
-    fn withholds_password(&self, url: &AdminUrl) -> bool {
+    pub(super) fn withholds_password(&self, url: &AdminUrl) -> bool {
         let has_password = self.login.as_ref().is_some_and(|login| !login.data.is_empty());
         has_password && self.guards_password && !url.secure && !is_loopback(&url.host)
     }

@@ -3,15 +3,19 @@
 
 mod ask;
 mod collect;
+mod differences;
 mod endpoint;
 mod targets;
 mod verdict;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 pub(super) use ask::open;
 pub use ask::{NoResponse, Reached, ask, four_letter_word};
 pub use collect::{collect, collect_around};
+pub(crate) use differences::differing_settings;
 pub use endpoint::Endpoint;
 pub use targets::{InvalidTarget, NamedServer, Route, Targets};
 pub use verdict::{Level, Verdict};
@@ -181,6 +185,15 @@ pub struct MemberInfo {
     /// The same without the names of znodes, if they have any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warnings_without_paths: Option<Vec<String>>,
+    /// Like `warnings`, but they leave the verdict's level alone: the remedy may be a rolling restart, which waits for that.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub notices: BTreeSet<String>,
+    /// The settings that must be the same on all members.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, String>,
+    /// For an operator: the fingerprints of the secret ones.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, String>,
     /// The reason, if it does not serve clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub no_service: Option<String>,

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{Absence, KnownMember, Member, MemberInfo};
+use super::{Absence, KnownMember, Member, MemberInfo, differing_settings};
 use crate::config::{ServerRole, ServerSpec};
 use crate::operations::health::failures_tolerated;
 use crate::replication::peer::Mode;
@@ -105,7 +105,13 @@ pub(super) fn judge_named(all: &[Member], known: &[KnownMember]) -> Verdict {
         Some(_) => format!("{} is not a member. ", one.name()),
         None => format!("{} does not answer, but all members do at other addresses. ", one.name()),
     };
-    let Verdict { level, text } = judge(&members, !known.is_empty());
+    let Verdict { level, mut text } = judge(&members, !known.is_empty());
+    for member in &members {
+        text.extend(
+            member.info.iter().flat_map(|info| &info.notices).map(|notice| format!(" {} {notice}.", member.name())),
+        );
+    }
+    text.extend(differing_settings(&members).iter().flat_map(|sentence| [" ", sentence]));
     Verdict { level, text: outsiders.iter().map(note).collect::<String>() + &text }
 }
 

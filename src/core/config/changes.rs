@@ -4,6 +4,8 @@
 //! [`Config::take_reloadable`] alone defines what can be reloaded. A key is reloadable if that function carries over all that the
 //! key sets.
 
+mod must_match;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};

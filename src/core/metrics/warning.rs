@@ -20,6 +20,9 @@ pub enum Warning {
     Outvoted,
     DigestDiffers,
     DamagedFile { finding: String },
+    CertificateExpires { seconds_left: i64 },
+    KeepsOldCertificate,
+    RefusesNewCertificate { reason: String },
 }
 
 impl Warning {
@@ -60,6 +63,18 @@ impl Warning {
             Self::Outvoted => "has a tree that differs from that of a quorum, and does not repair itself".into(),
             Self::DigestDiffers => "has a tree whose digest differs from the leader's".into(),
             Self::DamagedFile { finding } => format!("has a damaged file that its next start would need ({finding})"),
+            Self::CertificateExpires { seconds_left } => match seconds_left / 60 {
+                _ if *seconds_left < 0 => "has an expired certificate or CA".into(),
+                minutes @ ..120 => format!("has a certificate or CA that expires in {minutes} min"),
+                minutes @ ..2880 => format!("has a certificate or CA that expires in {} hours", minutes / 60),
+                minutes => format!("has a certificate or CA that expires in {} days", minutes / 1440),
+            },
+            Self::KeepsOldCertificate => {
+                "cannot read its changed keys or certificates: see its log before a restart".into()
+            }
+            Self::RefusesNewCertificate { reason } => {
+                format!("does not use its new certificate, but would after a restart ({reason})")
+            }
         }
     }
 }

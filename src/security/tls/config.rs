@@ -7,7 +7,8 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::NoServerSessionStorage;
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 
-use super::key_stores::{log_warnings, read_key_store, read_trust_store};
+use super::key_selection::StoredKeys;
+use super::key_stores::{read_key_store, read_trust_store};
 use super::p521::P521;
 use super::verifier::CertificateVerifier;
 use super::{Purpose, TlsError};
@@ -24,6 +25,9 @@ pub(super) struct Configs {
     pub(super) verifier: Option<Arc<CertificateVerifier>>,
     /// When this side's certificate expires, in seconds since 1970.
     pub(super) expiry_s: Option<i64>,
+    pub(super) keys: Arc<StoredKeys>,
+    /// About the stores, for the log once they are in use.
+    pub(super) warnings: Vec<String>,
 }
 
 impl Configs {
@@ -48,7 +52,7 @@ impl Configs {
         } else {
             None
         };
-        let expiry_s = keys.expiry_s();
+        let expiry_s = keys.expiry_s(verifier.as_deref());
         let server = ServerConfig::builder_with_provider(Arc::clone(&provider));
         let server = server.with_protocol_versions(&versions).map_err(fail)?;
         let server = match &verifier {
@@ -66,15 +70,14 @@ impl Configs {
                 let client = ClientConfig::builder_with_provider(provider);
                 let client = client.with_protocol_versions(&versions).map_err(fail)?;
                 let client = client.dangerous().with_custom_certificate_verifier(Arc::clone(verifier) as _);
-                let mut client = client.with_client_cert_resolver(keys);
+                let mut client = client.with_client_cert_resolver(Arc::clone(&keys) as _);
                 client.enable_sni = false;
                 client.resumption = Resumption::disabled();
                 Some(Arc::new(client))
             }
             _ => None,
         };
-        log_warnings(&warnings);
-        Ok(Self { accept: Arc::new(accept), connect, verifier, expiry_s })
+        Ok(Self { accept: Arc::new(accept), connect, verifier, expiry_s, keys, warnings })
     }
 }
 

@@ -13,6 +13,7 @@ use rustls::{SignatureAlgorithm, SignatureScheme};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::certificate_path::ShownBy;
+use super::verifier::CertificateVerifier;
 
 /// The error for a key that rustls does not support, for instance Ed448 or DSA, which Java has.
 const UNSUPPORTED_KEY: &str =
@@ -54,9 +55,16 @@ impl StoredKeys {
         self.0.iter().map(|candidate| candidate.certified.cert.as_slice())
     }
 
-    /// When the last of them expires: until then there is a valid one to choose.
-    pub(super) fn expiry_s(&self) -> Option<i64> {
-        self.0.iter().map(|candidate| *candidate.facts.valid.end()).max()
+    /// When the last of them expires, or one of its CAs: until then there is a valid one to choose.
+    pub(super) fn expiry_s(&self, verifier: Option<&CertificateVerifier>) -> Option<i64> {
+        let end =
+            |der: &CertificateDer<'_>| Some(X509Certificate::from_der(der).ok()?.1.validity().not_after.timestamp());
+        let ends = self.0.iter().map(|KeyCandidate { certified, facts }| {
+            let path =
+                verifier.and_then(|verifier| verifier.path(&certified.cert, UnixTime::now(), ShownBy::Server).ok());
+            path.iter().flatten().filter_map(end).fold(*facts.valid.end(), i64::min)
+        });
+        ends.max()
     }
 
     /// `issuers`: the CAs that the other side knows; empty if it does not say. `schemes`: the signatures that it can check.

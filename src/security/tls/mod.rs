@@ -15,6 +15,7 @@ mod key_stores;
 mod own_certificates;
 mod p521;
 mod quorum_tls;
+mod renewal;
 mod revocation;
 mod stream;
 mod tls_mode;
@@ -35,6 +36,7 @@ pub use self::handshake_errors::explain_for_user;
 pub(crate) use self::handshake_errors::{certificate_fault, explain_for_client, is_refusal};
 pub use self::own_certificates::own_certificate_problems;
 pub use self::quorum_tls::QuorumTls;
+pub use self::renewal::PeerDemands;
 use self::revocation::{RevocationChecks, RevocationConfig};
 use self::stream::OutgoingTls;
 pub(crate) use self::stream::{ReadSide, WriteSide};
@@ -43,6 +45,10 @@ pub use self::tls_mode::TlsMode;
 use self::verifier::CertificateVerifier;
 use super::watched_files::WatchedFiles;
 use crate::config::{ClientAuth, ConfiguredFile, TlsSettings};
+use crate::metrics::Warning;
+
+/// How long before a certificate's expiry operators are told, seconds.
+const EXPIRY_NOTICE_S: i64 = 30 * 86_400;
 
 /// Why TLS cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -76,6 +82,8 @@ pub struct Tls {
     purpose: Purpose,
     current: RwLock<Configs>,
     files: WatchedFiles,
+    /// Why the files are not in use, if they have changed.
+    unused: RwLock<Option<Warning>>,
     /// `None` if revoked certificates are accepted.
     revocation: Option<RevocationChecks>,
 }
@@ -140,10 +148,18 @@ impl Tls {
     fn load(settings: &TlsSettings, purpose: Purpose) -> Result<Self, TlsError> {
         let files = store_files(settings);
         let current = Configs::load(settings, purpose)?;
+        key_stores::log_warnings(&current.warnings);
         let config = purpose.revocation_config(settings);
         let revocation = config.zip(current.verifier.as_ref());
         let revocation = revocation.map(|(config, verifier)| RevocationChecks::new(config, verifier.algorithms()));
-        Ok(Self { settings: settings.clone(), purpose, current: RwLock::new(current), files, revocation })
+        Ok(Self {
+            settings: settings.clone(),
+            purpose,
+            current: RwLock::new(current),
+            files,
+            unused: RwLock::default(),
+            revocation,
+        })
     }
 
     /// When this side's certificate expires, in seconds since 1970.
@@ -152,14 +168,36 @@ impl Tls {
         self.current.read().expiry_s
     }
 
+    /// What operators should know at this time, in seconds since 1970.
+    #[must_use]
+    pub fn notices(&self, now_s: i64) -> Vec<Warning> {
+        let left = self.expiry_s().map(|end| end - now_s).filter(|left| *left < EXPIRY_NOTICE_S);
+        left.map(|seconds_left| Warning::CertificateExpires { seconds_left })
+            .into_iter()
+            .chain(self.unused.read().clone())
+            .collect()
+    }
+
     /// Reads the files again if they have changed. New handshakes use the new contents. While those cannot be used, the old ones
     /// stay in use, and each call tries again.
-    pub fn reload(&self) {
+    pub fn reload(&self, peers: &PeerDemands) {
+        let mut warning = Warning::KeepsOldCertificate;
         let reloaded = self.files.reload(|| {
             let configs = Configs::load(&self.settings, self.purpose).map_err(|error| error.to_string())?;
+            let old = Arc::clone(&self.current.read().keys);
+            if let Some(reason) = peers.objection(&self.settings, &old, &configs.keys) {
+                warning = Warning::RefusesNewCertificate { reason: reason.clone() };
+                let file = self.settings.key_store.location.as_ref();
+                return Err(file.map_or(TlsError::Missing, |file| TlsError::new(file, reason)).to_string());
+            }
+            key_stores::log_warnings(&configs.warnings);
             *self.current.write() = configs;
             Ok(())
         });
+        let has_failed = self.files.has_failed();
+        if reloaded.is_some() || !has_failed {
+            *self.unused.write() = has_failed.then_some(warning);
+        }
         let purpose = match self.purpose {
             Purpose::Clients => "clients",
             Purpose::Servers => "other servers",

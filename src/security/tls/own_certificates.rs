@@ -4,6 +4,7 @@ use rustls::pki_types::UnixTime;
 
 use super::certificate_path::{CertificateFault, ShownBy, TrustAnchors};
 use super::config::provider;
+use super::key_selection::StoredKeys;
 use super::key_stores::{read_key_store, read_trust_store};
 use crate::config::{ClientAuth, TlsConfig, TlsSettings};
 
@@ -36,7 +37,10 @@ pub fn own_certificate_problems(config: &TlsConfig) -> Vec<String> {
 /// `None` if the key store has a certificate that its own trust store accepts. Otherwise the fault of one, preferably that
 /// another trust store would accept it.
 fn fault(settings: &TlsSettings, shown_by: ShownBy) -> Option<CertificateFault> {
-    let keys = read_key_store(&settings.key_store, &mut Vec::new()).ok()?;
+    fault_of(&read_key_store(&settings.key_store, &mut Vec::new()).ok()?, settings, shown_by)
+}
+
+pub(super) fn fault_of(keys: &StoredKeys, settings: &TlsSettings, shown_by: ShownBy) -> Option<CertificateFault> {
     let trusted = settings.trust_store.location.as_ref().map(|_| read_trust_store(settings, &mut Vec::new()));
     let anchors = TrustAnchors::new(trusted.transpose().ok()?.unwrap_or_default()).ok()?;
     let algorithms = provider(settings).signature_verification_algorithms.all;

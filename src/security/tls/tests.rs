@@ -284,14 +284,14 @@ fn changed_files_are_used_if_they_are_valid() {
     let settings = TlsSettings { key_store: store(keys.clone()), ..settings("server.pem", "ca.pem") };
     let tls = servers(&settings);
     let first = Arc::as_ptr(&tls.current.read().accept);
-    tls.reload();
+    tls.reload(&PeerDemands::default());
     assert_eq!(Arc::as_ptr(&tls.current.read().accept), first, "nothing has changed");
     fs::write(&keys, "half a file").expect("writes");
-    tls.reload();
+    tls.reload(&PeerDemands::default());
     assert_eq!(Arc::as_ptr(&tls.current.read().accept), first, "the new file is invalid");
     let held = Arc::clone(&tls.current.read().accept);
     copy("server-encrypted.pem");
-    tls.reload();
+    tls.reload(&PeerDemands::default());
     assert!(!Arc::ptr_eq(&held, &tls.current.read().accept), "the new file is valid");
 }
 
@@ -326,4 +326,50 @@ fn a_key_of_another_certificate_is_an_error_that_names_the_file() {
     let settings = TlsSettings { key_store: store(path), ..settings("server.pem", "ca.pem") };
     let error = Tls::for_servers(&settings).unwrap_err().to_string();
     assert!(error.contains("mixed.pem: its private key does not belong to its certificate"), "{error}");
+}
+
+#[test]
+fn a_working_certificate_is_not_replaced_by_one_that_peers_refuse() {
+    let (own, root) = (|| leaf("CN=127.0.0.1"), || authority("CN=new"));
+    // The new certificate, which CAs are trusted, whether the other members see this file, and why it is not used.
+    for (draft, trusts_old, trusts_new, is_for_peers, objection) in [
+        (own(), true, false, true, Some("the other servers would refuse")),
+        (own().valid(2020, 2021), true, true, true, Some("expired")),
+        (own().valid(2020, 2021), true, true, false, Some("expired")),
+        (own().purposes(&[SERVER_AUTH]), true, true, true, Some("clientAuth")),
+        (leaf("CN=127.0.0.2"), true, true, true, Some("not for 127.0.0.1")),
+        // A planned change of CA, in steps or at once.
+        (own(), true, true, true, None),
+        (own(), false, true, true, None),
+        // Clients may trust a CA that the server does not know.
+        (own().purposes(&[SERVER_AUTH]), true, false, false, None),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let trust = directory.path().join("trust.pem");
+        let trusted = |is_kept: bool| fs::read_to_string(&trust).unwrap().repeat(is_kept.into());
+        let quorum_settings = settings_for(directory.path(), &[own(), authority("CN=old")]);
+        let (tls, old_ca) = (Tls::for_clients(&quorum_settings).unwrap(), trusted(trusts_old));
+        let before = Arc::clone(&tls.current.read().accept);
+        // A rename gives another inode. The times may be too coarse to show the change.
+        fs::rename(&trust, directory.path().join("old.pem")).unwrap();
+        settings_for(directory.path(), &[draft, root()]);
+        fs::write(&trust, old_ca + &trusted(trusts_new)).unwrap();
+        let config = TlsConfig { quorum: is_for_peers, quorum_settings, fips: false, ..TlsConfig::default() };
+        tls.reload(&PeerDemands::new(&config, vec!["127.0.0.1".to_owned()]));
+        assert_eq!(Arc::ptr_eq(&before, &tls.current.read().accept), objection.is_some(), "{objection:?}");
+        let notices = format!("{:?}", tls.notices(0));
+        assert!(notices.contains(objection.unwrap_or("[]")), "{notices}");
+    }
+}
+
+#[test]
+fn the_expiry_of_a_certificate_or_its_ca_is_announced_30_days_before() {
+    let (own, root) = (|| leaf("CN=zk1").valid(2020, 2049), || authority("CN=root").valid(2020, 2049));
+    for drafts in [[own().valid(2020, 2045), root()], [own(), root().valid(2020, 2045)]] {
+        let directory = tempfile::tempdir().unwrap();
+        let tls = servers(&settings_for(directory.path(), &drafts));
+        let end = "2045-01-01T00:00:00Z".parse::<jiff::Timestamp>().unwrap().as_second();
+        assert_eq!(tls.notices(end - 31 * 86_400), []);
+        assert_eq!(tls.notices(end - 29 * 86_400), [Warning::CertificateExpires { seconds_left: 29 * 86_400 }]);
+    }
 }

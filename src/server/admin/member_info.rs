@@ -1,5 +1,6 @@
 //! The four-letter word and the command `info`: the state of this server as one line of JSON, for the tools and the other members.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -15,9 +16,16 @@ use crate::replication::zab::{Ensemble, Membership};
 use crate::wire::ids::{Now, Sid};
 
 pub(super) fn info(view: &ServerView, reader: PathReader<'_>) -> String {
-    let info = member_info(view, reader);
+    let mut info = member_info(view, reader);
+    if matches!(reader, PathReader::Operator) {
+        info.secrets = owned(&view.settings.get().secrets_to_match);
+    }
     // Serialising cannot fail: all keys are strings.
     serde_json::to_string(&InfoResponse { id: info.id, info }).unwrap_or_default() + "\n"
+}
+
+fn owned(values: &BTreeMap<&str, String>) -> BTreeMap<String, String> {
+    values.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
 }
 
 /// The response with the server's id, by which `zkd status` recognises members.
@@ -44,7 +52,12 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         age_seconds: u64::try_from(wall_ms.saturating_sub(end.time_ms) / 1000).unwrap_or_default(),
         zxid: end.zxid.to_string(),
     });
+    // Several ports often have the same certificate.
+    let notices = view.certificates.iter().flat_map(|tls| tls.notices(wall_ms / 1000));
     MemberInfo {
+        notices: notices.map(|notice| notice.text(|_| false)).collect::<BTreeSet<_>>(),
+        settings: owned(&view.settings.get().to_match),
+        secrets: BTreeMap::new(),
         id: me.map(|me| me.0),
         role: role_status.mode,
         serves: role_status.serves,

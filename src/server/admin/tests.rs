@@ -111,8 +111,14 @@ pub(super) fn view_of(
     };
     let metrics = Arc::<Metrics>::default();
     let words = allowed.split(',').map(str::to_owned).collect();
-    let settings =
-        ReportedSettings { connections_per_address_max: 60, words, has_keeper_format: false, properties: Vec::new() };
+    let settings = ReportedSettings {
+        connections_per_address_max: 60,
+        words,
+        has_keeper_format: false,
+        properties: Vec::new(),
+        to_match: [].into(),
+        secrets_to_match: [].into(),
+    };
     ServerView {
         info,
         settings: Arc::new(crate::config::Reloadable::new(settings)),

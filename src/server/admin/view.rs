@@ -20,6 +20,7 @@ use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, RoleStatus
 use crate::replication::zab::Ensemble;
 use crate::security::Tls;
 use crate::wire::ids::Sid;
+use std::collections::BTreeMap;
 
 /// Configuration and start time, which do not change while the server runs.
 #[derive(Clone, Debug)]
@@ -67,6 +68,10 @@ pub struct ReportedSettings {
     pub has_keeper_format: bool,
     /// The settings that are Java system properties in Apache, without secrets.
     pub properties: Vec<(String, String)>,
+    /// The settings that must be the same on all members.
+    pub to_match: BTreeMap<&'static str, String>,
+    /// The fingerprints of the secret ones.
+    pub secrets_to_match: BTreeMap<&'static str, String>,
 }
 
 /// Settings of the metrics for Prometheus.

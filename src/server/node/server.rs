@@ -97,7 +97,7 @@ impl Server {
             // The system chooses the port if `clientPort` is 0.
             view.client_port.store(address.port().into(), Relaxed);
         }
-        tls_keys.reload_on_change(&settings.tls)?;
+        tls_keys.watch(settings)?;
         settings.kerberos.reload_on_change()?;
 
         let live_settings = LiveSettings {

@@ -94,6 +94,8 @@ pub(super) fn reported_settings(settings: &ServerSettings) -> ReportedSettings {
         connections_per_address_max: settings.limits.per_address_max,
         words: settings.words.clone(),
         has_keeper_format: settings.has_keeper_format,
+        to_match: settings.to_match.clone(),
+        secrets_to_match: settings.secrets_to_match.clone(),
         properties: settings.properties.clone(),
     }
 }

@@ -26,6 +26,7 @@ use crate::replication::zab::{ElectionConfig, ElectionLink, Ensemble, EnsembleEr
 use crate::security::{QuorumTls, secret_bytes};
 use crate::server::admin::user_name;
 use crate::wire::ids::Sid;
+use std::collections::BTreeMap;
 
 /// The settings of a server.
 #[derive(Clone, Debug)]
@@ -114,6 +115,10 @@ pub struct ServerSettings {
     pub configuration: String,
     /// The settings that Apache takes from Java system properties, without secrets.
     pub properties: Vec<(String, String)>,
+    /// The settings that must be the same on all members.
+    pub to_match: BTreeMap<&'static str, String>,
+    /// The fingerprints of the secret ones.
+    pub secrets_to_match: BTreeMap<&'static str, String>,
     /// `None` for a standalone server.
     pub ensemble: Option<EnsembleSettings>,
 }
@@ -280,6 +285,8 @@ impl ServerSettings {
             admin: config.admin.enabled.then(|| config.admin.clone()),
             metrics: config.prometheus.enabled.then(|| metrics(&config.prometheus)),
             configuration: config.shown_text.clone(),
+            to_match: config.settings_to_match(),
+            secrets_to_match: config.secrets_to_match(),
             properties: config.properties.iter().map(|(name, value)| (name.clone(), value.clone())).collect(),
             ensemble,
         })

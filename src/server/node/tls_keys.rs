@@ -3,11 +3,17 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use super::settings::ServerSettings;
 use crate::config::TlsConfig;
+use crate::metrics::Warning;
+use crate::security::tls::PeerDemands;
 use crate::security::watched_files::reload_regularly;
 use crate::security::{QuorumTls, Tls, TlsError};
+
+/// How often the log repeats that a certificate expires soon, seconds.
+const REMINDER_S: i64 = 86_400;
 
 /// Loaded keys and certificates; `None` where the configuration uses no TLS.
 pub(super) struct TlsKeys {
@@ -45,12 +51,38 @@ impl TlsKeys {
         self.servers.clone().map(quorum_tls).unwrap_or_default()
     }
 
-    /// Starts the thread that reloads changed files. For clients and servers a setting enables this; the key store for metrics is
-    /// always reloaded, as Apache does.
-    pub(super) fn reload_on_change(self, config: &TlsConfig) -> io::Result<()> {
+    /// Starts the thread that warns of an expiry and reloads changed files. For clients and servers a setting enables the reload; the
+    /// key store for metrics is always reloaded, as Apache does.
+    pub(super) fn watch(self, settings: &ServerSettings) -> io::Result<()> {
+        let (config, all) = (&settings.tls, self.all());
+        let own = settings.ensemble.iter().filter_map(|it| it.config.membership.committed().server(it.me));
+        let peers = PeerDemands::new(config, own.flat_map(|own| &own.addresses).map(|at| at.host.clone()).collect());
         let clients = self.clients.filter(|_| config.client_reload);
         let servers = [self.servers, self.admin].into_iter().flatten().filter(|_| config.quorum_reload);
-        let all = clients.into_iter().chain(servers).chain(self.metrics).collect();
-        reload_regularly("certificates", all, |tls| tls.reload())
+        let reloaded = clients.into_iter().chain(servers).chain(self.metrics).collect();
+        let watch = (!all.is_empty()).then(|| CertificateWatch { all, reloaded, peers, warned_s: AtomicI64::new(0) });
+        reload_regularly("certificates", Vec::from_iter(watch), CertificateWatch::check)
+    }
+}
+
+struct CertificateWatch {
+    all: Vec<Arc<Tls>>,
+    reloaded: Vec<Arc<Tls>>,
+    peers: PeerDemands,
+    warned_s: AtomicI64,
+}
+
+impl CertificateWatch {
+    fn check(&self) {
+        self.reloaded.iter().for_each(|tls| tls.reload(&self.peers));
+        let now_s = jiff::Timestamp::now().as_second();
+        let first = self.all.iter().min_by_key(|tls| tls.expiry_s());
+        if let Some(Warning::CertificateExpires { seconds_left }) =
+            first.and_then(|tls| tls.notices(now_s).into_iter().next())
+            && now_s - self.warned_s.load(Relaxed) >= REMINDER_S
+        {
+            self.warned_s.store(now_s, Relaxed);
+            tracing::warn!(hours_left = seconds_left / 3600, "a certificate of this server, or its CA, expires soon");
+        }
     }
 }

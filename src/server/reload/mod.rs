@@ -58,7 +58,7 @@ impl ConfigReloader for ServerReloader {
     fn reload(&self, dry_run: bool) -> Result<ReloadReport, String> {
         let report = self.try_reload(dry_run).map_err(|error| format!("{error:#}"));
         if !dry_run && let Err(reason) = &report {
-            Event::ReloadFailed { reason: reason }.report();
+            Event::ReloadFailed { reason }.report();
         }
         report
     }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use super::survey::{committed, liveness};
 use super::{ActionCall, ApiError, ApiResult};
 use crate::client::api::{AddMember, ChangeOutcome, MembersChanged, RemoveMember, ReplaceMember};
+use crate::client::overview::differing_settings;
 use crate::config::ServerRole;
 use crate::operations::health::{Liveness, failures_tolerated};
 use crate::operations::member_change::{MemberChange, MemberLimits, entries, host_of, id_list};
@@ -117,7 +118,12 @@ async fn run(
     }
     let done = reconfigure::carry_out(call, &change, &current, Duration::from_secs(wait), force).await?;
     let steps = instructions::afterwards(&change, &current, &live);
-    let text = format!("{} {}", what_was_done(&change), summary(&done));
+    let mut text = format!("{} {}", what_was_done(&change), summary(&done));
+    if change.joining.is_some() {
+        let overview = call.overview().await;
+        let secrets = overview.differing_secrets(&call.view.peers.connector()).await;
+        text.extend(differing_settings(&overview.members).iter().chain(&secrets).flat_map(|one| ["\nWarning: ", one]));
+    }
     let text = if steps.is_empty() { text } else { text + "\n\nWhat is left to do:" };
     Ok(result(if done == current { ChangeOutcome::Unchanged } else { ChangeOutcome::Changed }, &done, &text, &steps))
 }
@@ -185,7 +191,7 @@ fn what_was_done(change: &MemberChange) -> String {
 
 fn summary(members: &Ensemble) -> String {
     let tolerance = match failures_tolerated([members], |_| true).unwrap_or(0) {
-        0 => "all of them are needed for a quorum".to_owned(),
+        0 => "all of them are needed for a quorum. Warning: no failure is tolerated".to_owned(),
         spare => format!("a quorum needs {} of them", members.voters().count() - spare),
     };
     format!("Voters: {}; {tolerance}.", id_list(members.voters()))

@@ -1,0 +1,59 @@
+//! Compares the settings that must be the same on all members.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+
+use super::{Member, MemberInfo, Overview};
+use crate::client::admin::Connector;
+
+type Values = BTreeMap<String, String>;
+
+/// A sentence for each setting that differs. Apache's servers and older releases report none.
+pub(crate) fn differing_settings(members: &[Member]) -> Vec<String> {
+    differences(members.iter().filter_map(|member| Some((member.id?, &member.info.as_ref()?.settings))), true)
+}
+
+fn differences<'a>(members: impl Iterator<Item = (u8, &'a Values)>, shows_values: bool) -> Vec<String> {
+    let mut all = BTreeMap::<_, BTreeMap<_, Vec<_>>>::new();
+    for (id, values) in members {
+        values.iter().for_each(|(key, value)| all.entry(key).or_default().entry(value).or_default().push(id));
+    }
+    let sentences = all.into_iter().filter(|(_, values)| values.len() > 1).map(|(key, values)| {
+        let mut groups: Vec<_> = values.into_iter().map(|(value, ids)| (ids, value)).collect();
+        groups.sort_unstable();
+        let parts = groups.iter().enumerate().map(|(at, (ids, value))| {
+            let hidden = if at == 0 { "one value" } else { "another" };
+            format!("{} on {}", if shows_values { value } else { hidden }, servers(ids))
+        });
+        format!("The setting {key} differs: {}.", parts.collect::<Vec<_>>().join("; "))
+    });
+    sentences.collect()
+}
+
+fn servers(ids: &[u8]) -> String {
+    let list = ids.iter().map(u8::to_string).collect::<Vec<_>>().join(", ");
+    format!("{} {list}", if ids.len() == 1 { "server" } else { "servers" })
+}
+
+impl Overview {
+    /// A sentence for each difference in superusers and operators. The admin servers tell those only to an operator.
+    pub(crate) async fn differing_secrets(&self, connector: &Connector) -> Vec<String> {
+        let answers = self.members.iter().map(|member| async move {
+            member.info.as_ref().filter(|info| !info.settings.is_empty())?;
+            let (id, url) = (member.id?, member.admin.as_ref().filter(|url| !connector.withholds_password(url))?);
+            let info: MemberInfo = serde_json::from_value(connector.get_with_login(url, "info").await.ok()?).ok()?;
+            Some((id, info.secrets))
+        });
+        let answers: Vec<_> = join_all(answers).await.into_iter().flatten().collect();
+        let mut sentences = differences(answers.iter().map(|(id, secrets)| (*id, secrets)), false);
+        let accepting: Vec<_> = answers.iter().filter(|(_, secrets)| !secrets.is_empty()).map(|(id, _)| *id).collect();
+        if connector.login.is_some() && (1..answers.len()).contains(&accepting.len()) {
+            let servers = servers(&accepting);
+            sentences.push(format!(
+                "Your login has operator rights only on {servers}: the superuser's settings may differ."
+            ));
+        }
+        sentences
+    }
+}
