@@ -8,7 +8,8 @@ of a lock dies just before the faults begin. The same schedule runs against both
 
 zkd is worse if a time is longer by more than a second and a fifth, or if it loses more connections or sessions. Then the medians of
 three runs decide, because TCP's retransmissions and the clients' pauses are random. If zkd is still worse, it runs with
-peerTimeoutMs as long as syncLimit. The test fails unless that helps: the setting is what a quick failover costs.
+peerTimeoutMs as long as syncLimit, and then with a longer minSessionTimeout. The test fails unless one of them helps: they are
+what a quick failover and safe locks cost.
 """
 import argparse
 import itertools
@@ -179,7 +180,8 @@ def compare(binary: str, number: int, tls: dict[str, str]) -> str:
     if ours.is_worse_than(apaches):
         apaches, ours, verdict = median("apache", apaches), median("zkd", ours), "not worse in the median"
     if ours.is_worse_than(apaches):
-        verdict = "WORSE" if median("zkd", peerTimeoutMs="10000").is_worse_than(apaches) else "price of peerTimeoutMs"
+        helps = (key for key in ("peerTimeoutMs", "minSessionTimeout") if not median("zkd", **{key: "10000"}).is_worse_than(apaches))
+        verdict = next(("price of " + key for key in helps), "WORSE")
     figures = " | ".join("%g / %g" % (round(theirs, 1), round(own, 1)) for theirs, own in zip(apaches, ours))
     print("| %d | %s%s | %s | %s |" % (number, ", ".join(map(str, faults)), ", TLS" * has_tls, figures, verdict), flush=True)
     return verdict
