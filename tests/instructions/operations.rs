@@ -20,16 +20,16 @@ use std::process::ExitCode;
 
 use bytes::Bytes;
 use support::standalone::{Client, NO_LIMIT, Server, create, get, prepare_config};
-use zkd::database::auth::AuthConfig;
-use zkd::database::pipeline::{FrameArrival, Prepared, Requester, TxnPreparer};
-use zkd::database::storage::txn_log::put_record;
-use zkd::replication::peer::Input;
-use zkd::wire::ids::Zxid;
-use zkd::wire::jute::JuteWrite;
-use zkd::wire::proto::{
+use zkd_core::database::auth::AuthConfig;
+use zkd_core::database::pipeline::{FrameArrival, Prepared, Requester, TxnPreparer};
+use zkd_core::database::storage::txn_log::put_record;
+use zkd_core::replication::peer::Input;
+use zkd_core::wire::ids::Zxid;
+use zkd_core::wire::jute::JuteWrite;
+use zkd_core::wire::proto::{
     ErrorCode, MultiHeader, OPEN_ACL, OpCode, ReplyHeader, Request, RequestHeader, Stat, end_frame, start_reply,
 };
-use zkd::wire::txn::LogEntry;
+use zkd_core::wire::txn::LogEntry;
 
 const KIB: &[u8] = &[b'x'; 1024];
 const NOW: FrameArrival = FrameArrival::at(0);
