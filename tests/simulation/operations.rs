@@ -103,7 +103,6 @@ impl World {
             process.purge.give_up(now_ms, &*disk, &files, known)?
         };
         self.trace(|world| format!("{} purges {old:?}", world.name(node)));
-        old.logs.iter().try_for_each(|name| disk.remove(Dir::Logs, name)).ok()?;
-        old.snapshots.iter().try_for_each(|name| disk.remove(Dir::Snapshots, name)).ok()
+        old.carry_out(|dir, name| disk.remove(dir, name).is_ok(), || drop(disk.sync_dir(Dir::Logs))).then_some(())
     }
 }

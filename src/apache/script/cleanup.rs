@@ -9,8 +9,9 @@ use std::process::ExitCode;
 use anyhow::Context;
 
 use super::{ScriptEnv, print_error_line, print_text};
+use crate::database::storage::Dir;
 use crate::database::storage::retention::{Purge, SNAPSHOTS_MIN};
-use crate::disk::{Directories, DiskUsage, ReadOnlyDisk, VERSION_DIR, Volume, free_padding};
+use crate::disk::{Directories, DiskUsage, ReadOnlyDisk, VERSION_DIR, Volume, free_padding, sync_dir};
 use crate::operations::purge::old_files;
 use crate::server::node::read_committed_zxid;
 use crate::wire::ids::Zxid;
@@ -113,18 +114,12 @@ fn is_full(usage: &DiskUsage) -> bool {
 
 /// Returns whether all files were removed.
 fn remove(logs: &Path, snapshots: &Path, old: &Purge) -> bool {
-    let mut are_gone = true;
-    for (dir, names) in [(logs, &old.logs), (snapshots, &old.snapshots)] {
-        for name in names {
-            let file = dir.join(name);
-            print_text(&format!("Removing file: {}\t{}\n", modified(&file), file.display()));
-            if fs::remove_file(&file).is_err() {
-                print_error_line(format!("Failed to remove {}", file.display()));
-                are_gone = false;
-            }
-        }
-    }
-    are_gone
+    let remove = |dir, name: &str| {
+        let file = if dir == Dir::Logs { logs } else { snapshots }.join(name);
+        print_text(&format!("Removing file: {}\t{}\n", modified(&file), file.display()));
+        fs::remove_file(&file).inspect_err(|_| print_error_line(format!("Failed to remove {}", file.display()))).is_ok()
+    };
+    old.carry_out(remove, || drop(sync_dir(logs)))
 }
 
 /// The modification time, in Java's format.

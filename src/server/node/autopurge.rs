@@ -30,20 +30,13 @@ pub(super) fn start_purging(
 
 /// Removes the files. One that cannot be removed is logged, and stays. Returns whether all are gone.
 fn remove_files(disk: &dyn Disk, old: &Purge) -> bool {
-    let mut are_gone = true;
-    // A snapshot marks where a sync from the leader has left a gap in the log, so it must be removed after the logs that precede
-    // it.
-    for (dir, names) in [(Dir::Logs, &old.logs), (Dir::Snapshots, &old.snapshots)] {
-        for name in names {
-            match disk.remove(dir, name) {
-                Ok(()) => Event::Purged { name }.report(),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => {
-                    tracing::warn!(name, %error, "autopurge cannot remove this file; it tries again later");
-                    are_gone = false;
-                }
-            }
+    let remove = |dir, name: &str| match disk.remove(dir, name).map(|()| Event::Purged { name }.report()) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            tracing::warn!(name, %error, "autopurge cannot remove this file; it tries again later");
+            false
         }
-    }
-    are_gone
+        Ok(()) | Err(_) => true,
+    };
+    // A full volume may refuse the flush, and must be purged all the same.
+    old.carry_out(remove, || drop(disk.sync_dir(Dir::Logs)))
 }

@@ -1,5 +1,6 @@
 //! Decides which files the purge task deletes (storage.md 8). The caller deletes them.
 
+use super::disk::Dir;
 use super::log_files::LogFile;
 use super::snapshot_files::SnapshotFile;
 use crate::wire::ids::Zxid;
@@ -12,8 +13,26 @@ pub const SNAPSHOTS_MIN: usize = 3;
 pub struct Purge {
     /// In the snapshot directory.
     pub snapshots: Vec<String>,
-    /// In the log directory.
+    /// In the log directory, oldest first.
     pub logs: Vec<String>,
+}
+
+impl Purge {
+    /// Calls `remove` for each file, and returns whether it has always succeeded. `sync_logs` flushes the log directory.
+    ///
+    /// Zxids do not show a gap between two epochs. So no log may come back after a power failure unless all later ones do, and
+    /// with them the snapshots, which mark the gaps that a leader's database has left.
+    pub fn carry_out(&self, mut remove: impl FnMut(Dir, &str) -> bool, sync_logs: impl Fn()) -> bool {
+        let mut are_gone = true;
+        for name in &self.logs {
+            are_gone &= remove(Dir::Logs, name);
+            sync_logs();
+        }
+        for name in &self.snapshots {
+            are_gone &= remove(Dir::Snapshots, name);
+        }
+        are_gone
+    }
 }
 
 /// Keeps the newest `keep` good snapshots, and every log that is needed after the oldest of them.

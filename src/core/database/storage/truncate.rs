@@ -97,7 +97,10 @@ pub fn plan_cleanup_after_snapshot(disk: &dyn Disk, target: Zxid, body_bytes_max
 pub fn carry_out(disk: &dyn Disk, plan: &Truncation) -> io::Result<()> {
     // This comes first, so that after a crash the server does not report the truncated txns as missing.
     remove_last_logged(disk)?;
-    for name in &plan.snapshots {
+    // A server refuses to start with logs and no snapshot, so the very last one outlasts the logs.
+    let keeps_none = list_snapshots(disk)?.len() == plan.snapshots.len();
+    let (newer, last) = plan.snapshots.split_at(plan.snapshots.len().saturating_sub(keeps_none.into()));
+    for name in newer {
         disk.remove(Dir::Snapshots, name)?;
     }
     disk.sync_dir(Dir::Snapshots)?;
@@ -105,6 +108,10 @@ pub fn carry_out(disk: &dyn Disk, plan: &Truncation) -> io::Result<()> {
         disk.remove(Dir::Logs, name)?;
         // Flushes after each file: an older file must not be gone while a newer one is still there.
         disk.sync_dir(Dir::Logs)?;
+    }
+    for name in last {
+        disk.remove(Dir::Snapshots, name)?;
+        disk.sync_dir(Dir::Snapshots)?;
     }
     match &plan.cut {
         Some((name, size)) => disk.truncate(Dir::Logs, name, *size),

@@ -197,7 +197,9 @@ impl Core {
     }
 
     fn members_in_force(&mut self, kept_log: bool) {
-        self.snapshots.has_unlogged |= !kept_log && self.wants_log();
+        // The tree of a lost or damaged database must not reach the disk, where it would pass for a history.
+        let has_database = self.log.last >= Zxid::ZERO && !self.awaits_repair();
+        self.snapshots.has_unlogged |= !kept_log && self.wants_log() && has_database;
         Event::MembersChanged { version: self.members().zxid(), members: &one_line(self.members()) }.report();
         self.members_changed();
     }

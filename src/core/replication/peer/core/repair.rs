@@ -85,6 +85,11 @@ impl Core {
         self.repairs.stage.is_some()
     }
 
+    /// Whether the damaged files are still in place.
+    pub(super) const fn awaits_repair(&self) -> bool {
+        matches!(self.repairs.stage, Some(RepairStage::AwaitingLeader(_) | RepairStage::AwaitingDatabase))
+    }
+
     /// R5: a quorum of other voters agrees on a tree that is not this server's. Ends the role if this server may repair itself.
     pub(crate) fn tree_is_outvoted(&mut self, now: Now, zxid: Zxid) -> Outcome {
         let was_known = self.config.metrics.repair.is_outvoted.swap(true, Relaxed);
