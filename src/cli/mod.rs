@@ -14,8 +14,8 @@ use crate::apache::{container, migrate, script, script_names, shell};
 use crate::server::hidden_settings;
 use crate::terminal::{INVOCATION_ERROR, exit_code, print_error_line};
 use crate::tools::{
-    backup, bench, init, leader, log, member, probe, rebalance, recover, reload, restore, session, snapshot, status,
-    top, trace, transfer,
+    backup, bench, init, leader, log, member, probe, rebalance, recover, reload, restore, session, shared_settings,
+    snapshot, status, top, trace, transfer,
 };
 
 /// A coordination server compatible with Apache ZooKeeper.
@@ -63,6 +63,8 @@ enum Tool {
     Leader(leader::LeaderArgs),
     /// Even out the clients among the members, gradually.
     Rebalance(rebalance::RebalanceArgs),
+    /// List and change the settings that all members share.
+    Config(shared_settings::SettingsArgs),
     /// Apply changed settings without a restart.
     Reload(reload::ReloadArgs),
     /// Run a liveness or readiness probe, for Kubernetes or Docker.
@@ -137,6 +139,7 @@ fn run_tool(tool: Tool) -> ExitCode {
     match tool {
         Tool::Init(args) => exit_code(init::run(&args)),
         Tool::Cert(args) => exit_code(init::cert::run(&args)),
+        Tool::Config(args) => exit_code(shared_settings::run(&args)),
         Tool::Status(args) => status::run(&args),
         Tool::Top(args) => exit_code(top::run(&args)),
         Tool::Trace(args) => exit_code(trace::run(&args)),

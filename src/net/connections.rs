@@ -9,12 +9,14 @@ use parking_lot::Mutex;
 
 use super::drain::{Drain, DrainPhase};
 use super::rebalance::Comebacks;
+use crate::database::auth::SettingsZnode;
 use crate::database::auth::{Identities, Identity};
 use crate::database::pipeline::{
     ClientConnection, ClientPortKind, ConnectionPhase, ConnectionState, ReceiveConfig, ServerStatistics,
 };
+use crate::database::tree::Tree;
 use crate::wire::id_table::IdTable;
-use crate::wire::ids::ConnectionId;
+use crate::wire::ids::{ConnectionId, Zxid};
 
 /// Limits for client connections.
 #[derive(Clone, Copy, Debug)]
@@ -62,6 +64,8 @@ pub fn is_own_connection(connection: &ClientConnection) -> bool {
 /// All client connections of a server.
 #[derive(Debug, Default)]
 pub struct Connections {
+    /// With `sharedSettings`: the txn whose shared settings this server has applied.
+    pub shared_settings: Mutex<Option<Zxid>>,
     table: Mutex<ConnectionTable>,
     next_id: AtomicU64,
     /// Whether `ConnectionTable::dismissed` has entries. It saves every request a look into the table.
@@ -100,6 +104,12 @@ struct ConnectionTable {
 }
 
 impl Connections {
+    /// Whether the tree has shared settings that are not in force yet, so that a retired password may still work.
+    #[must_use]
+    pub fn awaits_settings(&self, tree: &Tree) -> bool {
+        self.shared_settings.lock().is_some_and(|applied| SettingsZnode::find(tree).unwrap_or_default().zxid != applied)
+    }
+
     /// Adds a new connection. `None` if a limit is reached.
     pub fn admit(
         &self,

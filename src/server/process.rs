@@ -2,12 +2,10 @@
 
 use std::future::pending;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use futures_util::future::Either;
 use rustix::fs::Mode;
 
-use super::admin::ConfigReloader;
 use super::logging;
 use super::node::{Server, ServerError, ServerSettings, ServiceManager};
 use super::reload::{ConfigSource, ServerReloader, socket};
@@ -112,17 +110,15 @@ fn serve(
     logging::queue_lines()?;
     let runtime = signals::runtime()?;
     let service_manager = ServiceManager::from_environment();
-    let server = Server::start(settings).inspect_err(|_| {
+    let server = Server::start(settings, |live| ServerReloader::start(source, config, live)).inspect_err(|_| {
         if let Some(user) = &settings.audit {
             audit_server(user, "serverStart", "failure");
         }
     })?;
-    let reloader: Arc<dyn ConfigReloader> = Arc::new(ServerReloader::new(source, config, server.live_settings()));
-    server.view().reloader.get_or_init(|| Arc::clone(&reloader));
     let ended = runtime.block_on(async {
         let mut signals = Signals::listen(hang_up)?;
         drop(early);
-        socket::listen(reloader, settings.audit.is_some());
+        socket::listen(server.view().clone());
         service_manager.started(server.view());
         let orphaned = match kind {
             ProcessKind::Temporary(temporary) => Either::Left(temporary.attend(&server)),

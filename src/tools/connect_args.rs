@@ -180,7 +180,7 @@ impl ConnectArgs {
         connector.guards_password = (security.has_tls() || has_https) && !allows_http;
         connector.login = logins.last().cloned();
         connector.timeout = match self.timeout {
-            None => variable("ZKD_TIMEOUT").map(|text| timeout(&text)).transpose().context("ZKD_TIMEOUT")?,
+            None => timeout_of_environment()?,
             given => given,
         };
         Remote::new(connector, targets, security, logins, self.json()?)
@@ -199,6 +199,11 @@ impl ConnectArgs {
         !self.named().is_empty() || self.config.is_some()
     }
 
+    /// The client configuration that an option or the environment names.
+    pub(super) fn client_file(&self) -> Option<PathBuf> {
+        configuration_file(self.client_configuration.as_deref())
+    }
+
     /// Whether the command line gives a login.
     pub(super) const fn has_login_option(&self) -> bool {
         !self.auth.is_empty() || self.auth_file.is_some()
@@ -211,7 +216,7 @@ impl ConnectArgs {
             return named;
         }
         // The file is read again for its other settings, which reports its errors. A pipe could be read only once.
-        let file = configuration_file(self.client_configuration.as_deref()).filter(|file| file.is_file());
+        let file = self.client_file().filter(|file| file.is_file());
         variable("ZKD_SERVER").or_else(|| read(file.as_deref(), Vec::new()).ok()?.servers).into_iter().collect()
     }
 
@@ -253,7 +258,7 @@ impl ConnectArgs {
         let wants_tls = is_secure || self.tls || switch("ZKD_TLS")? || cacert.is_some() || cert.is_some();
         let mut flags = flags.to_vec();
         flags.extend(wants_tls.then(|| ("zookeeper.client.secure".to_owned(), "true".to_owned())));
-        let mut config = read(configuration_file(self.client_configuration.as_deref()).as_deref(), flags)?;
+        let mut config = read(self.client_file().as_deref(), flags)?;
         config.secure |= wants_tls;
         if let Some(cacert) = &cacert {
             config.tls.trust_store = store("--cacert", cacert);
@@ -319,6 +324,10 @@ pub(super) fn store(option: &str, path: &Path) -> StoreConfig {
         kind: StoreType::of_file(path).or(Some(StoreType::Pem)),
         ..StoreConfig::default()
     }
+}
+
+pub(super) fn timeout_of_environment() -> anyhow::Result<Option<Duration>> {
+    variable("ZKD_TIMEOUT").map(|text| timeout(&text)).transpose().context("ZKD_TIMEOUT")
 }
 
 fn timeout(text: &str) -> anyhow::Result<Duration> {

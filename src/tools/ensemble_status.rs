@@ -5,7 +5,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::remote::Remote;
-use crate::client::overview::{Absence, LastBackup, Level, Member, Overview};
+use crate::client::overview::{Absence, LastBackup, Level, Member, Overview, collect};
 use crate::terminal::safe_text::{Safe, json_document};
 use crate::terminal::{align, print_screen, print_text};
 
@@ -27,14 +27,16 @@ pub(super) struct Display {
 struct StatusDocument<'a> {
     #[serde(flatten)]
     overview: &'a Overview,
+    ensemble_id: Option<&'a str>,
     backup: Option<&'a LastBackup>,
 }
 
 /// Asks the servers and prints the result. The exit status depends on the verdict.
 pub(super) fn run(remote: &Remote, display: Display) -> anyhow::Result<ExitCode> {
-    let began = Instant::now();
+    let (began, mut targets) = (Instant::now(), remote.targets.clone());
     loop {
-        let mut overview = remote.survey();
+        let mut overview = remote.block_on(collect(&remote.connector, &targets));
+        targets.remember(&overview);
         let is_healthy = overview.verdict.level == Level::Healthy;
         if display.wait.is_some_and(|wait| !is_healthy && began.elapsed() < wait) {
             sleep(WAIT_STEP);
@@ -46,9 +48,11 @@ pub(super) fn run(remote: &Remote, display: Display) -> anyhow::Result<ExitCode>
             overview.verdict.text.extend(sentences.iter().flat_map(|sentence| [" ", sentence]));
         }
         match (remote.json, display.watch) {
-            (true, _) => {
-                print_text(&json_document(&StatusDocument { overview: &overview, backup: overview.last_backup() })?)
-            }
+            (true, _) => print_text(&json_document(&StatusDocument {
+                overview: &overview,
+                ensemble_id: overview.ensemble_id(),
+                backup: overview.last_backup(),
+            })?),
             (false, true) => print_screen(&table(&overview)),
             (false, false) => print_text(&table(&overview)),
         }
@@ -77,7 +81,8 @@ pub(super) fn table(overview: &Overview) -> String {
     let backup = overview.last_backup().map_or_else(String::new, |backup| {
         format!("Last backup: {} ago, up to transaction {}.\n", duration(backup.age_seconds), Safe(&backup.zxid))
     });
-    format!("{}\n{backup}{}\n", align(&rows), Safe(&overview.verdict.text))
+    let id = overview.ensemble_id().map_or_else(String::new, |id| format!("Ensemble ID: {}.\n", Safe(id)));
+    format!("{}\n{id}{backup}{}\n", align(&rows), Safe(&overview.verdict.text))
 }
 
 fn row(member: &Member) -> [String; 9] {

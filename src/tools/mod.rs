@@ -22,6 +22,7 @@ pub(crate) mod reload;
 mod remote;
 pub(crate) mod restore;
 pub(crate) mod session;
+pub(crate) mod shared_settings;
 pub(crate) mod snapshot;
 mod source;
 pub(crate) mod status;

@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use std::future::pending;
 use std::io::{self, Write};
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use clap::{Args, value_parser};
-use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
@@ -21,7 +21,7 @@ use super::values;
 use crate::client::admin::ActionEvent;
 use crate::client::api::parameters::{Parameter, UpTo};
 use crate::client::api::{TRACE_MS_MAX, TRACE_RATE_MAX, TracePath};
-use crate::client::overview::Member;
+use crate::client::overview::{Member, Overview, collect};
 use crate::server::admin::actions::trace::{LIMIT_DEFAULT, RATE_DEFAULT, TraceLine};
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::safe_text::{Safe, json_line};
@@ -40,6 +40,8 @@ Examples:
   zkd trace /locks --only write,notification --duration 10m
   zkd trace / --member 3 --duration 5s --json";
 
+/// How often the ensemble is asked for new members.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 /// How long events wait for earlier ones from other members.
 const SORTING_DELAY: Duration = Duration::from_millis(100);
 /// While this many events wait for a slow reader of standard output, further ones are dropped.
@@ -108,7 +110,7 @@ pub(crate) fn run(args: &TraceArgs) -> anyhow::Result<ExitCode> {
     let overview = remote.overview()?;
     let members = match args.member {
         Some(id) => vec![member_with_id(&overview, id)?],
-        None => overview.members.iter().collect(),
+        None => overview.members.iter().filter(|member| member.serves() || overview.belongs(member)).collect(),
     };
     let request = TracePath {
         path: remote.znode(&overview, &args.path),
@@ -124,7 +126,7 @@ pub(crate) fn run(args: &TraceArgs) -> anyhow::Result<ExitCode> {
     let mut has_timed_out = false;
     let receive = async {
         has_timed_out = tokio::select! {
-            _ = join_all(members.iter().map(|member| follow(&remote, member, &request, &output))) => true,
+            () = follow_all(&remote, (&overview, members), args, &request, &output) => true,
             () = interrupt.wait() => false,
         };
         has_ended.set(true);
@@ -159,6 +161,41 @@ async fn print(output: &RefCell<TraceOutput>, has_ended: &Cell<bool>) {
         };
         let written = spawn_blocking(write).await;
         output.borrow_mut().is_closed = !matches!(written, Ok(Ok(())));
+    }
+}
+
+/// Traces these members, and those that join meanwhile.
+async fn follow_all(
+    remote: &Remote,
+    (overview, members): (&Overview, Vec<&Member>),
+    args: &TraceArgs,
+    request: &TracePath,
+    output: &RefCell<TraceOutput>,
+) {
+    let (began, mut targets) = (Instant::now(), remote.targets.clone());
+    targets.remember(overview);
+    let trace = |member: Member, left: Duration| async move {
+        let duration_ms = Some(UpTo((left.as_millis() as u64).max(1)));
+        follow(remote, &member, &TracePath { duration_ms, ..request.clone() }, output).await;
+    };
+    let mut traced: Vec<_> = members.iter().map(|member| member.id).collect();
+    let mut running: FuturesUnordered<_> = members.into_iter().map(|one| trace(one.clone(), args.duration)).collect();
+    loop {
+        let survey = async {
+            sleep(SURVEY_INTERVAL).await;
+            collect(&remote.connector, &targets).await
+        };
+        let overview = tokio::select! {
+            _ = running.by_ref().count() => return,
+            overview = survey, if args.member.is_none() => overview,
+        };
+        targets.remember(&overview);
+        for member in overview.members {
+            if member.serves() && !traced.contains(&member.id) {
+                traced.push(member.id);
+                running.push(trace(member, args.duration.saturating_sub(began.elapsed())));
+            }
+        }
     }
 }
 

@@ -147,6 +147,19 @@ fn servers_on_one_machine_get_their_own_ports_and_directories() {
 }
 
 #[test]
+fn one_script_installs_a_host_and_one_line_renews_it() {
+    let place = Workplace::new();
+    place.succeed("init zk1 zk2 zk3 --setting skipACL=yes");
+    let commands = |text: String| text.lines().filter(|line| line.starts_with("     s")).count();
+    assert_eq!(commands(place.succeed("cert server zk4 --offline")), 2);
+    assert_eq!(commands(place.succeed("cert renew --ca")), 4);
+    let mut shell = Command::new("sh");
+    let calls = shell.args(["-c", "sudo() { echo \"$@\"; }; . \"$0\""]).arg(place.path("zk4/install.sh")).output();
+    let calls = said(&calls.expect("sh runs"));
+    assert!(calls.contains("./server.pem /etc/zookeeper/conf\n") && calls.ends_with("restart zkd\n"), "{calls}");
+}
+
+#[test]
 fn a_refused_command_writes_nothing() {
     let place = Workplace::new();
     for (line, reason) in [

@@ -62,6 +62,8 @@ pub(crate) struct Client {
     state: State,
     session: SessionId,
     timeout: Us,
+    /// The longest timeout that it has asked for.
+    longest_timeout: Us,
     input: BytesMut,
     xid: i32,
     serial: u32,
@@ -98,6 +100,7 @@ impl Client {
             state: State::Idle,
             session: SessionId::NONE,
             timeout: 0,
+            longest_timeout: 0,
             input: BytesMut::new(),
             xid: 0,
             serial: 0,
@@ -279,7 +282,7 @@ impl World {
             self.leave(node, conn);
         }
         let client = &mut self.clients[number];
-        self.locks.dead.push((client.session, client.timeout, self.now));
+        self.locks.dead.push((client.session, [client.timeout, client.longest_timeout], self.now));
         client.forget();
     }
 
@@ -335,6 +338,7 @@ impl World {
             return;
         }
         client.state = State::SessionRequest(conn);
+        client.longest_timeout = client.longest_timeout.max(ms(tick_ms * ticks));
         (client.heard_at, client.sent_at, client.pinged_at) = (now, now, Some(now));
         client.input.clear();
         (client.persistent_watch, client.barrier, client.epoch) = (None, Barrier::default(), None);

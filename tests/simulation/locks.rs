@@ -18,8 +18,8 @@ const AFTER_DELAYS: Us = ms(1200);
 pub(crate) struct Locks {
     /// How many expiries were checked.
     expiries: usize,
-    /// The sessions of dead clients, each with its timeout and the time of death.
-    pub(crate) dead: Vec<(SessionId, Us, Us)>,
+    /// The sessions of dead clients, each with its last and its longest timeout, and the time of death.
+    pub(crate) dead: Vec<(SessionId, [Us; 2], Us)>,
     /// When something was last delayed, or the leader changed.
     delayed_at: Us,
     leader: Option<(Epoch, usize)>,
@@ -72,12 +72,12 @@ impl World {
         let Some(sessions) = serves.and_then(|process| process.peer.sessions()) else { return };
         // A hand-over suspends expiries until the followers have left.
         let hand_over = self.plan.operator_every.map_or(0, |_| 2 * tick * u64::from(self.plan.timing.sync_limit));
-        for &(id, timeout, died_at) in &self.locks.dead {
+        for &(id, [timeout, longest], died_at) in &self.locks.dead {
             let Some(session) = sessions.get(id).filter(|session| !session.closing) else { continue };
             let timeout = timeout.max(ms(session.timeout_ms.unsigned_abs().into()));
             let since = died_at.max(self.locks.delayed_at + AFTER_DELAYS + 3 * tick);
             assert!(
-                self.now < since + 2 * (timeout + tick) + hand_over,
+                self.now < since + timeout + timeout.max(longest) + 2 * tick + hand_over,
                 "[dead holder] {id} has a timeout of {timeout} us, and its client has been dead since {died_at} us"
             );
         }

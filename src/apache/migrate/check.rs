@@ -120,7 +120,8 @@ fn check_server(config: &Config, report: &mut MigrationReport) {
         Err(error) => return report.problems.push(format!("{:#}", anyhow::Error::from(error))),
     };
     report.server = Some(describe_server(config));
-    report.same_everywhere = config.settings_to_match();
+    let secrets = config.secrets_to_match().into_keys().map(|key| (key, "(hidden)".to_owned()));
+    report.same_everywhere = secrets.chain(config.settings_to_match()).chain(config.safeguards_to_match()).collect();
     let notes = config.notes.iter().filter(|note| note.level == NoteLevel::Warning).map(|note| note.text.clone());
     report.notes.extend(notes.filter(|text| !report.keys.ignored.contains(text)));
     if let Err(problem) = check_data(&settings, config, report) {

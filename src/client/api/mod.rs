@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use self::parameters::{ClientFilter, Parameter, Parameters, UpTo, ZnodePath, read};
 use self::sessions::{LIMIT_MAX, SessionIdText, SessionList, SessionOrder, ShownSession};
-use crate::config::ConfigChanges;
+use crate::config::{ConfigChanges, SettingOrigin};
 use crate::database::pipeline::TraceKind;
 use crate::wire::ids::{SessionId, Sid, Zxid};
 
@@ -79,6 +79,10 @@ requests! {
     "resume": ResumeMember { dry_run: bool } -> Resumed;
     "rebalance": Rebalance { over: Option<Duration>, dry_run: bool } -> Rebalanced;
     "reload": ReloadConfig { dry_run: bool } -> ConfigReloaded;
+    "config_list": ListSettings { own: bool } -> SettingList;
+    "config_set": SetSetting { key: String, value: String, force: bool, dry_run: bool } -> SettingsChanged;
+    "config_unset": UnsetSetting { key: String, dry_run: bool } -> SettingsChanged;
+    "config_password": SetPassword { login: String, force: bool, dry_run: bool } -> SettingsChanged;
     "sessions": ListSessions {
         sort: Option<SessionOrder>, limit: Option<UpTo<LIMIT_MAX>>, path: Option<ZnodePath>, address: Option<ClientFilter>,
         user: Option<String>, ids: Vec<SessionId>, detached: bool
@@ -136,6 +140,7 @@ responses! {
         remaining_clients: Vec<RemainingClient>
     }
     RemainingClient { session: String, address: String, reason: String }
+    SettingsChanged { message: String, changed: bool, exceptions: Vec<String> }
     Resumed { message: String, was_draining: bool }
     Rebalanced { message: String, before: u64, after: u64, share: u64, surplus: u64, moved: u64, even: bool, lost: u64 }
     SessionClosed { message: String, session: SessionIdText, ephemerals: usize, ephemeral_paths: Vec<String>, closed: bool }
@@ -161,6 +166,19 @@ pub(crate) struct ConfigReloaded {
     pub(crate) message: String,
     #[serde(flatten)]
     pub(crate) report: ReloadReport,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SettingList {
+    pub(crate) settings: Vec<ListedSetting>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub(crate) struct ListedSetting {
+    pub(crate) key: String,
+    /// `None` for a secret.
+    pub(crate) value: Option<String>,
+    pub(crate) origin: SettingOrigin,
 }
 
 /// The result of a reload.

@@ -24,14 +24,15 @@ fn differences<'a>(members: impl Iterator<Item = (u8, &'a Values)>, shows_values
         groups.sort_unstable();
         let parts = groups.iter().enumerate().map(|(at, (ids, value))| {
             let hidden = if at == 0 { "one value" } else { "another" };
-            format!("{} on {}", if shows_values { value } else { hidden }, servers(ids))
+            format!("{} on {}", if shows_values { value } else { hidden }, server_names(ids))
         });
         format!("The setting {key} differs: {}.", parts.collect::<Vec<_>>().join("; "))
     });
     sentences.collect()
 }
 
-fn servers(ids: &[u8]) -> String {
+/// "server 2", or "servers 1, 3".
+pub(crate) fn server_names(ids: &[u8]) -> String {
     let list = ids.iter().map(u8::to_string).collect::<Vec<_>>().join(", ");
     format!("{} {list}", if ids.len() == 1 { "server" } else { "servers" })
 }
@@ -49,7 +50,7 @@ impl Overview {
         let mut sentences = differences(answers.iter().map(|(id, secrets)| (*id, secrets)), false);
         let accepting: Vec<_> = answers.iter().filter(|(_, secrets)| !secrets.is_empty()).map(|(id, _)| *id).collect();
         if connector.login.is_some() && (1..answers.len()).contains(&accepting.len()) {
-            let servers = servers(&accepting);
+            let servers = server_names(&accepting);
             sentences.push(format!(
                 "Your login has operator rights only on {servers}: the superuser's settings may differ."
             ));

@@ -15,12 +15,13 @@ use serde::{Deserialize, Serialize};
 pub(super) use ask::open;
 pub use ask::{NoResponse, Reached, ask, four_letter_word};
 pub use collect::{collect, collect_around};
-pub(crate) use differences::differing_settings;
+pub(crate) use differences::{differing_settings, server_names};
 pub use endpoint::Endpoint;
 pub use targets::{InvalidTarget, NamedServer, Route, Targets};
 pub use verdict::{Level, Verdict};
 
 use super::admin::AdminUrl;
+use crate::config::SharingConfig;
 use crate::operations::health::{Liveness, MemberState};
 use crate::replication::peer::Mode;
 use crate::wire::ids::{Sid, Zxid};
@@ -48,6 +49,18 @@ impl Overview {
     #[must_use]
     pub fn leader(&self) -> Option<&Member> {
         verdict::leader(&self.members)
+    }
+
+    /// Whether a server is a member, as far as the members are known. The user may have named a removed one.
+    #[must_use]
+    pub fn belongs(&self, server: &Member) -> bool {
+        self.known.is_empty() || self.known.iter().any(|member| Some(member.id) == server.id)
+    }
+
+    /// The ensemble's identity, according to its leader or else to any member.
+    #[must_use]
+    pub fn ensemble_id(&self) -> Option<&str> {
+        self.leader().into_iter().chain(&self.members).find_map(|member| member.info.as_ref()?.ensemble_id.as_deref())
     }
 
     /// The states of the members. `own_leader` applies if no leader has answered.
@@ -150,6 +163,13 @@ pub struct MemberInfo {
     /// `myid`; `None` for a standalone server.
     #[serde(skip_serializing)]
     pub id: Option<u8>,
+    /// The identity of the ensemble that its data belongs to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ensemble_id: Option<String>,
+    /// Present with `sharedSettings=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(skip))]
+    pub shared_settings: Option<SharingState>,
     /// As in `srvr`.
     #[cfg_attr(test, ts(as = "String"))]
     pub role: Mode,
@@ -224,6 +244,26 @@ pub struct MemberInfo {
     pub observers: Vec<u8>,
     /// On a leader: whether writes continue after the failure of any one voter in `quorum`.
     pub survives_failure: bool,
+}
+
+/// Which shared settings a member has applied.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SharingState {
+    /// The transaction that has written them, in hexadecimal as in logs.
+    pub zxid: String,
+    /// `sharedSettings.ignore`.
+    pub ignored: Vec<String>,
+}
+
+impl SharingState {
+    pub(crate) fn zxid(&self) -> Zxid {
+        self.zxid.parse().unwrap_or_default()
+    }
+
+    pub(crate) fn accepts(&self, key: &str) -> bool {
+        SharingConfig { is_enabled: true, ignored: self.ignored.clone() }.accepts(key)
+    }
 }
 
 /// How far `zkd backup` has reported its location to be complete.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{Endpoint, KnownMember};
+use super::{Endpoint, KnownMember, Overview};
 use crate::client::DEFAULT_PORT;
 use crate::client::admin::AdminUrl;
 use crate::config::{Config, HostPort, ServerRole, ServerSpec};
@@ -65,7 +65,7 @@ pub struct Targets {
     pub servers: Vec<NamedServer>,
     /// The path after the addresses: a chroot for client ports, `admin.commandURL` for admin ports. Empty if there is none.
     pub path: String,
-    /// The members in a configuration file. They are used if no server answers.
+    /// The members in a configuration file, or those that were last seen. They are used if no server answers.
     pub configured: Vec<KnownMember>,
 }
 
@@ -75,6 +75,13 @@ pub struct Targets {
 pub struct InvalidTarget(String);
 
 impl Targets {
+    /// For a command that runs for long: it still finds the ensemble after the named servers have been replaced.
+    pub fn remember(&mut self, overview: &Overview) {
+        if !overview.known.is_empty() {
+            self.configured.clone_from(&overview.known);
+        }
+    }
+
     /// Adds an address, a connection string, or URLs with commas between them.
     ///
     /// # Errors

@@ -106,7 +106,10 @@ pub(super) fn judge_named(all: &[Member], known: &[KnownMember]) -> Verdict {
         None => format!("{} does not answer, but all members do at other addresses. ", one.name()),
     };
     let Verdict { level, mut text } = judge(&members, !known.is_empty());
+    let leader = leader(&members).and_then(|leader| leader.info.as_ref());
     for member in &members {
+        let other = member.info.as_ref().zip(leader).and_then(|(info, leader)| other_ensemble(info, leader));
+        text.extend(other.map(|id| format!(" {} has the data of another ensemble, {id}.", member.name())));
         text.extend(
             member.info.iter().flat_map(|info| &info.notices).map(|notice| format!(" {} {notice}.", member.name())),
         );
@@ -127,13 +130,20 @@ pub(super) fn leader(members: &[Member]) -> Option<&Member> {
     leaders.max_by_key(|(_, info)| info.zxid()).map(|(member, _)| member)
 }
 
+/// The identity of a server's data, if it is known to differ from the leader's.
+fn other_ensemble<'a>(server: &'a MemberInfo, leader: &MemberInfo) -> Option<&'a String> {
+    server.ensemble_id.as_ref().filter(|id| leader.ensemble_id.as_ref().is_some_and(|own| own != *id))
+}
+
 /// Two leaders of which neither has just replaced the other: then they would have different epochs, and count a voter in common.
 fn rival_leaders(members: &[Member]) -> Option<(String, String)> {
     let with_info = members.iter().filter_map(|member| Some((member, member.info.as_ref()?)));
     let mut leaders = with_info.filter(|(_, info)| info.role == Mode::Leader && !info.quorum.is_empty());
     let (first, own) = leaders.next()?;
     let is_rival = |other: &MemberInfo| {
-        other.state().zxid.epoch() == own.state().zxid.epoch() || other.quorum.iter().all(|id| !own.quorum.contains(id))
+        other_ensemble(other, own).is_some()
+            || other.state().zxid.epoch() == own.state().zxid.epoch()
+            || other.quorum.iter().all(|id| !own.quorum.contains(id))
     };
     leaders.find(|(_, info)| is_rival(info)).map(|(second, _)| (first.name(), second.name()))
 }

@@ -24,6 +24,19 @@ pub struct WrittenSettings {
     effective: BTreeMap<String, Secret>,
     /// The values in the file, which the command line may override.
     in_file: BTreeMap<String, Secret>,
+    origins: BTreeMap<String, SettingOrigin>,
+}
+
+/// Where the value of a setting comes from.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SettingOrigin {
+    /// The shared settings.
+    Shared,
+    /// The server's configuration file.
+    File,
+    /// Its command line or environment.
+    CommandLine,
 }
 
 /// What a reload changes, or would change.
@@ -54,7 +67,18 @@ impl WrittenSettings {
         if matches!(setting.place, SettingSource::Line(..)) {
             self.in_file.insert(key.clone(), value.clone());
         }
+        let origin = match setting.place {
+            SettingSource::Line(..) => SettingOrigin::File,
+            SettingSource::CommandLine | SettingSource::Variable(_) => SettingOrigin::CommandLine,
+            SettingSource::Ensemble => SettingOrigin::Shared,
+        };
+        self.origins.insert(key.clone(), origin);
         self.effective.insert(key, value);
+    }
+
+    /// Each key with the value that applies, secret or not, and its origin.
+    pub fn with_origins(&self) -> impl Iterator<Item = (&str, &str, SettingOrigin)> {
+        self.effective().filter_map(|(key, value)| Some((key, value, *self.origins.get(key)?)))
     }
 
     /// The keys, without the prefix `zookeeper.`, and the values that apply.
@@ -91,6 +115,7 @@ impl Config {
             before.take_reloadable(&after);
             if before == after {
                 copy_entry(&mut result.written.effective, &new.written.effective, key);
+                copy_entry(&mut result.written.origins, &new.written.origins, key);
                 copy_entry(&mut result.properties, &new.properties, &format!("zookeeper.{key}"));
                 changes.applied.push(change);
             } else {
@@ -109,6 +134,9 @@ impl Config {
         self.words.clone_from(&new.words);
         self.has_keeper_format = new.has_keeper_format;
         self.quorum.leader_priority = new.quorum.leader_priority;
+        self.sharing.is_enabled = new.sharing.is_enabled && !self.skip_acl;
+        self.sharing.ignored.clone_from(&new.sharing.ignored);
+        (self.audit, self.enforce_quota) = (new.audit, new.enforce_quota);
 
         self.connections_per_address_max = new.connections_per_address_max;
         self.connections_max = new.connections_max;

@@ -171,6 +171,12 @@ const KEYS: &[(&str, Apply)] = &[
     ("observer.reconnectDelayMs", |c, v| number(v, NATURAL).map(|v| c.quorum.observer_reconnect_ms = v)),
     ("peerTimeoutMs", |c, v| number(v, 50..=I32_MAX).map(|v| c.quorum.peer_timeout_ms = v)),
     ("keepClientConnections", |c, v| flag(v).map(|v| c.quorum.keeps_connections = v)),
+    ("bootstrapOnce", |c, v| flag(v).map(|v| c.quorum.bootstraps_once = v)),
+    ("sharedSettings", |c, v| flag(v).map(|v| c.sharing.is_enabled = v)),
+    ("sharedSettings.ignore", |c, v| {
+        c.sharing.ignored = list(v);
+        Ok(())
+    }),
     ("leaderPriority", |c, v| number(v, 0..=1000).map(|v| c.quorum.leader_priority = v)),
     ("observer.election.DelayMs", |c, v| number(v, NATURAL).map(|v| c.quorum.observer_election_ms = v)),
     ("observerMasterPort", |c, v| port(v).map(|v| c.quorum.observer_master_port = v)),
@@ -360,7 +366,7 @@ fn auth_provider(config: &mut Config, setting: &Setting) -> Result<(), Expected>
     Ok(())
 }
 
-fn matches(pattern: &str, key: &str) -> bool {
+pub(super) fn matches(pattern: &str, key: &str) -> bool {
     match pattern.strip_suffix('*') {
         Some(prefix) => key.starts_with(prefix),
         None => key == pattern,

@@ -68,6 +68,8 @@ pub struct QuorumConfig {
     pub oracle: Option<std::path::PathBuf>,
     /// `readonlymode.enabled`: whether a server without a quorum serves reads.
     pub read_only_mode: bool,
+    /// `bootstrapOnce`: whether an empty server avoids founding a second ensemble.
+    pub bootstraps_once: bool,
 }
 
 impl Default for QuorumConfig {
@@ -96,6 +98,7 @@ impl Default for QuorumConfig {
             observer_election_ms: 200,
             peer_timeout_ms: 1500,
             keeps_connections: true,
+            bootstraps_once: false,
             leader_priority: 0,
             observer_master_port: None,
             keep_alive: false,

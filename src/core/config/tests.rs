@@ -239,6 +239,7 @@ fn settings_of_an_ensemble_have_apaches_keys_and_defaults() {
          multiAddress.enabled=true\noraclePath=/o\npeerTimeoutMs=170\nkeepClientConnections=false\nleaderPriority=18\n",
     );
     let expected = QuorumConfig {
+        bootstraps_once: false,
         init_limit: Some(10),
         sync_limit: Some(5),
         connect_limit: Some(3),

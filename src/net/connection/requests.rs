@@ -230,7 +230,7 @@ impl ConnectionIo {
             }
             admitted
         };
-        if !self.context.serving.load(Relaxed) {
+        if !self.context.serving.load(Relaxed) || self.context.connections.awaits_settings(database.tree()) {
             self.context.throttles.metrics.count(Counter::cnxn_closed_without_zk_server_running, 1);
             state.cut();
         } else if let Some(request) = receive_connect_request(database, state, self.connection.address(), frame, admit)

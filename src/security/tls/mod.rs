@@ -48,7 +48,7 @@ use crate::config::{ClientAuth, ConfiguredFile, TlsSettings};
 use crate::metrics::Warning;
 
 /// How long before a certificate's expiry operators are told, seconds.
-const EXPIRY_NOTICE_S: i64 = 30 * 86_400;
+pub(crate) const EXPIRY_NOTICE_S: i64 = 30 * 86_400;
 
 /// Why TLS cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -9,7 +9,7 @@ use super::members::client_address;
 use super::path_reader::PathReader;
 use super::system::disk_space;
 use super::view::ServerView;
-use crate::client::overview::{KnownMember, LastBackup, MemberInfo, MemberPorts};
+use crate::client::overview::{KnownMember, LastBackup, MemberInfo, MemberPorts, SharingState};
 use crate::config::{HostPort, ServerSpec};
 use crate::replication::peer::{Input, MemberCard, RoleStatus};
 use crate::replication::zab::{Ensemble, Membership};
@@ -54,7 +54,11 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
     });
     // Several ports often have the same certificate.
     let notices = view.certificates.iter().flat_map(|tls| tls.notices(wall_ms / 1000));
+    let applied = *view.connections.shared_settings.lock();
     MemberInfo {
+        ensemble_id: role_status.ensemble_id.map(|id| id.to_string()),
+        shared_settings: applied
+            .map(|zxid| SharingState { zxid: zxid.to_string(), ignored: view.settings.get().ignored_shared.clone() }),
         notices: notices.map(|notice| notice.text(|_| false)).collect::<BTreeSet<_>>(),
         settings: owned(&view.settings.get().to_match),
         secrets: BTreeMap::new(),

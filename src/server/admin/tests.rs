@@ -116,6 +116,7 @@ pub(super) fn view_of(
         words,
         has_keeper_format: false,
         properties: Vec::new(),
+        ignored_shared: Vec::new(),
         to_match: [].into(),
         secrets_to_match: [].into(),
     };

@@ -68,6 +68,8 @@ pub struct ReportedSettings {
     pub has_keeper_format: bool,
     /// The settings that are Java system properties in Apache, without secrets.
     pub properties: Vec<(String, String)>,
+    /// `sharedSettings.ignore`.
+    pub ignored_shared: Vec<String>,
     /// The settings that must be the same on all members.
     pub to_match: BTreeMap<&'static str, String>,
     /// The fingerprints of the secret ones.

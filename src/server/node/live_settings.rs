@@ -7,11 +7,12 @@ use super::event_loop::EventLoopHandle;
 use super::peer_config::peer_limits;
 use super::server_view::{client_limits, reported_settings};
 use super::settings::{ServerSettings, SettingsError};
-use crate::config::{Config, DynamicConfig};
-use crate::database::auth::AuthConfig;
+use crate::config::{AcceptedLogins, Config, DynamicConfig, QuorumSaslConfig, SharedSettings};
 use crate::database::auth::sasl::{SaslLogins, SaslMechanism};
+use crate::database::auth::{AuthConfig, SettingsZnode};
 use crate::net::ClientContext;
 use crate::server::admin::{ServerView, announce};
+use crate::wire::ids::Zxid;
 
 /// The parts of a running server whose settings a reload changes.
 #[derive(Clone)]
@@ -31,6 +32,19 @@ impl LiveSettings {
         DynamicConfig::parse("the committed configuration", &text).ok()
     }
 
+    /// The shared settings in the database and the txn that has written them, unless that is `known`.
+    #[must_use]
+    pub fn shared_settings_unless(&self, known: Zxid) -> Option<(SharedSettings, Zxid)> {
+        let database = self.view.database.read();
+        let znode = SettingsZnode::find(database.tree()).unwrap_or_default();
+        (znode.zxid != known).then(|| (SharedSettings::parse(znode.data), znode.zxid))
+    }
+
+    /// Notes that the shared settings of this txn are applied, if `config` enables them.
+    pub fn report_shared(&self, config: &Config, zxid: Zxid) {
+        *self.view.connections.shared_settings.lock() = config.sharing.is_enabled.then_some(zxid);
+    }
+
     /// Translates a configuration for [`LiveSettings::apply`].
     ///
     /// # Errors
@@ -39,6 +53,9 @@ impl LiveSettings {
         let mut config = config.clone();
         // The limit of the cgroup may have changed, but the queues keep their shares.
         config.memory.memory_bytes_max = Some(self.memory_bytes);
+        // These cannot change, and an unreadable keytab must not keep a new password from applying.
+        config.sasl.quorum = QuorumSaslConfig::default();
+        config.sasl.logins.take_if(|logins| matches!(logins, AcceptedLogins::Kerberos(_)));
         ServerSettings::from_config(&config)
     }
 
@@ -55,9 +72,10 @@ impl LiveSettings {
             database.set_limits(settings.database_limits());
             view.statistics.unread.limit(database.unread_bytes_max());
             database.set_auth(auth);
+            database.audit_as(settings.audit.as_deref());
         }
-        let limits = peer_limits(settings);
-        self.event_loop.inspect(move |peer| peer.set_limits(limits));
+        let (limits, enforce_quota) = (peer_limits(settings), settings.enforce_quota);
+        self.event_loop.inspect(move |peer| peer.set_limits(limits, enforce_quota));
         let priority = settings.ensemble.as_ref().map_or(0, |ensemble| ensemble.leader_priority);
         if view.leader_priority.swap(priority, Relaxed) != priority {
             announce(view);

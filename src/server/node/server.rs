@@ -38,7 +38,7 @@ use crate::events::Event;
 use crate::metrics::Metrics;
 use crate::net::{ClientContext, ClientPort, ClientPortConfig, Clock, ListenError, check_port_free, listen};
 use crate::replication::peer::{QuorumPeer, RecoveredState};
-use crate::server::admin::{BackupService, ServerView, announce, start_history};
+use crate::server::admin::{BackupService, ConfigReloader, ServerView, announce, start_history, user_name};
 
 /// How long connections may take to send their last responses when the server stops.
 const CLOSE_CONNECTIONS_MAX: Duration = Duration::from_millis(500);
@@ -49,22 +49,22 @@ pub struct Server {
     event_loop: EventLoopHandle,
     client_port: ClientPort,
     client_address: Option<SocketAddr>,
-    live_settings: LiveSettings,
     /// Ends when the event loop has stopped.
     event_loop_task: JoinHandle<()>,
     /// Receives the reason when the server cannot continue.
     failures: mpsc::Receiver<String>,
-    /// The user who runs the server, if there is an audit log.
-    audit_user: Option<String>,
 }
 
 impl Server {
     /// Starts a server. If a port is in use, the server stops before it reads or changes any data. Clients can connect when
-    /// the database is recovered and the log is open.
+    /// the database is recovered and the log is open. `start_reloader` is called before the admin server answers.
     ///
     /// # Errors
     /// See [`ServerError`].
-    pub fn start(settings: &ServerSettings) -> Result<Self, ServerError> {
+    pub fn start(
+        settings: &ServerSettings,
+        start_reloader: impl FnOnce(LiveSettings) -> std::io::Result<Arc<dyn ConfigReloader>>,
+    ) -> Result<Self, ServerError> {
         let began = Instant::now();
         let (metrics, clock) = (Arc::<Metrics>::default(), Arc::<SystemClock>::default());
         let started_ms = clock.now().steady_ms;
@@ -122,21 +122,15 @@ impl Server {
         let task = EventLoop::new(peer, executor, data.committed_zxid, Arc::clone(&view.clock))?;
         view.metrics.pulse.beat(view.clock.now().steady_ms, false, 0);
         let event_loop_task = threads.event_loop.spawn(task.run(inbox));
+        let reloader = start_reloader(live_settings)?;
+        view.reloader.get_or_init(|| reloader);
         start_purging(settings, &data.snapshots, &event_loop)?;
         watch_memory(settings, &view, &event_loop)?;
         start_history(view.clone())?;
         http_ports.serve(view.clone(), backups)?;
-        log_started(settings, listening, began.elapsed());
-        Ok(Self {
-            view,
-            event_loop,
-            client_port,
-            client_address: listening[0],
-            live_settings,
-            event_loop_task,
-            failures,
-            audit_user: settings.audit.clone(),
-        })
+        log_started(listening, began.elapsed());
+        audit(&view, "serverStart", "success");
+        Ok(Self { view, event_loop, client_port, client_address: listening[0], event_loop_task, failures })
     }
 
     /// What reports show of this server.
@@ -149,12 +143,6 @@ impl Server {
     #[must_use]
     pub const fn client_address(&self) -> Option<SocketAddr> {
         self.client_address
-    }
-
-    /// The parts of this server whose settings a reload changes.
-    #[must_use]
-    pub fn live_settings(&self) -> LiveSettings {
-        self.live_settings.clone()
     }
 
     /// Runs until `asked_to_stop` ends; then answers the requests in flight and stops.
@@ -173,9 +161,7 @@ impl Server {
     }
 
     async fn stop(self) {
-        if let Some(user) = &self.audit_user {
-            audit_server(user, "serverStop", "invoked");
-        }
+        audit(&self.view, "serverStop", "invoked");
         self.client_port.stop_all();
         self.event_loop.stop();
         if self.event_loop_task.await.is_err() {
@@ -258,14 +244,17 @@ fn listen_for_clients(
     listen(clients, ports, settings.backlog, &threads.accepting, &threads.clients)
 }
 
-fn log_started(settings: &ServerSettings, [address, secure]: [Option<SocketAddr>; 2], took: Duration) {
+fn log_started([address, secure]: [Option<SocketAddr>; 2], took: Duration) {
     let ms = took.as_millis();
     match (address, secure) {
         (None, None) => Event::StartedWithoutPort { ms }.report(),
         _ => Event::Started { address, secure, ms }.report(),
     }
-    if let Some(user) = &settings.audit {
-        audit_server(user, "serverStart", "success");
+}
+
+fn audit(view: &ServerView, operation: &str, result: &str) {
+    if view.database.read().audits() {
+        audit_server(&user_name(), operation, result);
     }
 }
 

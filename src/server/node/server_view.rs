@@ -18,6 +18,7 @@ use crate::server::admin::{
     BackupRecord, EnsembleInfo, FourLetterCommands, Peers, PrometheusInfo, ReportedSettings, ServerInfo, ServerView,
     SharedRoleStatus, TRACE_MASK,
 };
+use crate::wire::ids::Zxid;
 
 /// `conf` reports this port for a server without a client port.
 const NO_PORT: i32 = -1;
@@ -43,6 +44,8 @@ pub(super) fn server_view(
         Arc::clone(&metrics),
     ));
     let client_port = settings.client_address.as_ref().map_or(NO_PORT, |client| client.port.into());
+    let connections = Arc::new(Connections::default());
+    *connections.shared_settings.lock() = settings.sharing.is_enabled.then_some(Zxid::ZERO);
     ServerView {
         info: server_info(settings, started_ms),
         settings: Arc::new(Reloadable::new(reported_settings(settings))),
@@ -50,7 +53,7 @@ pub(super) fn server_view(
         client_port: Arc::new(AtomicI32::new(client_port)),
         role_status: first_role_status(settings),
         database: Arc::clone(database),
-        connections: Arc::new(Connections::default()),
+        connections,
         statistics,
         throttles,
         trace_mask: Arc::new(TRACE_MASK.into()),
@@ -94,6 +97,7 @@ pub(super) fn reported_settings(settings: &ServerSettings) -> ReportedSettings {
         connections_per_address_max: settings.limits.per_address_max,
         words: settings.words.clone(),
         has_keeper_format: settings.has_keeper_format,
+        ignored_shared: settings.sharing.ignored.clone(),
         to_match: settings.to_match.clone(),
         secrets_to_match: settings.secrets_to_match.clone(),
         properties: settings.properties.clone(),

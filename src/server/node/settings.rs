@@ -7,7 +7,7 @@ use super::kerberos_keys::{KerberosKeys, KerberosKeysError};
 use super::memory_limit::{mapped_bytes_max, memory_limit};
 use crate::config::{
     AcceptedLogins, AdminConfig, Config, HostPort, MemoryBudget, MemoryConfig, OwnLogin, PrometheusConfig,
-    RateLimitConfig, ServerRole, ServerSpec, SnapshotCompression, TlsConfig, TlsSettings,
+    RateLimitConfig, ServerRole, ServerSpec, SharingConfig, SnapshotCompression, TlsConfig, TlsSettings,
 };
 use crate::database::auth::sasl::{ClientLoginConfig, NonceGenerator, SaslLogins, SaslMechanism};
 use crate::database::auth::{AuthConfig, EnsembleNames, Identity};
@@ -27,6 +27,9 @@ use crate::security::{QuorumTls, secret_bytes};
 use crate::server::admin::user_name;
 use crate::wire::ids::Sid;
 use std::collections::BTreeMap;
+
+/// How long an empty server with `bootstrapOnce` waits for an existing ensemble, ms.
+const BOOTSTRAP_WAIT_MS: u64 = 2000;
 
 /// The settings of a server.
 #[derive(Clone, Debug)]
@@ -107,6 +110,8 @@ pub struct ServerSettings {
     pub has_keeper_format: bool,
     /// `audit.enable`: the user who runs this server, if there is an audit log.
     pub audit: Option<String>,
+    /// Which shared settings apply.
+    pub sharing: SharingConfig,
     /// `admin.*`, if the admin server is enabled.
     pub admin: Option<AdminConfig>,
     /// `metricsProvider.*`, if metrics are provided for Prometheus.
@@ -267,7 +272,7 @@ impl ServerSettings {
                 },
             },
             recovery: RecoveryOptions {
-                autocreate: config.database_autocreate,
+                autocreate: config.creates_database(),
                 trust_empty_snapshot: config.trust_empty_snapshot,
                 body_bytes_max: body_bytes_max(config),
                 is_ensemble_member: config.is_distributed(),
@@ -281,6 +286,7 @@ impl ServerSettings {
             purge_keep: config.purge_keep,
             words: words(config),
             has_keeper_format: config.has_keeper_format,
+            sharing: config.sharing.clone(),
             audit: config.audit.then(user_name),
             admin: config.admin.enabled.then(|| config.admin.clone()),
             metrics: config.prometheus.enabled.then(|| metrics(&config.prometheus)),
@@ -387,6 +393,7 @@ fn ensemble(
             election: ElectionConfig {
                 resend_min_ms: quorum.notification_min_ms,
                 resend_max_ms: quorum.notification_max_ms,
+                bootstrap_wait_ms: quorum.bootstraps_once.then_some(BOOTSTRAP_WAIT_MS),
                 ..ElectionConfig::default()
             },
             leader_serves: quorum.leader_serves,

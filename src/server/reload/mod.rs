@@ -1,53 +1,119 @@
 //! Reloads the configuration of a running server: reads it as at the start, compares it with the one in effect, and applies what
-//! can change without a restart. The admin server's route `reload` and the local [`socket`] ask for it.
+//! can change without a restart. The admin server's route `reload` and the local [`socket`] ask for it. The ensemble's
+//! shared settings are applied on top of that configuration, whenever either changes.
 
 pub(crate) mod socket;
 
+use std::sync::Arc;
 use std::time::Duration;
+use std::{io, thread};
 
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 
 use super::admin::ConfigReloader;
 use super::logging;
 use super::node::{LiveSettings, ServerSettings};
 use crate::client::api::ReloadReport;
-use crate::config::{Config, ConfigChanges, SettingChange};
+use crate::config::{Config, ConfigChanges, SettingChange, SharedSettings, WrittenSettings};
 use crate::events::Event;
+use crate::wire::ids::Zxid;
 
 /// How long a reload waits for another one to finish.
 const TURN_WAIT: Duration = Duration::from_secs(10);
+/// How often the database is checked for new shared settings.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Reads the configuration again.
 pub(crate) type ConfigSource = Box<dyn Fn() -> anyhow::Result<Config> + Send + Sync>;
 
 pub(super) struct ServerReloader {
-    source: ConfigSource,
-    /// The configuration of the start, with the changes that were applied since.
-    in_effect: Mutex<Config>,
+    source: Mutex<ConfigSource>,
+    layers: Mutex<ConfigLayers>,
+    /// A reload may have enabled `sharedSettings`.
+    reloaded: Condvar,
     server: LiveSettings,
 }
 
+struct ConfigLayers {
+    /// The configuration of the start, with the changes that were applied since.
+    own: Config,
+    /// The shared settings, and the txn that has written them.
+    shared: (SharedSettings, Zxid),
+}
+
+impl ConfigLayers {
+    fn in_effect(&self) -> Config {
+        self.own.with_shared(&self.shared.0).0
+    }
+}
+
 impl ServerReloader {
-    pub(super) fn new(source: ConfigSource, in_effect: Config, server: LiveSettings) -> Self {
-        Self { source, in_effect: Mutex::new(in_effect), server }
+    /// Applies the shared settings in the database, and follows their changes from then on.
+    pub(super) fn start(
+        source: ConfigSource,
+        own: Config,
+        server: LiveSettings,
+    ) -> io::Result<Arc<dyn ConfigReloader>> {
+        let layers = Mutex::new(ConfigLayers { own, shared: Default::default() });
+        let reloader = Arc::new(Self { source: Mutex::new(source), layers, reloaded: Condvar::new(), server });
+        reloader.take_shared(&mut reloader.layers.lock());
+        let follower = Arc::clone(&reloader);
+        thread::Builder::new().name("settings".to_owned()).spawn(move || {
+            let mut layers = follower.layers.lock();
+            loop {
+                follower.reloaded.wait_for(&mut layers, POLL_INTERVAL);
+                follower.reloaded.wait_while(&mut layers, |layers| !layers.own.sharing.is_enabled);
+                follower.take_shared(&mut layers);
+            }
+        })?;
+        Ok(reloader)
+    }
+
+    fn take_shared(&self, layers: &mut ConfigLayers) {
+        let Some(shared) = self.server.shared_settings_unless(layers.shared.1) else { return };
+        let (config, mut skipped) = layers.own.with_shared(&shared.0);
+        for SettingChange { key, old, new } in layers.in_effect().reloaded(&config, None).1.applied {
+            tracing::info!(key, old, new, "a shared setting has changed");
+        }
+        layers.shared = shared;
+        match self.server.translate(&config) {
+            Ok(settings) => self.server.apply(&settings),
+            Err(error) => skipped.push(error.to_string()),
+        }
+        self.server.report_shared(&config, layers.shared.1);
+        for reason in skipped {
+            tracing::warn!(reason, "cannot apply a shared setting; correct it with zkd config, or upgrade this server");
+        }
     }
 
     /// Everything that can fail comes before the first change.
     fn try_reload(&self, dry_run: bool) -> anyhow::Result<ReloadReport> {
-        let Some(mut in_effect) = self.in_effect.try_lock_for(TURN_WAIT) else {
+        let Some(source) = self.source.try_lock_for(TURN_WAIT) else {
             anyhow::bail!("another reload is still reading the configuration; check whether its files can be read");
         };
-        let new = (self.source)()?;
+        let new = source()?;
         let _would_start = ServerSettings::from_config(&new)?;
-        let (reloaded, changes) = in_effect.reloaded(&new, self.server.committed_members().as_ref());
-        let settings = self.server.translate(&reloaded)?;
+        let mut layers = self.layers.lock();
+        let (own, mut changes) = layers.own.reloaded(&new, self.server.committed_members().as_ref());
+        let reloaded = ConfigLayers { own, shared: layers.shared.clone() };
+        let settings = self.server.translate(&reloaded.in_effect())?;
+        let has_changes = !changes.applied.is_empty();
+        let is_overruled = |SettingChange { key, .. }: &mut SettingChange| {
+            reloaded.own.sharing.accepts(key) && reloaded.shared.0.iter().any(|(shared, _)| shared == key)
+        };
+        changes.warnings.extend(changes.applied.extract_if(.., is_overruled).map(|SettingChange { key, .. }| {
+            format!("{key} has changed in this server's configuration, but the shared setting takes precedence; use zkd config")
+        }));
         if !dry_run {
             // This comes first, because the new log level may hide it.
             log_changes(&changes);
-            if !changes.applied.is_empty() {
-                logging::set_level(reloaded.log_level.as_deref());
+            if has_changes {
+                logging::set_level(reloaded.own.log_level.as_deref());
                 self.server.apply(&settings);
-                *in_effect = reloaded;
+                self.server.report_shared(&reloaded.own, reloaded.shared.1);
+                *layers = reloaded;
+                self.take_shared(&mut layers);
+                self.reloaded.notify_one();
             }
         }
         Ok(ReloadReport { file: new.file.map(|file| file.display().to_string()), changes })
@@ -61,6 +127,11 @@ impl ConfigReloader for ServerReloader {
             Event::ReloadFailed { reason }.report();
         }
         report
+    }
+
+    fn written(&self, own: bool) -> WrittenSettings {
+        let layers = self.layers.lock();
+        if own { layers.own.with_shared(&layers.shared.0.password()).0.written } else { layers.in_effect().written }
     }
 }
 

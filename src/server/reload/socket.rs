@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::client::api::ReloadReport;
 use crate::database::pipeline::audit_server;
-use crate::server::admin::ConfigReloader;
+use crate::server::admin::ServerView;
 
 const RELOAD: u8 = b'r';
 const DRY_RUN: u8 = b'n';
@@ -32,8 +32,8 @@ fn address(pid: u32) -> io::Result<SocketAddr> {
     crate::platform::abstract_address(format!("zkd/reload/{}/{pid}", namespace.display()).as_bytes())
 }
 
-/// Opens the socket, and serves it in a task of the current runtime. With `audits`, reloads are written to the audit log.
-pub(in crate::server) fn listen(reloader: Arc<dyn ConfigReloader>, audits: bool) {
+/// Opens the socket, and serves it in a task of the current runtime.
+pub(in crate::server) fn listen(view: ServerView) {
     let open = || {
         let listener = net::UnixListener::bind_addr(&address(std::process::id())?)?;
         listener.set_nonblocking(true)?;
@@ -56,14 +56,14 @@ pub(in crate::server) fn listen(reloader: Arc<dyn ConfigReloader>, audits: bool)
                 sleep(ACCEPT_RETRY).await;
                 continue;
             };
-            if let Err(error) = answer(stream, &reloader, audits).await {
+            if let Err(error) = answer(stream, &view).await {
                 tracing::debug!(%error, "a connection to the local socket for reloads has failed");
             }
         }
     });
 }
 
-async fn answer(mut stream: UnixStream, reloader: &Arc<dyn ConfigReloader>, audits: bool) -> io::Result<()> {
+async fn answer(mut stream: UnixStream, view: &ServerView) -> io::Result<()> {
     let (caller, own) = (stream.peer_cred()?.uid(), rustix::process::geteuid().as_raw());
     let response = if [0, own].contains(&caller) {
         let dry_run = match timeout(CALLER_TIMEOUT, stream.read_u8()).await?? {
@@ -71,9 +71,9 @@ async fn answer(mut stream: UnixStream, reloader: &Arc<dyn ConfigReloader>, audi
             DRY_RUN => true,
             _ => return Err(io::ErrorKind::InvalidData.into()),
         };
-        let reloader = Arc::clone(reloader);
+        let (reloader, had_audit) = (Arc::clone(view.reloader.wait()), view.database.read().audits());
         let response = spawn_blocking(move || reloader.reload(dry_run)).await?;
-        if audits && !dry_run {
+        if (had_audit || view.database.read().audits()) && !dry_run {
             audit_server(&format!("uid:{caller}"), "reload", if response.is_ok() { "success" } else { "failure" });
         }
         response

@@ -106,6 +106,11 @@ impl Copier {
         members
     }
 
+    /// The member that has sent the last txns.
+    pub(super) fn source(&self) -> Option<AdminUrl> {
+        self.preferred.clone()
+    }
+
     /// This member has the history of the current backup.
     fn trust(&mut self, url: &AdminUrl) {
         (self.preferred, self.other_history_since, self.is_known_ensemble) = (Some(url.clone()), None, true);
@@ -155,6 +160,7 @@ impl Copier {
             zxid: Zxid::ZERO,
             server: from.clone(),
             members: self.servers.urls().iter().map(Servers::name).collect(),
+            ensemble_id: has_log.then(|| self.servers.ensemble_id(url)).flatten(),
             taken: asked,
             last_txn: None,
             relation: Relation::Unknown,

@@ -7,12 +7,16 @@ use crate::client::overview::{Absence, Member, NamedServer, Route, Targets, coll
 use crate::tools::remote::{Remote, admin_of};
 
 /// The admin servers of the named servers, in their order, then those of the other members. `earlier` is the previous result,
-/// which still applies if no server answers.
+/// which still applies if no server answers. `targets` remembers the members.
 ///
 /// # Errors
 /// If no admin server is known, with the reasons.
-pub(super) async fn admin_servers(remote: &Remote, earlier: &[AdminUrl]) -> anyhow::Result<Vec<AdminUrl>> {
-    let Remote { connector, targets, .. } = remote;
+pub(super) async fn admin_servers(
+    remote: &Remote,
+    targets: &mut Targets,
+    earlier: &[AdminUrl],
+) -> anyhow::Result<Vec<AdminUrl>> {
+    let connector = &remote.connector;
     let mut surveys = survey_each(connector, targets).await;
     // A backup runs at a low priority. On a busy host, the short timeout for a member's state can pass before it gets to read.
     let is_silent = |member: &Member| member.info.is_none() && member.absence == Absence::Silent;
@@ -46,11 +50,13 @@ pub(super) async fn admin_servers(remote: &Remote, earlier: &[AdminUrl]) -> anyh
 }
 
 /// The members that each named server leads to. Each is asked on its own, so that each result can be matched with its address.
-async fn survey_each(connector: &Connector, targets: &Targets) -> Vec<Vec<Member>> {
+async fn survey_each(connector: &Connector, targets: &mut Targets) -> Vec<Vec<Member>> {
     let survey = async |server: &NamedServer| {
-        collect(connector, &Targets { servers: vec![server.clone()], ..targets.clone() }).await.members
+        collect(connector, &Targets { servers: vec![server.clone()], ..targets.clone() }).await
     };
-    join_all(targets.servers.iter().map(survey)).await
+    let surveys = join_all(targets.servers.iter().map(survey)).await;
+    surveys.iter().filter(|overview| overview.leader().is_some()).for_each(|overview| targets.remember(overview));
+    surveys.into_iter().map(|overview| overview.members).collect()
 }
 
 fn named_admin(remote: &Remote, server: &NamedServer, member: &Member) -> anyhow::Result<AdminUrl> {

@@ -158,8 +158,11 @@ pub(super) fn follow(
     };
     let mut failures: Option<FailureStreak> = None;
     let (mut discovered, mut has_leftovers) = (Instant::now(), true);
+    let mut source = None;
     loop {
-        if failures.is_some() || discovered.elapsed() >= DISCOVER_EVERY {
+        // A member that has stopped sending may have been replaced.
+        let has_moved = std::mem::replace(&mut source, follower.copier.source()).is_some_and(|old| Some(old) != source);
+        if failures.is_some() || has_moved || discovered.elapsed() >= DISCOVER_EVERY {
             discovered = Instant::now();
             if let Err(error) = follower.copier.servers.discover() {
                 tracing::debug!("cannot find the current members: {error:#}");

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::discovery::admin_servers;
 use crate::client::admin::AdminUrl;
-use crate::client::overview::NoResponse;
+use crate::client::overview::{MemberInfo, NoResponse};
 use crate::terminal::interrupt::{Interrupt, Interrupted};
 use crate::terminal::safe_text::Safe;
 use crate::tools::remote::Remote;
@@ -92,7 +92,9 @@ impl Servers {
     /// # Errors
     /// If no admin server is known, or a signal has been received. The earlier ones remain.
     pub(super) fn discover(&mut self) -> anyhow::Result<()> {
-        self.urls = self.wait(admin_servers(&self.remote, &self.urls))??;
+        let mut targets = self.remote.targets.clone();
+        self.urls = self.wait(admin_servers(&self.remote, &mut targets, &self.urls))??;
+        self.remote.targets = targets;
         self.refusing.clear();
         Ok(())
     }
@@ -182,6 +184,12 @@ impl Servers {
     /// Asks for the end of a snapshot file.
     pub(super) fn snapshot_from(&self, url: &AdminUrl, zxid: Zxid, offset: u64) -> Result<AdminResponse<'_>, AskError> {
         self.get_from(url, &format!("snapshot_file?zxid={zxid}"), offset, self.timeout_or(TIMEOUT))
+    }
+
+    /// The identity of a server's ensemble, if it reports one.
+    pub(super) fn ensemble_id(&self, url: &AdminUrl) -> Option<String> {
+        let response = self.get(url, "info", self.timeout_or(TIMEOUT)).ok()?;
+        serde_json::from_reader::<_, MemberInfo>(io::BufReader::new(response.take(ERROR_BYTES_MAX))).ok()?.ensemble_id
     }
 
     /// Whether a server can send its log: zkd can, Apache cannot.

@@ -33,12 +33,17 @@ enum CertCommand {
         zkd cert client kafka --install-dir /etc/kafka/zookeeper\n  \
         zkd cert client backup --superuser")]
     Client(CertClientArgs),
-    /// Write the directory of a new member, and print how to add it.
+    /// Write the directory of a new member with the ensemble's current members and settings, and print how to add it.
     #[command(
         visible_alias = "member",
         after_help = "Examples:\n  zkd cert server zk4\n  zkd cert server 7=zk7 --observer"
     )]
     Server(CertServerArgs),
+    /// Bring a member's directory up to date, and print how to install it on its empty host.
+    Reinstall {
+        /// The server's ID or host.
+        name: String,
+    },
     /// Replace keys and certificates with new ones, and print where to copy them.
     ///
     /// Servers load the new files within about a second, and keep their connections. The old certificates stay valid until they
@@ -94,6 +99,9 @@ struct CertServerArgs {
     /// The server will be an observer, without a vote.
     #[arg(long)]
     observer: bool,
+    /// Do not ask the ensemble; use the members and settings that were last known.
+    #[arg(long)]
+    offline: bool,
     /// Add a host name or an IP address to the certificate; may be repeated.
     #[arg(long = "alt-name", value_name = "NAME")]
     alt_names: Vec<String>,
@@ -131,6 +139,7 @@ pub(crate) fn run(args: &CertArgs) -> anyhow::Result<ExitCode> {
     let report = match &args.command {
         CertCommand::Client(args) => add_client(open(&args.lifetime)?, args)?,
         CertCommand::Server(args) => add_server(open(&args.lifetime)?, args)?,
+        CertCommand::Reinstall { name } => reinstall(EnsembleDirectory::open(&args.dir, None)?, name)?,
         CertCommand::Renew(args) => renew(open(&args.lifetime)?, args)?,
         CertCommand::Forget { name } => forget(EnsembleDirectory::open(&args.dir, None)?, name)?,
         CertCommand::List => return expiry::list(&names::local_directory(&args.dir)?),
@@ -180,20 +189,27 @@ fn add_server(mut ensemble: EnsembleDirectory, args: &CertServerArgs) -> anyhow:
     let request = names::server(args.host.trim())?;
     let request = ServerRequest { observer: args.observer || request.observer, ..request };
     let root = ensemble.root.clone();
-    let inventory = &mut ensemble.inventory;
+    let inventory = &ensemble.inventory;
     // A repeated command would otherwise set up a second server on that host.
     let neighbour = inventory.servers.iter().find(|server| server.host == request.host && !inventory.is_here(server));
     if let Some(other) = neighbour.filter(|_| request.id.is_none()) {
         bail!(
-            "{host} already has server {}; run `zkd cert renew {host}` for a new certificate, or write ID={host} for a second \
-             server there",
+            "{host} already has server {}; run `zkd cert renew {host}` for a new certificate or `zkd cert reinstall {host}` \
+             for an empty host, or write ID={host} for a second server there",
             other.id,
             host = request.host
         );
     }
-    let ids = inventory.add_servers(&[request], &root)?;
+    let requests = [request];
+    // A mistake is reported without waiting for the network.
+    inventory.clone().add_servers(&requests, &root)?;
+    if !args.offline {
+        ensemble.follow_ensemble();
+    }
+    let inventory = &mut ensemble.inventory;
+    let ids = inventory.add_servers(&requests, &root)?;
     inventory.add_alt_names(&args.alt_names, &ids)?;
-    ensemble.write_servers(&ids, true)?;
+    ensemble.write_servers(&ids)?;
     let inventory = ensemble.commit()?;
 
     let server = inventory.servers.last().context("the new server is missing")?;
@@ -215,7 +231,26 @@ fn add_server(mut ensemble: EnsembleDirectory, args: &CertServerArgs) -> anyhow:
     ))
 }
 
+fn reinstall(mut ensemble: EnsembleDirectory, name: &str) -> anyhow::Result<String> {
+    let (ids, _) = select(&ensemble.inventory, &[name.to_owned()])?;
+    let [id] = *ids else { bail!("{name:?} matches {} servers; use a server's ID", ids.len()) };
+    let root = ensemble.root.clone();
+    ensemble.follow_ensemble();
+    ensemble.mark_founded();
+    ensemble.complete_servers(&ids)?;
+    let inventory = ensemble.commit()?;
+    let mut steps = OperatorSteps::default();
+    steps.install(&inventory, &ids, &root);
+    let is_member = inventory.running.as_ref().is_none_or(|running| running.has_member(id));
+    let next =
+        if is_member { "It gets its data from the leader" } else { "It is not a member; add it with `zkd member add`" };
+    Ok(format!("Wrote the files of server {id}, with a new certificate.\n{}\n{next}.\n", steps.text()))
+}
+
 fn renew(mut ensemble: EnsembleDirectory, args: &CertRenewArgs) -> anyhow::Result<String> {
+    if ensemble.inventory.has_removed_servers() {
+        ensemble.follow_ensemble();
+    }
     let (ids, clients) = select(&ensemble.inventory, &args.names)?;
     let (root, old_ca_expiry) = (ensemble.root.clone(), ensemble.ca_expiry());
     ensemble.inventory.add_alt_names(&args.alt_names, &ids)?;
@@ -272,7 +307,10 @@ fn forget(mut ensemble: EnsembleDirectory, name: &str) -> anyhow::Result<String>
     };
     ensure!(!servers.is_empty(), "{name:?} is the last server");
     let directory = join(&ensemble.root, directory);
-    if !ids.is_empty() {
+    if let [id] = *ids {
+        if let Some(running) = &mut ensemble.inventory.running {
+            running.entries.retain(|entry| !entry.starts_with(&format!("server.{id}=")));
+        }
         ensemble.update_clients();
     }
     ensemble.commit()?;
@@ -282,7 +320,7 @@ fn forget(mut ensemble: EnsembleDirectory, name: &str) -> anyhow::Result<String>
     ))
 }
 
-/// The IDs of the servers and the names of the clients that the user means; all of them if there are no arguments.
+/// The IDs of the servers and the names of the clients that the user means; all current ones if there are no arguments.
 fn select(inventory: &Inventory, arguments: &[String]) -> anyhow::Result<(Vec<u8>, Vec<String>)> {
     let words: Vec<_> = names::words(arguments).map(|word| word.trim_end_matches('/')).collect();
     ensure!(words.is_empty() == arguments.is_empty(), "a name is empty");
@@ -294,7 +332,9 @@ fn select(inventory: &Inventory, arguments: &[String]) -> anyhow::Result<(Vec<u8
         );
     }
     let is_meant = |is_called: &dyn Fn(&str) -> bool| words.is_empty() || words.iter().any(|word| is_called(word));
-    let servers = inventory.servers.iter().filter(|server| is_meant(&|word| server.is_called(word)));
+    let is_current = |id| !words.is_empty() || inventory.current_servers().any(|server| server.id == id);
+    let servers =
+        inventory.servers.iter().filter(|server| is_current(server.id) && is_meant(&|word| server.is_called(word)));
     let clients = inventory.clients.iter().filter(|client| is_meant(&|word| client.is_called(word)));
     Ok((servers.map(|server| server.id).collect(), clients.map(|client| client.name.clone()).collect()))
 }

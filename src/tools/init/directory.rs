@@ -13,10 +13,12 @@ use zeroize::Zeroizing;
 use super::authority::{Authority, CertificateHolder};
 use super::inventory::{CA_DIRECTORY, ClientRecord, Inventory};
 use super::names::{self, join};
+use super::running::RunningEnsemble;
 use super::staging::StagedFiles;
-use super::steps::{print_note, show_expiry};
+use super::steps::{INSTALL_SCRIPT, install_script, print_note, show_expiry};
 use super::templates::{
-    CA_PEM, CLIENT_CAS_PEM, CLIENT_CFG, CLIENT_PEM, SERVER_PEM, client_cfg, with_current_servers, zoo_cfg,
+    CA_PEM, CLIENT_CAS_PEM, CLIENT_CFG, CLIENT_PEM, SERVER_PEM, client_cfg, with_current_servers,
+    with_running_ensemble, zoo_cfg,
 };
 use crate::config::{Config, NoteLevel};
 use crate::server::config_files;
@@ -122,18 +124,62 @@ impl EnsembleDirectory {
         Ok(())
     }
 
-    /// Writes the directories of servers that are in the inventory already. See [`zoo_cfg`] for `joins`.
-    pub(super) fn write_servers(&mut self, ids: &[u8], joins: bool) -> anyhow::Result<()> {
+    /// Brings the configurations of all servers and clients up to date. Adds a note if the ensemble cannot be asked.
+    pub(super) fn follow_ensemble(&mut self) {
+        match RunningEnsemble::ask(&self.root, &self.inventory) {
+            Ok(running) => self.adopt(running),
+            Err(error) => self.notes.push(format!(
+                "cannot ask the ensemble ({error:#}), so the files have the members and settings that were last known"
+            )),
+        }
+    }
+
+    /// The operator says that the ensemble exists, so no file may found another, even if it was never reached from here.
+    pub(super) fn mark_founded(&mut self) {
+        if self.inventory.running.is_none() {
+            let members = self.inventory.servers.iter().filter(|server| !server.joins);
+            let entries = members.map(|server| server.entry(server.observer)).collect();
+            self.adopt(RunningEnsemble { entries, settings: None });
+        }
+    }
+
+    fn adopt(&mut self, running: RunningEnsemble) {
+        for server in &mut self.inventory.servers {
+            server.joins &= !running.has_server(server);
+            let directory = join(&self.root, &server.directory);
+            if directory != server.install_dir
+                && let Ok(old) = config_files::read(join(&directory, "zoo.cfg").as_ref())
+                && let Some(new) = with_running_ensemble(&old, &running, server).filter(|new| *new != old)
+            {
+                self.files.secret(&server.directory, "zoo.cfg", Zeroizing::new(new));
+            }
+        }
+        self.inventory.running = Some(running);
+        self.update_clients();
+    }
+
+    /// Writes the directories of new servers that are in the inventory already.
+    pub(super) fn write_servers(&mut self, ids: &[u8]) -> anyhow::Result<()> {
+        self.inventory.servers_with(ids).try_for_each(|server| self.files.new_directory(&server.directory))?;
+        self.complete_servers(ids)
+    }
+
+    /// Writes everything that these servers need on an empty host. An existing zoo.cfg stays.
+    pub(super) fn complete_servers(&mut self, ids: &[u8]) -> anyhow::Result<()> {
         for server in self.inventory.servers_with(ids) {
-            let text = zoo_cfg(&self.inventory, server, joins);
+            let text = zoo_cfg(&self.inventory, server);
             let config = Config::parse("zoo.cfg", &text, &[]).context("a server would refuse these settings")?;
             // Each server has the same warnings.
             if ids.first() == Some(&server.id) {
                 let warnings = config.notes.into_iter().filter(|note| note.level == NoteLevel::Warning);
                 self.notes.extend(warnings.map(|note| note.text));
             }
-            self.files.new_directory(&server.directory)?;
-            self.files.secret(&server.directory, "zoo.cfg", Zeroizing::new(text));
+            if !Path::new(&self.root).join(&server.directory).join("zoo.cfg").exists() {
+                self.files.secret(&server.directory, "zoo.cfg", Zeroizing::new(text));
+            }
+            if !self.inventory.is_here(server) {
+                self.files.public(&server.directory, INSTALL_SCRIPT, &install_script(server));
+            }
             let myid = if server.has_data_inside() { "data/myid" } else { "myid" };
             self.files.public(&server.directory, myid, &format!("{}\n", server.id));
         }

@@ -14,15 +14,16 @@ use super::authority::{IssuedCertificate, read_certificate};
 use super::directory::{CLIENT_CA, DAY_S, SERVER_CA, ca_file, read_inventory};
 use super::inventory::{CA_DIRECTORY, Inventory, ServerRecord};
 use super::names::{address, join};
+use super::running::RunningEnsemble;
 use super::steps::show_expiry;
 use super::templates::CLIENT_PEM;
 use crate::config::TlsSettings;
-use crate::security::{ClientTls, explain_for_user};
+use crate::security::{ClientTls, EXPIRY_NOTICE_S, explain_for_user};
 use crate::terminal::signals::runtime;
 use crate::terminal::{align, print_text};
 use crate::tools::connect_args::store;
 
-const WARNING_DAYS: i64 = 30;
+const WARNING_DAYS: i64 = EXPIRY_NOTICE_S / DAY_S;
 /// The exit status if a certificate expires within [`WARNING_DAYS`].
 const EXPIRES_SOON: u8 = 3;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,7 +37,7 @@ pub(super) fn list(root: &str) -> anyhow::Result<ExitCode> {
         all.push((join(CA_DIRECTORY, ca), purpose.to_owned(), certificate));
     }
     let ca_expiry = all.iter().map(|(.., certificate)| certificate.expires).min().unwrap_or_default();
-    for server in inventory.servers {
+    for server in inventory.current_servers().cloned() {
         all.push((server.directory, format!("server {}: {}", server.id, server.names.join(", ")), server.certificate));
     }
     for client in inventory.clients {
@@ -62,14 +63,17 @@ pub(super) fn list(root: &str) -> anyhow::Result<ExitCode> {
 }
 
 pub(super) fn check(root: &str, wait: Duration) -> anyhow::Result<ExitCode> {
-    let inventory = read_inventory(root)?;
+    let mut inventory = read_inventory(root)?;
+    if inventory.has_removed_servers() {
+        inventory.running = RunningEnsemble::ask(root, &inventory).ok();
+    }
     let tls = ClientTls::new(&tls_settings(root, &inventory))?;
     let has_admin_server = !inventory
         .settings
         .iter()
         .any(|(key, value)| key == "admin.enableServer" && value.eq_ignore_ascii_case("false"));
     let mut ports = Vec::new();
-    for server in &inventory.servers {
+    for server in inventory.current_servers() {
         ports.push((server, server.ports.client));
         ports.extend(has_admin_server.then_some((server, server.ports.admin)));
     }
@@ -92,7 +96,7 @@ pub(super) fn check(root: &str, wait: Duration) -> anyhow::Result<ExitCode> {
 }
 
 /// The handshake shows a server's certificate even to a client without one, but the server would log a refusal.
-fn tls_settings(root: &str, inventory: &Inventory) -> TlsSettings {
+pub(super) fn tls_settings(root: &str, inventory: &Inventory) -> TlsSettings {
     let keys = inventory.clients.iter().filter(|client| client.super_user);
     let key = keys.map(|client| Path::new(root).join(client.directory()).join(CLIENT_PEM)).find(|file| file.is_file());
     TlsSettings {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::authority::IssuedCertificate;
 use super::names::{self, ServerRequest, THIS_MACHINE, join, machine};
+use super::running::RunningEnsemble;
 
 pub(super) const FORMAT: u32 = 1;
 pub(super) const CA_DIRECTORY: &str = "ca";
@@ -39,6 +40,8 @@ pub(super) struct Inventory {
     pub(super) ports: PortSet,
     pub(super) servers: Vec<ServerRecord>,
     pub(super) clients: Vec<ClientRecord>,
+    /// `None` until a command has reached the ensemble.
+    pub(super) running: Option<RunningEnsemble>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -60,6 +63,9 @@ pub(super) struct ServerRecord {
     pub(super) id: u8,
     pub(super) host: String,
     pub(super) observer: bool,
+    /// Whether it was set up after the first members, and has not been seen among the members yet.
+    #[serde(default)]
+    pub(super) joins: bool,
     /// Its directory among the written ones.
     pub(super) directory: String,
     /// Where that directory is when the server runs.
@@ -75,6 +81,11 @@ impl ServerRecord {
     /// `HOST:QUORUM_PORT:ELECTION_PORT`
     pub(super) fn peer_address(&self) -> String {
         format!("{}:{}", names::address(&self.host, self.ports.quorum), self.ports.election)
+    }
+
+    /// Its `server.N` line.
+    pub(super) fn entry(&self, is_observer: bool) -> String {
+        format!("server.{}={}{}", self.id, self.peer_address(), if is_observer { ":observer" } else { "" })
     }
 
     pub(super) fn client_address(&self) -> String {
@@ -150,7 +161,7 @@ impl Inventory {
             "servers on other hosts cannot reach a server at localhost or a loopback address; name every host as the others \
              know it"
         );
-        let mut ids = Vec::new();
+        let (mut ids, joins) = (Vec::new(), !self.servers.is_empty());
         for request in requests {
             let id = match request.id {
                 Some(id) => id,
@@ -173,6 +184,7 @@ impl Inventory {
                 id,
                 host: request.host.clone(),
                 observer: request.observer,
+                joins,
                 directory: id.to_string(),
                 install_dir,
                 data_dir,
@@ -193,7 +205,10 @@ impl Inventory {
     /// The ID after the highest so far that no request asks for.
     fn free_id(&self, requests: &[ServerRequest]) -> anyhow::Result<u8> {
         let highest = self.servers.iter().map(|server| server.id).max().unwrap_or(0);
-        let is_free = |id: &u8| requests.iter().all(|request| request.id != Some(*id));
+        let is_free = |id: &u8| {
+            requests.iter().all(|request| request.id != Some(*id))
+                && !self.running.as_ref().is_some_and(|running| running.has_member(*id))
+        };
         (highest..=u8::MAX).skip(1).find(is_free).context("server IDs end at 255; choose a free one with ID=HOST")
     }
 
@@ -253,8 +268,19 @@ impl Inventory {
         self.only_machine.as_deref() == Some(machine(&server.host))
     }
 
+    /// The servers, without those that the ensemble has removed.
+    pub(super) fn current_servers(&self) -> impl Iterator<Item = &ServerRecord> {
+        let is_member = |id| self.running.as_ref().is_none_or(|running| running.has_member(id));
+        self.servers.iter().filter(move |server| server.joins || is_member(server.id))
+    }
+
+    /// Whether the ensemble had removed a server when it was last asked. It may have been added again from another machine.
+    pub(super) fn has_removed_servers(&self) -> bool {
+        self.current_servers().count() < self.servers.len()
+    }
+
     pub(super) fn connection_string(&self) -> String {
-        self.servers.iter().map(ServerRecord::client_address).collect::<Vec<_>>().join(",")
+        self.current_servers().map(ServerRecord::client_address).collect::<Vec<_>>().join(",")
     }
 }
 

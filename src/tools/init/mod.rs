@@ -6,6 +6,7 @@ mod directory;
 mod expiry;
 mod inventory;
 mod names;
+mod running;
 mod staging;
 mod steps;
 mod templates;
@@ -23,6 +24,7 @@ use self::authority::IssuedCertificate;
 use self::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, default_ca_lifetime, lifetime};
 use self::inventory::{CA_DIRECTORY, CLIENTS_DIRECTORY, ClientRecord, FORMAT, Inventory, PortSet};
 use self::names::{ServerRequest, THIS_MACHINE, join, machine};
+pub(super) use self::running::update_directory;
 use self::staging::{INCOMPLETE, StagedFiles, create_directories};
 use self::steps::{OperatorSteps, quoted, show_expiry, use_client};
 use self::templates::CLIENT_CFG;
@@ -33,7 +35,7 @@ use crate::terminal::{align, print_text};
 /// The name of the first client, who is the superuser.
 const ADMIN: &str = "admin";
 /// The file with the superuser's password, in the format of `--auth-file`.
-const SUPER_AUTH: &str = "super.auth";
+pub(super) const SUPER_AUTH: &str = "super.auth";
 const SERVERS_MAX: usize = 255;
 
 #[derive(Debug, Args)]
@@ -104,8 +106,7 @@ pub(crate) struct InitArgs {
 
 pub(crate) fn run(args: &InitArgs) -> anyhow::Result<ExitCode> {
     let root = names::local_directory(&args.output)?;
-    let password = Zeroizing::new(hex::encode(Zeroizing::new(secret_bytes::<16>()?).as_slice()));
-    let login = Zeroizing::new(["super:", &password].concat());
+    let login = new_super_login()?;
     let inventory = plan(args, &root, digest_id(login.as_bytes()))?;
 
     let path = Path::new(&root);
@@ -117,6 +118,12 @@ pub(crate) fn run(args: &InitArgs) -> anyhow::Result<ExitCode> {
     }
     print_text(&report(&written?, &root));
     Ok(ExitCode::SUCCESS)
+}
+
+/// `super:PASSWORD`, with a random password.
+pub(super) fn new_super_login() -> std::io::Result<Zeroizing<String>> {
+    let password = Zeroizing::new(hex::encode(Zeroizing::new(secret_bytes::<16>()?).as_slice()));
+    Ok(Zeroizing::new(["super:", &password].concat()))
 }
 
 /// Decides everything about the servers, before anything is written.
@@ -156,6 +163,7 @@ fn plan(args: &InitArgs, root: &str, super_digest: String) -> anyhow::Result<Inv
         },
         servers: Vec::new(),
         clients: Vec::new(),
+        running: None,
     };
     let ids = inventory.add_servers(&requests, root)?;
     inventory.alt_names = inventory.add_alt_names(&args.alt_names, &ids)?;
@@ -177,7 +185,7 @@ fn write(args: &InitArgs, root: &str, inventory: Inventory, login: &str) -> anyh
     let ca_valid_for = args.ca_valid_for.unwrap_or_else(|| default_ca_lifetime(args.valid_for));
     let mut ensemble = EnsembleDirectory::create(root.to_owned(), files, inventory, ca_valid_for)?;
     ensemble.notes = risks(&ensemble.inventory);
-    ensemble.write_servers(&ids, false)?;
+    ensemble.write_servers(&ids)?;
     let admin = join(CLIENTS_DIRECTORY, ADMIN);
     ensemble.add_client(ClientRecord {
         name: ADMIN.to_owned(),

@@ -1,5 +1,7 @@
 //! What the operator has to do with the written files, as commands that can be pasted into a shell.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 
 use super::inventory::{Inventory, SERVICE_INSTALL_DIR, ServerRecord};
@@ -10,6 +12,7 @@ use crate::terminal::safe_text::Safe;
 
 /// The service of the Debian package and of conf/zkd.service runs as this user.
 const INSTALL: &str = "sudo install -o zookeeper -g zookeeper";
+pub(super) const INSTALL_SCRIPT: &str = "install.sh";
 
 /// Numbered steps, each with its commands.
 #[derive(Debug, Default)]
@@ -39,23 +42,20 @@ impl OperatorSteps {
             commands.push(format!("zkd --config {installed}/zoo.cfg >> {installed}/log 2>&1 &"));
         }
         self.add("On this machine, start:", commands);
-        let task = "install the files and start zkd. It must be installed, and its dataDir must hold no data";
-        self.on_hosts(&elsewhere, root, task, |server, copy| {
-            let (installed, data) = (quoted(&server.install_dir), quoted(&server.data_dir));
-            let start = match &*server.install_dir {
-                SERVICE_INSTALL_DIR => "sudo systemctl enable zkd && sudo systemctl restart zkd".to_owned(),
-                _ => format!("sudo -b -u zookeeper zkd --config {installed}/zoo.cfg"),
-            };
-            let myid = if server.has_data_inside() { "data/myid" } else { "myid" };
-            vec![
-                format!("{INSTALL} -d {installed}"),
-                format!("{INSTALL} -m 600 --backup=numbered {copy}/zoo.cfg {copy}/*.pem {installed}"),
-                format!("{INSTALL} -m 750 -d {data}"),
-                format!("{INSTALL} -m 644 {copy}/{myid} {data}"),
-                format!("rm -r {copy}"),
-                start,
-            ]
-        });
+        let copies = elsewhere.iter().map(|server| copy_to_host(server, &elsewhere, root));
+        let (copies, names): (Vec<_>, Vec<_>) = copies.unzip();
+        self.add("Copy each server's directory to its host:", copies);
+        let mut hosts_by_name = BTreeMap::<_, Vec<_>>::new();
+        for (server, name) in elsewhere.iter().zip(names) {
+            hosts_by_name.entry(name).or_default().push(&*server.host);
+        }
+        for (copy, hosts) in hosts_by_name {
+            let task = "install the files and start zkd. It must be installed, and its dataDir must hold no data";
+            self.add(
+                &format!("On {}, {task}:", hosts.join(", ")),
+                vec![format!("sh {copy}/{INSTALL_SCRIPT} && rm -r {copy}")],
+            );
+        }
     }
 
     /// Replaces these files of running servers, each by a rename.
@@ -71,36 +71,12 @@ impl OperatorSteps {
         let moved = here.into_iter().filter(|server| join(root, &server.directory) != server.install_dir);
         let commands = moved.flat_map(|server| replace("install", "", &quoted(&join(root, &server.directory)), server));
         self.add("On this machine, replace the files:", commands.collect());
-        self.on_hosts(&elsewhere, root, "replace the files", |server, copy| {
-            [replace(INSTALL, "sudo ", copy, server), vec![format!("rm -r {copy}")]].concat()
+        let commands = elsewhere.iter().map(|server| {
+            let (command, copy) = copy_to_host(server, &elsewhere, root);
+            let there = format!("{} && rm -r {copy}", replace(INSTALL, "sudo ", &copy, server).join(" && "));
+            format!("{command} && ssh -t {} {}", quoted(&server.host), quoted(&there))
         });
-    }
-
-    /// Copies directories to their hosts, and runs `commands` there with the name of the copy. Hosts with the same commands share
-    /// a step.
-    fn on_hosts(
-        &mut self,
-        servers: &[&ServerRecord],
-        root: &str,
-        task: &str,
-        commands: impl Fn(&ServerRecord, &str) -> Vec<String>,
-    ) {
-        let (mut copies, mut groups) = (Vec::new(), Vec::<(Vec<&str>, Vec<String>)>::new());
-        for server in servers {
-            let is_alone = servers.iter().filter(|other| other.host == server.host).count() == 1;
-            let copy = if is_alone { "zkd-server".to_owned() } else { format!("zkd-server-{}", server.id) };
-            let target = quoted(&format!("{}:{copy}", bracketed(&server.host)));
-            copies.push(format!("scp -rp {} {target}", quoted(&join(root, &server.directory))));
-            let commands = commands(server, &copy);
-            match groups.iter_mut().find(|(_, known)| *known == commands) {
-                Some((hosts, _)) => hosts.push(&server.host),
-                None => groups.push((vec![&server.host], commands)),
-            }
-        }
-        self.add("Copy each server's directory to its host:", copies);
-        for (hosts, commands) in groups {
-            self.add(&format!("On {}, {task}:", hosts.join(", ")), commands);
-        }
+        self.add("Replace the files on each host:", commands.collect());
     }
 
     pub(super) fn text(&self) -> String {
@@ -109,6 +85,35 @@ impl OperatorSteps {
         };
         (1..).zip(&self.0).map(step).collect()
     }
+}
+
+/// The command that copies a server's directory to its host, and the name of the copy.
+fn copy_to_host(server: &ServerRecord, all: &[&ServerRecord], root: &str) -> (String, String) {
+    let is_alone = all.iter().filter(|other| other.host == server.host).count() == 1;
+    let copy = if is_alone { "zkd-server".to_owned() } else { format!("zkd-server-{}", server.id) };
+    let target = quoted(&format!("{}:{copy}", bracketed(&server.host)));
+    (format!("scp -rp {} {target}", quoted(&join(root, &server.directory))), copy)
+}
+
+pub(super) fn install_script(server: &ServerRecord) -> String {
+    let (installed, data) = (quoted(&server.install_dir), quoted(&server.data_dir));
+    let start = match &*server.install_dir {
+        SERVICE_INSTALL_DIR => "sudo systemctl enable zkd\nsudo systemctl restart zkd".to_owned(),
+        _ => format!("cd /\nsudo -b -u zookeeper zkd --config {installed}/zoo.cfg"),
+    };
+    let (id, myid) = (server.id, if server.has_data_inside() { "data/myid" } else { "myid" });
+    format!(
+        "#!/bin/sh
+# Installs the files of server {id} from this directory, and starts zkd.
+set -eu
+cd \"$(dirname \"$0\")\"
+{INSTALL} -d {installed}
+{INSTALL} -m 600 --backup=numbered zoo.cfg ./*.pem {installed}
+{INSTALL} -m 750 -d {data}
+{INSTALL} -m 644 {myid} {data}
+{start}
+"
+    )
 }
 
 /// The command that makes zkd's commands use the client configuration in this directory.

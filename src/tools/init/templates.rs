@@ -1,11 +1,14 @@
 //! The text of zoo.cfg and of a client's configuration.
 
+use std::collections::BTreeMap;
+
 use anyhow::{bail, ensure};
 
 use super::authority::{SUPER_ALT_NAME, SUPER_SUBJECT};
 use super::inventory::{ClientRecord, Inventory, ServerRecord};
 use super::names::join;
-use crate::config::key_value;
+use super::running::RunningEnsemble;
+use crate::config::{Config, key_value};
 
 /// A server's key and certificate. They are in one file, so that a rename replaces both at once.
 pub(super) const SERVER_PEM: &str = "server.pem";
@@ -43,8 +46,8 @@ pub(super) fn setting(text: &str) -> anyhow::Result<(String, String)> {
     }
 }
 
-/// A server that `joins` a running ensemble lists itself as an observer, until `zkd member add` gives it a vote.
-pub(super) fn zoo_cfg(inventory: &Inventory, server: &ServerRecord, joins: bool) -> String {
+/// A server that joins a running ensemble lists itself as an observer, until `zkd member add` gives it a vote.
+pub(super) fn zoo_cfg(inventory: &Inventory, server: &ServerRecord) -> String {
     let file = |name| escaped(&join(&server.install_dir, name));
     let (own, ca, client_cas) = (file(SERVER_PEM), file(CA_PEM), file(CLIENT_CAS_PEM));
     let (id, host, data_dir) = (server.id, &server.host, escaped(&server.data_dir));
@@ -59,6 +62,7 @@ pub(super) fn zoo_cfg(inventory: &Inventory, server: &ServerRecord, joins: bool)
     };
     let is_by_dns = |(key, value): &(String, String)| key == "ssl.clientIdentity" && value.eq_ignore_ascii_case("dns");
     let super_user = if inventory.settings.iter().any(is_by_dns) { SUPER_ALT_NAME } else { SUPER_SUBJECT };
+    let has_acls = !inventory.settings.iter().any(|(key, value)| key == "skipACL" && value == "yes");
     let listening = match inventory.is_here(server) {
         true => "",
         false => "# A host often resolves its own name to a loopback address.\nquorumListenOnAllIPs=true\n",
@@ -93,14 +97,18 @@ admin.needClientAuth=true
 X509AuthenticationProvider.superUser={super_user}
 DigestAuthenticationProvider.superDigest={super_digest}
 
+# The values of `zkd config set` take precedence over this file.
+sharedSettings={has_acls}
+# With an empty dataDir, look for the existing ensemble before founding one.
+bootstrapOnce=true
+
 # For `zkd member`. The server moves the server.N entries to a file of its own, so it must be able to write to this directory.
 reconfigEnabled=true
 standaloneEnabled=false
 "
     );
     for member in &inventory.servers {
-        let role = if member.observer || joins && member.id == id { ":observer" } else { "" };
-        text += &format!("server.{}={}{role}\n", member.id, member.peer_address());
+        text += &(member.entry(member.observer || server.joins && member.id == id) + "\n");
     }
     let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
     for (key, value) in &inventory.settings {
@@ -110,7 +118,47 @@ standaloneEnabled=false
             None => lines.push(line),
         }
     }
-    lines.join("\n") + "\n"
+    let text = lines.join("\n") + "\n";
+    inventory.running.as_ref().and_then(|running| with_running_ensemble(&text, running, server)).unwrap_or(text)
+}
+
+/// A zoo.cfg with the ensemble's members and settings, whose server founds no ensemble. The user's other changes stay. `None` if
+/// a server runs on this file, and so keeps its members up to date.
+pub(super) fn with_running_ensemble(text: &str, running: &RunningEnsemble, server: &ServerRecord) -> Option<String> {
+    // A secret that the leader has not told keeps its line.
+    let reported = running.settings.iter().flatten().map(|setting| (&*setting.key, setting.value.as_deref()));
+    let mut wanted: BTreeMap<_, _> = reported.chain([("db.autocreate", Some("false"))]).collect();
+    let line_of = |key: &str, value: &str| format!("{key}={}\n", escaped(value));
+    let (mut result, mut line) = (String::new(), String::new());
+    for part in text.lines().chain([""]) {
+        line.extend([part, "\n"]);
+        let is_continued = part.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1;
+        if is_continued && !line.trim_start().starts_with(['#', '!']) {
+            continue;
+        }
+        let line = std::mem::take(&mut line);
+        let key = line.trim_start().split(['=', ':', ' ', '\t', '\n']).next().unwrap_or_default();
+        let key = key.trim_start_matches("zookeeper.");
+        let is_entry = key.strip_prefix("server.").is_some_and(|id| id.parse::<u64>().is_ok());
+        match wanted.remove(key) {
+            _ if key == "dynamicConfigFile" => return None,
+            Some(Some(value)) => result += &line_of(key, value),
+            None if is_entry
+                || key == "db.autocreate"
+                || running.settings.is_some() && Config::is_ensemble_key(key) => {}
+            Some(None) | None => result += &line,
+        }
+    }
+    result.truncate(result.trim_end().len());
+    result.push('\n');
+    result.extend(wanted.into_iter().filter_map(|(key, value)| Some(line_of(key, value?))));
+    let (is_member, own_key) = (running.has_server(server), format!("server.{}=", server.id));
+    let entries = running.entries.iter().filter(|entry| is_member || !entry.starts_with(&own_key));
+    result.extend(entries.flat_map(|entry| [entry, "\n"]));
+    if !is_member {
+        result += &(server.entry(true) + "\n");
+    }
+    Some(result)
 }
 
 pub(super) fn client_cfg(inventory: &Inventory, client: &ClientRecord) -> String {

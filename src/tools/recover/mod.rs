@@ -1,6 +1,7 @@
 //! `zkd recover`: disaster recovery from the newest surviving data, after a majority of an ensemble's disks is permanently lost.
 
 mod backup;
+mod members;
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::path::Path;
@@ -10,9 +11,10 @@ use anyhow::{Context, bail};
 use clap::Args;
 
 use self::backup::{LatestBackup, load_latest};
+use self::members::{describe, parse_members, recovered_members};
 use super::backup::key_args::IdentityArgs;
 use super::backup::store::Location;
-use super::restore::{Existing, RestoreTarget, TargetArgs, read_history, write_to_all};
+use super::restore::{Existing, RestoreTarget, TargetArgs, members_in, read_history, write_to_all};
 use crate::database::storage::Disk;
 use crate::database::storage::epochs::{EpochFile, read_epoch};
 use crate::database::storage::last_backup::BackupEnd;
@@ -21,7 +23,6 @@ use crate::database::storage::log_files::list_logs;
 use crate::database::storage::read_until::each_txn;
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::disk::{Directories, ReadOnlyDisk, VERSION_DIR};
-use crate::replication::zab::EnsembleRecord;
 use crate::server::node::read_committed_zxid;
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
@@ -48,6 +49,9 @@ pub(crate) struct RecoverArgs {
     backup: Option<String>,
     #[command(flatten)]
     identity: IdentityArgs,
+    /// A member of the recovered ensemble, such as 1=zk1:2888:3888;2181. Repeat it for each. Default: the latest members.
+    #[arg(long = "member", value_name = "ENTRY")]
+    members: Vec<String>,
     /// Only report which database is the newest and what may be missing.
     #[arg(long)]
     dry_run: bool,
@@ -129,6 +133,7 @@ impl Survivor {
 pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     keep_files_private();
     let interrupt = Interrupt::listen()?;
+    let named = parse_members(&args.members)?;
     let mut survivors = Vec::new();
     for target in args.survivors.targets()? {
         let data_dir = target.directories.data_dir.clone();
@@ -152,6 +157,30 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     let backup = backup.filter(|backup| newest.lacks(backup.last_zxid()));
     print_text(&what_is_kept(newest, backup.as_ref(), &survivors));
     print_text(&backup_advice(newest, backup.as_ref(), &survivors, args.backup.is_some()));
+    let source: &dyn Disk = match &backup {
+        Some(backup) => &backup.disk,
+        None => &disk,
+    };
+    let mut database = load_latest(source, &interrupt)?;
+    let last_epoch = database.last_zxid().epoch();
+    let mut history = read_history(&disk)?;
+    if last_epoch > newest.history.0 {
+        // The survivor does not know where the epochs of a backup began if it has missed them. Only its identity is certain.
+        let first = history.epochs.starts().iter().find(|start| start.mark != 0);
+        history.epochs.truncate(first.map_or(-1, |first| first.epoch));
+    }
+    let epoch =
+        survivors.iter().map(|survivor| survivor.newest_epoch.max(survivor.history.0)).fold(last_epoch, Epoch::max);
+    let zxid = zxid_after_restore(Zxid::new(epoch, 0)).context("this history has used up all epochs")?;
+    let targets: Vec<_> = survivors.iter().map(|survivor| survivor.target.clone()).collect();
+    let in_data = members_in(&database);
+    let has_version = in_data.as_ref().is_some_and(|members| members.version() > 0);
+    let configured = targets
+        .iter()
+        .filter(|target| !(target.is_template && has_version))
+        .filter_map(|target| target.members.as_ref());
+    let members = recovered_members(named, configured, in_data.as_ref(), zxid);
+    members.iter().for_each(|members| print_text(&describe(members, in_data.as_ref())));
     if args.dry_run {
         return Ok(ExitCode::SUCCESS);
     }
@@ -159,19 +188,7 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         print_text("nothing was changed\n");
         return Ok(ExitCode::FAILURE);
     }
-    let source: &dyn Disk = match &backup {
-        Some(backup) => &backup.disk,
-        None => &disk,
-    };
-    let mut database = load_latest(source, &interrupt)?;
-    let last_epoch = database.last_zxid().epoch();
-    // The survivor does not know where the epochs of a backup began if it has missed them.
-    let history = if last_epoch > newest.history.0 { EnsembleRecord::default() } else { read_history(&disk)? };
-    let epoch =
-        survivors.iter().map(|survivor| survivor.newest_epoch.max(survivor.history.0)).fold(last_epoch, Epoch::max);
-    let zxid = zxid_after_restore(Zxid::new(epoch, 0)).context("this history has used up all epochs")?;
-    let targets: Vec<_> = survivors.iter().map(|survivor| survivor.target.clone()).collect();
-    let kept = write_to_all(&targets, &mut database, zxid, &history, &interrupt)?;
+    let kept = write_to_all(&targets, &mut database, zxid, members, &history, &interrupt)?;
     for old in kept {
         print_text(&format!("the old files are in {}\n", old.display()));
     }

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 
-pub(crate) use target::{Existing, RestoreTarget, TargetArgs, read_history, refuse_existing, write_to_all};
+pub(crate) use target::{Existing, RestoreTarget, TargetArgs, members_in, read_history, refuse_existing, write_to_all};
 
 use super::load::load_database;
 use super::point_in_time_args::PointInTimeArgs;
@@ -16,7 +16,7 @@ use super::watched_disk::watch_disk;
 use crate::database::pipeline::Database;
 use crate::database::storage::read_until::ReadDatabase;
 use crate::disk::VERSION_DIR;
-use crate::replication::zab::EnsembleRecord;
+use crate::replication::zab::{Ensemble, EnsembleRecord};
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::print_text;
@@ -78,7 +78,10 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let kept = write_to_all(&targets, &mut database, zxid, &EnsembleRecord::default(), &interrupt)?;
+    // Version 0 marks a static configuration: a copy at other addresses must not look for the members of the original.
+    let members = targets.iter().find_map(|target| target.members.clone()).or_else(|| members_in(&database));
+    let members = members.map(|members| Ensemble::new(0, members.servers().map(|(_, server)| server.clone())));
+    let kept = write_to_all(&targets, &mut database, zxid, members, &EnsembleRecord::default(), &interrupt)?;
     for target in &targets {
         print_text(&format!("written to {}\n", target.directories.data_dir.join(VERSION_DIR).display()));
     }

@@ -41,6 +41,8 @@ pub(crate) struct RestoreTarget {
     pub(crate) directories: Directories,
     /// The members that its configuration file names.
     pub(crate) members: Option<Ensemble>,
+    /// Whether that file is from `zkd init`, and no member has run on it, so that its members may be outdated.
+    pub(crate) is_template: bool,
 }
 
 impl TargetArgs {
@@ -55,12 +57,16 @@ impl TargetArgs {
             let directories =
                 Directories { data_dir: settings.data_dir, data_log_dir: settings.data_log_dir, autocreate: true };
             let members = settings.ensemble.map(|ensemble| ensemble.config.membership.committed().clone());
-            Ok(RestoreTarget { directories, members })
+            Ok(RestoreTarget {
+                directories,
+                members,
+                is_template: config.quorum.bootstraps_once && config.members.version == 0,
+            })
         });
         let named = self.data_dir.iter().map(|dir| {
             let dir = if dir.ends_with(VERSION_DIR) { dir.parent().unwrap_or(dir) } else { dir };
             let directories = Directories { data_dir: dir.to_owned(), data_log_dir: dir.to_owned(), autocreate: true };
-            Ok(RestoreTarget { directories, members: None })
+            Ok(RestoreTarget { directories, members: None, is_template: false })
         });
         configured.chain(named).collect()
     }
@@ -113,10 +119,12 @@ pub(crate) fn write_to_all(
     targets: &[RestoreTarget],
     database: &mut Database,
     zxid: Zxid,
+    members: Option<Ensemble>,
     history: &EnsembleRecord,
     interrupt: &Interrupt,
 ) -> anyhow::Result<Vec<PathBuf>> {
-    set_members(database, targets.iter().find_map(|target| target.members.as_ref()));
+    let (text, version) = members.map(|members| (members.text(), members.version())).unwrap_or_default();
+    database.publish_config(&text, version, 0);
     let mut written = Vec::new();
     let mut progress = Progress::start("writing", Unit::Bytes, None);
     for RestoreTarget { directories, .. } in targets {
@@ -142,15 +150,9 @@ pub(crate) fn write_to_all(
     Ok(kept)
 }
 
-/// Writes the membership into the tree, where clients read it. Version 0 marks it as static configuration: a server must not
-/// mistake an earlier membership for a reconfiguration that it has to finish.
-fn set_members(database: &mut Database, configured: Option<&Ensemble>) {
-    let znode = database.tree().find(CONFIG);
-    let earlier = znode.and_then(|znode| Ensemble::parse(std::str::from_utf8(znode.data()?).ok()?).ok());
-    let members = configured
-        .or(earlier.as_ref())
-        .map(|members| Ensemble::new(0, members.servers().map(|(_, server)| server.clone())).text());
-    database.publish_config(&members.unwrap_or_default(), 0, 0);
+/// The members in `/zookeeper/config`.
+pub(crate) fn members_in(database: &Database) -> Option<Ensemble> {
+    Ensemble::parse(std::str::from_utf8(database.tree().find(CONFIG)?.data()?).ok()?).ok()
 }
 
 /// Refuses directories with a database, unless the user has asked to replace it.

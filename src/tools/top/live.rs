@@ -68,11 +68,7 @@ impl Poller<'_> {
         let mut outcome = Ok(());
         match finished {
             Finished::Survey(overview) => {
-                // The members are still found if the named one stops.
-                let lists = overview.members.iter().filter_map(|member| member.info.as_ref());
-                if let Some(info) = lists.filter(|info| !info.members.is_empty()).max_by_key(|info| info.serves) {
-                    self.targets.configured.clone_from(&info.members);
-                }
+                self.targets.remember(&overview);
                 outcome = self.sample.set_overview(overview);
                 self.survey(REFRESH);
                 self.ask(None, Duration::ZERO);

@@ -6,6 +6,7 @@ mod client;
 mod command;
 mod ensemble;
 mod server;
+pub(crate) mod site;
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -4,9 +4,18 @@ use std::collections::BTreeMap;
 
 use sha2::{Digest, Sha256};
 
-use crate::config::Config;
+use crate::config::{Config, SharedSettings};
 
 impl Config {
+    /// Whether a key is about the whole ensemble: it must match, or can be shared.
+    #[must_use]
+    pub fn is_ensemble_key(key: &str) -> bool {
+        let any = Self::bare();
+        SharedSettings::can_have(key)
+            || any.settings_to_match().contains_key(key)
+            || any.secrets_to_match().contains_key(key)
+    }
+
     /// The values in effect, by key. Members of different releases compare these texts, so their form must stay.
     #[must_use]
     pub fn settings_to_match(&self) -> BTreeMap<&'static str, String> {
@@ -28,13 +37,18 @@ impl Config {
             ("maxEphemeralsPerSession", or_none(self.memory.session_ephemerals_max)),
             ("limitErrorCode", format!("{:?}", self.memory.error_code)),
             ("enforceQuota", self.enforce_quota.to_string()),
-            ("audit.enable", self.audit.to_string()),
-            ("skipACL", if self.skip_acl { "yes" } else { "no" }.to_owned()),
+            ("sharedSettings", self.sharing.is_enabled.to_string()),
             ("ssl.clientIdentity", format!("{:?}", self.tls.client.client_identity).to_lowercase()),
         ])
     }
 
-    /// The same for the settings that grant rights, as fingerprints. These allow guessing a password offline, so they are only
+    /// The same for the settings that would tell an intruder what goes unchecked.
+    #[must_use]
+    pub fn safeguards_to_match(&self) -> [(&'static str, String); 2] {
+        [("audit.enable", self.audit.to_string()), ("skipACL", if self.skip_acl { "yes" } else { "no" }.to_owned())]
+    }
+
+    /// Those, and the settings that grant rights as fingerprints. These allow guessing a password offline, so they are only
     /// for operators.
     #[must_use]
     pub fn secrets_to_match(&self) -> BTreeMap<&'static str, String> {
@@ -47,7 +61,7 @@ impl Config {
                 .fold(0, |all, byte| all << 8 | u32::from(*byte))
                 .to_string()
         }
-        BTreeMap::from([
+        let secrets = [
             ("DigestAuthenticationProvider.superDigest", fingerprint(&self.super_digest)),
             ("X509AuthenticationProvider.superUser", fingerprint(&self.tls.x509_super)),
             (
@@ -56,7 +70,8 @@ impl Config {
             ),
             ("superUser", fingerprint(self.sasl.super_users.values())),
             ("admin.operators", fingerprint(self.admin.operators.iter().map(|(scheme, id)| format!("{scheme}:{id}")))),
-        ])
+        ];
+        secrets.into_iter().chain(self.safeguards_to_match()).collect()
     }
 }
 

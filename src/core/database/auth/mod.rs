@@ -7,11 +7,13 @@ mod ensemble;
 mod identity;
 mod key;
 pub mod sasl;
+mod settings_znode;
 mod x509;
 
 pub use acl_fix_up::{AclRefusal, redact};
 pub use ensemble::{EnsembleNames, IntendedEnsemble};
 pub use identity::{Identities, Identity, java_address};
+pub use settings_znode::SettingsZnode;
 
 use self::sasl::{ClientLoginConfig, LoginContext, LoginExchange, SaslError};
 use crate::config::{ClientIdentity, DigestAlgorithm};
@@ -85,6 +87,12 @@ impl Default for AuthConfig {
 }
 
 impl AuthConfig {
+    /// As [`digest_id`], with this server's algorithm.
+    #[must_use]
+    pub fn digest_id(&self, credentials: &[u8]) -> String {
+        digest::identity(self.digest_algorithm, credentials)
+    }
+
     /// The user name of an identity, without secrets, as whoAmI shows it. Empty if the scheme is not available.
     #[must_use]
     pub fn user<'i>(&self, identity: &'i Identity) -> &'i str {
@@ -116,7 +124,7 @@ impl AuthConfig {
         match auth.scheme.as_deref()? {
             IP => Some(vec![Identity::ip(address)]),
             DIGEST if self.digest_enabled => {
-                let id = digest::identity(self.digest_algorithm, auth.auth?);
+                let id = self.digest_id(auth.auth?);
                 let is_super = self.super_digest.as_deref() == Some(&*id);
                 let mut identities = vec![Identity { scheme: DIGEST.into(), id: id.into() }];
                 if is_super {

@@ -252,9 +252,9 @@ impl Database {
         self.leader_knows_clickhouse = leader_knows_clickhouse;
     }
 
-    /// Switches the audit log on. What the server does by itself is logged in the name of `user`.
-    pub fn audit_as(&mut self, user: &str) {
-        self.audit = Some(user.into());
+    /// Switches the audit log on or off. What the server does by itself is logged in the name of `user`.
+    pub fn audit_as(&mut self, user: Option<&str>) {
+        self.audit = user.map(Into::into);
     }
 
     /// Whether there is an audit log.

@@ -102,7 +102,16 @@ impl Sessions {
 
     /// Adds a session, or changes the timeout of an existing one. Either way it counts as active now.
     pub fn track(&mut self, now: Now, id: SessionId, timeout_ms: i32) -> &mut Session {
-        let bucket = self.bucket(now.steady_ms, timeout_ms);
+        self.track_until(now, id, timeout_ms, 0)
+    }
+
+    /// The same, but the session expires no earlier than it would have. Another server may have a lease until then.
+    pub fn extend(&mut self, now: Now, id: SessionId, timeout_ms: i32) -> &mut Session {
+        self.track_until(now, id, timeout_ms, self.get(id).map_or(0, |old| self.deadline(old)))
+    }
+
+    fn track_until(&mut self, now: Now, id: SessionId, timeout_ms: i32, earliest: u64) -> &mut Session {
+        let bucket = self.bucket(now.steady_ms, timeout_ms).max(earliest);
         let buckets = &mut self.buckets;
         let session = self.by_id.get_or_insert_with(id, || {
             buckets.entry(bucket).or_default().push(id);
@@ -116,11 +125,9 @@ impl Sessions {
                 bucket,
             })
         });
-        session.timeout_ms = timeout_ms;
         session.heartbeat.touch(now.steady_ms);
-        // With a shorter timeout the session moves to an earlier bucket. A longer one takes effect when its old bucket
-        // is due.
-        if bucket < session.bucket {
+        // A longer timeout takes effect when the old bucket is due.
+        if timeout_ms < std::mem::replace(&mut session.timeout_ms, timeout_ms) && bucket != session.bucket {
             session.bucket = bucket;
             buckets.entry(bucket).or_default().push(id);
         }
@@ -195,13 +202,16 @@ impl Sessions {
     pub fn expiry_sets(&self) -> BTreeMap<u64, Vec<SessionId>> {
         let mut sets: BTreeMap<u64, Vec<SessionId>> = BTreeMap::new();
         for (id, session) in self.iter() {
-            let at = self.bucket(session.heartbeat.heard_ms(), session.timeout_ms);
-            sets.entry(at).or_default().push(id);
+            sets.entry(self.deadline(session)).or_default().push(id);
         }
         for ids in sets.values_mut() {
             ids.sort_unstable();
         }
         sets
+    }
+
+    fn deadline(&self, session: &Session) -> u64 {
+        self.bucket(session.heartbeat.heard_ms(), session.timeout_ms).max(session.bucket)
     }
 
     fn bucket(&self, heard_ms: u64, timeout_ms: i32) -> u64 {

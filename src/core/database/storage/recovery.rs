@@ -161,8 +161,8 @@ impl fmt::Display for RecoveryNote {
             }
             RecoveryNote::MarkerFound => f.write_str("found the file initialize: this server may vote with an empty database"),
             RecoveryNote::NotVoting => f.write_str(
-                "no snapshot and no log, zookeeper.db.autocreate is false, and neither dataDir nor dataLogDir contains a file \
-                 named initialize: not voting until a leader has sent the database",
+                "no snapshot and no log, db.autocreate=false or bootstrapOnce=true forbids a new database, and neither dataDir \
+                 nor dataLogDir contains a file named initialize: not voting until a leader has sent the database",
             ),
             RecoveryNote::TxnsMissing(missing) => write!(
                 f,

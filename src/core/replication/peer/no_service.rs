@@ -133,6 +133,12 @@ fn why_no_leader(core: &Core, election: &Election) -> String {
                     a quorum of other members with intact files"
                 .to_owned();
         }
+        HistoryState::Lost if core.log.last == Zxid(-1) && core.epochs.accepted < 0 => {
+            return "this server is empty, and waits to join the existing ensemble; it does not vote until a leader has sent it \
+                    the database. If a majority has lost its data, see `zkd recover`; to found a new ensemble, create an empty \
+                    file `initialize` in dataDir and restart"
+                .to_owned();
+        }
         HistoryState::Lost if core.log.last == Zxid(-1) => {
             return "logged transactions are missing here, so this server does not vote until a leader has sent it the database; \
                     if the other members cannot elect a leader, restore the files, or accept the loss by creating an empty \
@@ -150,6 +156,9 @@ fn why_no_leader(core: &Core, election: &Election) -> String {
             return "another member has data that this server lacks, so this server waits for that member to lead; to continue \
                     with the empty database instead, stop that member and restart this server"
                 .to_owned();
+        }
+        HistoryState::Known if election.awaits_call() => {
+            return "this server is empty, and waits briefly for an existing ensemble before it founds one".to_owned();
         }
         HistoryState::Known => {}
     }

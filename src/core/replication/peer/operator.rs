@@ -25,10 +25,15 @@ impl QuorumPeer {
         }
     }
 
-    /// Changes the limits on writes, and tells the other members. They apply from the next tick on.
-    pub fn set_limits(&mut self, limits: PeerLimits) {
+    /// Changes the limits on writes, and tells the other members.
+    pub fn set_limits(&mut self, limits: PeerLimits, enforce_quota: bool) {
         let core = &mut self.core;
-        core.config.limits = limits;
+        (core.config.limits, core.config.prepare.enforce_quota) = (limits, enforce_quota);
+        match &mut self.role {
+            Role::Standalone(standalone) => standalone.coordinator.update_limits(core),
+            Role::Leading(leader) => leader.coordinator_mut().into_iter().for_each(|writes| writes.update_limits(core)),
+            Role::Following(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
+        }
         match (&self.role, core.data_limits()) {
             (Role::Leading(leader), _) => leader.send_data_limits(core),
             (Role::Following(learner), Some(limits)) if learner.has_current_leader() => {

@@ -116,6 +116,7 @@ impl QuorumPeer {
     /// Lets the election take a step. If that decides it, this server takes its new role.
     pub(super) fn elect(&mut self, now: Now, wake: &mut Vec<Waker>) {
         let Some(election) = &mut self.election else { return };
+        election.call_missing_voters(now, self.core.membership());
         let is_looking = matches!(self.role, Role::Looking { .. });
         let elected = is_looking.then(|| election.step(now, self.core.quorums())).flatten();
         while let Some((sid, notification)) = election.poll_send() {

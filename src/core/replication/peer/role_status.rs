@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::replication::zab::{MemberCard, Membership, MoveRequest};
+use crate::replication::zab::{EnsembleId, MemberCard, Membership, MoveRequest};
 use crate::wire::ids::{Epoch, SessionId, Sid, Zxid};
 
 /// A server's mode, as `stat` and `mntr` show it.
@@ -68,6 +68,8 @@ pub struct RoleStatus {
     pub since_ms: u64,
     /// The members of the ensemble; `None` on a standalone server.
     pub membership: Option<Membership>,
+    /// The ensemble that its data belongs to; `None` until a zkd server has led it.
+    pub ensemble_id: Option<EnsembleId>,
     /// The last known card of each server, this one included. A card stays when its server is down or removed, and there may be
     /// one of a server that is not a member yet. Apache servers and earlier releases have none.
     pub cards: BTreeMap<Sid, MemberCard>,

@@ -38,6 +38,7 @@ pub(super) struct WriteCoordinator {
 fn apply_limits(core: &Core, prepare: &mut TxnPreparer, tree: &Tree) {
     let (limits, metrics) = (&core.config.limits, Arc::clone(&core.config.metrics.overload));
     prepare.limit_sessions(limits.session_ephemerals_max, limits.error_code, metrics);
+    prepare.set_enforce_quota(core.config.prepare.enforce_quota);
     prepare.limit_data(core.data_bytes_max(), tree);
 }
 
@@ -151,12 +152,13 @@ impl WriteCoordinator {
             wake.extend(connection.refuse(read_only));
             return Ok(());
         }
-        let tracked = self.sessions.track(now, session, timeout_ms);
+        let tracked = match core.config.ensemble {
+            Some(_) => self.sessions.extend(now, session, timeout_ms),
+            None => self.sessions.track(now, session, timeout_ms),
+        };
         tracked.owner = Some(SessionOwner::Connection(connection.id));
-        // This server may have been deposed since its last confirmation, and the client may have asked the next leader for a
-        // shorter timeout.
-        let unsure_ms = u64::try_from(timeout_ms).unwrap_or(0).saturating_sub(core.shortest_session_ms());
-        let leased_from_ms = now.steady_ms.min(core.database.read().confirmed_ms().saturating_sub(unsure_ms));
+        // This server may have been deposed since its last confirmation.
+        let leased_from_ms = now.steady_ms.min(core.database.read().confirmed_ms());
         core.grant_lease((session, timeout_ms), &tracked.heartbeat, leased_from_ms);
         core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only, wake);
         core.clients.connections.insert(Arc::clone(connection));
@@ -435,7 +437,7 @@ impl WriteCoordinator {
         if !self.is_alive(session) {
             return false;
         }
-        let tracked = self.sessions.track(now, session, timeout_ms);
+        let tracked = self.sessions.extend(now, session, timeout_ms);
         core.clients.cut_connection(tracked.connection(), wake);
         (tracked.owner, tracked.needs_claim) = (Some(owner), true);
         true
@@ -460,12 +462,16 @@ impl WriteCoordinator {
         }
     }
 
+    pub(super) fn update_limits(&mut self, core: &Core) {
+        apply_limits(core, &mut self.prepare, core.database.read().tree());
+    }
+
     pub(super) fn tick(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
         if core.disk_full || core.stopping {
             return Ok(());
         }
-        // The voters change, and so do their limits; an operator may change the settings.
-        apply_limits(core, &mut self.prepare, core.database.read().tree());
+        // The voters change, and so do their limits.
+        self.update_limits(core);
         let may_expire = now.steady_ms >= core.pauses.expires_from_ms();
         for session in if may_expire { self.sessions.expire(now) } else { Vec::new() } {
             Event::SessionExpired { session }.report();

@@ -1,4 +1,4 @@
-//! Fast leader election (election.md 4, 5), by the rules E1 to E7 of docs/replication.md.
+//! Fast leader election (election.md 4, 5), by the rules E1 to E8 of docs/replication.md.
 //!
 //! An election only proposes a leader. Safety rests on discovery, so a wrong result costs time and nothing else. A server is
 //! in a [`LeaderSearch`] while it is LOOKING. Afterwards it has a [`Decision`], and keeps track of who else supports that leader,
@@ -15,13 +15,15 @@ use self::decision::Decision;
 pub use self::link::{ElectionLink, LinkStep};
 use self::search::{LeaderSearch, QUICK_ATTEMPTS};
 use super::notification::{NOTIFICATION_VERSION, Notification, PeerState, Vote};
-use super::{Ensemble, Membership, OwnHistory, Quorums};
+use super::{Ensemble, Membership, OwnHistory, Quorums, StateSummary};
 use crate::wire::ids::{Epoch, Now, Sid};
 
 /// A vote with a higher round is ignored: the next round must fit into the number as well.
 const ROUND_MAX: i64 = i64::MAX >> 1;
 /// Failed attempts raise [`Election::grace_ms`] up to this time, ms.
 const GRACE_MAX_MS: u64 = 10_000;
+/// A missing voter is called this often within [`ElectionConfig::bootstrap_wait_ms`].
+const CALLS_PER_WAIT: u64 = 4;
 
 /// Election timeouts.
 #[derive(Clone, Copy, Debug)]
@@ -32,11 +34,13 @@ pub struct ElectionConfig {
     pub resend_max_ms: u64,
     /// Once a quorum agrees: how long the server waits for a better vote, ms.
     pub finalize_ms: u64,
+    /// With `bootstrapOnce`: how long an empty server waits for a call from an existing ensemble (E8), ms.
+    pub bootstrap_wait_ms: Option<u64>,
 }
 
 impl Default for ElectionConfig {
     fn default() -> Self {
-        Self { resend_min_ms: 200, resend_max_ms: 1000, finalize_ms: 200 }
+        Self { resend_min_ms: 200, resend_max_ms: 1000, finalize_ms: 200, bootstrap_wait_ms: None }
     }
 }
 
@@ -64,6 +68,10 @@ struct Context {
     with_heartbeats: BTreeSet<Sid>,
     /// Leaders that this server could not join, and until when it neither votes for them nor follows them, ms.
     avoided: BTreeMap<Sid, u64>,
+    /// Until when no empty server is eligible (E8), ms.
+    bootstraps_at_ms: Option<u64>,
+    /// When the voters that cannot be reached are called next (E8), ms.
+    calls_at_ms: Option<u64>,
     outbox: VecDeque<(Sid, Notification)>,
 }
 
@@ -91,6 +99,8 @@ impl Election {
             unreachable,
             with_heartbeats: BTreeSet::new(),
             avoided,
+            bootstraps_at_ms: None,
+            calls_at_ms: None,
             outbox,
         };
         Self { context, phase: Phase::Paused { has_followed: false } }
@@ -107,11 +117,17 @@ impl Election {
         self.context.outbox.pop_front()
     }
 
-    /// When [`Election::step`] is due.
+    /// When [`Election::step`] or [`Election::call_missing_voters`] is due.
     #[must_use]
     pub fn next_deadline(&self) -> Option<u64> {
-        let Phase::Looking(search) = &self.phase else { return None };
-        self.context.avoided.values().copied().chain([search.next_deadline()]).min()
+        let Context { avoided, bootstraps_at_ms, calls_at_ms, .. } = &self.context;
+        match &self.phase {
+            Phase::Looking(search) => {
+                avoided.values().chain(bootstraps_at_ms).copied().chain([search.next_deadline()]).min()
+            }
+            Phase::Decided(_) => *calls_at_ms,
+            Phase::Paused { .. } => None,
+        }
     }
 
     /// This server's role has ended, and it does not look for a leader yet.
@@ -142,6 +158,9 @@ impl Election {
     /// A server that has lost its leader skips a round. The old leader begins the next round when it steps down, and can
     /// be elected again only after it has heard of the later one. If it can send and not receive, its votes stay too old.
     pub fn look(&mut self, now: Now, own: OwnHistory) {
+        if self.context.round == 0 && own == OwnHistory::Known(StateSummary::EMPTY) {
+            self.context.bootstraps_at_ms = self.context.config.bootstrap_wait_ms.map(|ms| now.steady_ms + ms);
+        }
         let rounds = if matches!(self.phase, Phase::Paused { has_followed: true }) { 2 } else { 1 };
         self.context.round = self.context.round.saturating_add(rounds);
         self.phase = Phase::Looking(Box::new(LeaderSearch::new(now, own, &self.context)));
@@ -193,6 +212,7 @@ impl Election {
     /// Draws the conclusions from everything that has happened. It has to follow every other call that changes something, and
     /// every change of `quorums`. Returns the elected server when the search ends.
     pub fn step(&mut self, now: Now, quorums: Quorums<'_>) -> Option<Sid> {
+        self.context.bootstraps_at_ms.take_if(|at_ms| *at_ms <= now.steady_ms);
         let Phase::Looking(search) = &mut self.phase else { return None };
         self.context.avoided.retain(|_, until_ms| *until_ms > now.steady_ms);
         let (leader, vote) = search.step(&mut self.context, now, quorums)?;
@@ -205,6 +225,24 @@ impl Election {
         self.context.send(audience, state, vote, membership);
         self.phase = Phase::Decided(Decision::elected(state, vote, supporters.into_iter().chain([leader])));
         Some(leader)
+    }
+
+    /// E8: notifies the voters that cannot be reached, if it is time. One may be reinstalled with a configuration so
+    /// old that it names no running member.
+    pub fn call_missing_voters(&mut self, now: Now, membership: &Membership) {
+        let context = &mut self.context;
+        let (Phase::Decided(decision), Some(wait_ms)) = (&self.phase, context.config.bootstrap_wait_ms) else { return };
+        if context.calls_at_ms.is_none_or(|at_ms| at_ms <= now.steady_ms) {
+            context.calls_at_ms = Some(now.steady_ms + wait_ms.div_ceil(CALLS_PER_WAIT));
+            let missing = &context.unreachable & &membership.voters();
+            context.send(missing, decision.state, decision.vote, membership);
+        }
+    }
+
+    /// Whether this server is empty, and still waits for a call from an existing ensemble (E8).
+    #[must_use]
+    pub const fn awaits_call(&self) -> bool {
+        self.context.bootstraps_at_ms.is_some()
     }
 
     /// The last leader has named its successor, so there is no search. The `expected` servers were told the same.

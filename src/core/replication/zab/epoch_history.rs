@@ -9,6 +9,7 @@
 //! epoch a mark of a kind that matches no other, not even a missing one.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use bytes::BufMut;
 
@@ -20,6 +21,16 @@ const EPOCHS_MAX: usize = 500;
 
 /// The upper half of a standalone server's mark. Leaders draw their marks below it.
 const STANDALONE: u64 = 0x7374_616e << 32;
+
+/// The identity of an ensemble: the lower half of its first leader's mark.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct EnsembleId(u32);
+
+impl fmt::Display for EnsembleId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:08x}", self.0)
+    }
+}
 
 /// How an epoch began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,6 +48,10 @@ impl EpochStart {
     #[must_use]
     pub fn of_leader(epoch: Epoch, after: Zxid, random: &mut fastrand::Rng) -> Self {
         Self { epoch, after, mark: random.u64(1..STANDALONE) }
+    }
+
+    const fn has_leaders_mark(&self) -> bool {
+        self.mark != 0 && !is_standalone(self.mark)
     }
 }
 
@@ -63,14 +78,27 @@ impl EpochHistory {
         self.starts.retain(|earlier| earlier.epoch < start.epoch && earlier.after <= start.after);
         self.starts.push(start);
         if self.starts.len() > EPOCHS_MAX {
-            self.starts.remove(0);
+            // The first mark is the ensemble's identity.
+            self.starts.remove(usize::from(self.starts[0].has_leaders_mark()));
         }
+    }
+
+    /// `None` if no zkd server has led this history.
+    #[must_use]
+    pub fn ensemble_id(&self) -> Option<EnsembleId> {
+        self.starts.iter().find(|start| start.has_leaders_mark()).map(|first| EnsembleId(first.mark as u32))
     }
 
     /// A standalone server goes on in `epoch`, so that its txns differ from those with the same zxids in any ensemble.
     pub fn fork(&mut self, epoch: Epoch, random: &mut fastrand::Rng) {
         let after = self.start_of(epoch).map_or_else(|| Zxid::new(epoch, 0), |start| start.after);
         self.begin(EpochStart { epoch, after, mark: STANDALONE | u64::from(random.u32(..)) });
+    }
+
+    /// Removes the epochs that the other list lacks, unless it has dropped them for their age.
+    pub fn keep_common(&mut self, other: &Self) {
+        let is_old = |start: &EpochStart| other.starts.len() == EPOCHS_MAX && start.epoch < other.starts[1].epoch;
+        self.starts.retain(|start| is_old(start) || other.starts.contains(start));
     }
 
     /// Removes the epochs after this one.
@@ -125,7 +153,7 @@ impl EpochHistory {
     pub fn last_txns(&self) -> BTreeMap<Epoch, Zxid> {
         let mut last_txns = BTreeMap::new();
         // With an Apache leader, the history can have gone on after the txn in the list.
-        for start in self.starts.iter().filter(|start| start.mark != 0 && !is_standalone(start.mark)) {
+        for start in self.starts.iter().filter(|start| start.has_leaders_mark()) {
             let last = match start.after {
                 Zxid::ZERO => Some(Zxid::ZERO),
                 after if after.counter() == 0 => last_txns.get(&after.epoch()).copied(),
@@ -170,6 +198,19 @@ impl EpochHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_identity_outlasts_any_number_of_epochs() {
+        let mut epochs = EpochHistory::default();
+        for epoch in 1..520 {
+            let before = epochs.clone();
+            epochs.begin(EpochStart { epoch, after: Zxid::ZERO, mark: u64::from(epoch.unsigned_abs() - 1) });
+            assert_eq!(epochs.ensemble_id(), (epoch > 1).then_some(EnsembleId(1)));
+            let mut common = before.clone();
+            common.keep_common(&epochs);
+            assert_eq!(common, before, "a learner would write its record twice");
+        }
+    }
 
     fn history(starts: &[(Epoch, Zxid, u64)]) -> EpochHistory {
         let mut history = EpochHistory::default();

@@ -29,7 +29,7 @@ pub use discovery::EpochAgreement;
 pub use election::{Election, ElectionConfig, ElectionLink, LinkStep};
 pub use ensemble::{Ensemble, EnsembleError};
 pub use ensemble_record::EnsembleRecord;
-pub use epoch_history::{EpochHistory, EpochStart};
+pub use epoch_history::{EnsembleId, EpochHistory, EpochStart};
 pub use history::{History, LearnerLog, LoggedTxn, SyncPlan, plan_sync};
 pub use member_card::MemberCard;
 pub use membership::Membership;

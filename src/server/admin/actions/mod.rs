@@ -10,6 +10,7 @@ pub(crate) mod members;
 pub(crate) mod rebalance;
 pub(crate) mod reload;
 pub(crate) mod sessions;
+pub(crate) mod settings;
 mod survey;
 pub(crate) mod trace;
 

@@ -6,6 +6,7 @@ use tokio::task::spawn_blocking;
 
 use super::{ActionCall, ApiError, ApiResult};
 use crate::client::api::{ConfigReloaded, ReloadConfig, ReloadReport};
+use crate::config::WrittenSettings;
 
 /// Reloads the configuration of a running server.
 pub trait ConfigReloader: Send + Sync {
@@ -14,6 +15,10 @@ pub trait ConfigReloader: Send + Sync {
     /// # Errors
     /// Why the configuration is invalid. Nothing has changed then.
     fn reload(&self, dry_run: bool) -> Result<ReloadReport, String>;
+
+    /// The settings in effect or, with `own`, those for a new member's file: without the shared ones, but with no retired password.
+    /// It blocks during a reload.
+    fn written(&self, own: bool) -> WrittenSettings;
 }
 
 pub(in super::super) async fn run(
@@ -21,7 +26,6 @@ pub(in super::super) async fn run(
     ReloadConfig { dry_run }: ReloadConfig,
 ) -> ApiResult<ConfigReloaded> {
     let reloader = Arc::clone(&call.view.reloader);
-    // The admin server begins to answer a moment before the start is complete.
     let reloaded = spawn_blocking(move || reloader.wait().reload(dry_run)).await;
     let report = reloaded.map_err(|error| ApiError::failed(error.to_string()))?.map_err(ApiError::refused)?;
     let done = if dry_run { "The configuration is valid" } else { "Reloaded the configuration" };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{ApiError, ApiResult};
+pub(super) use crate::client::overview::server_names;
 use crate::client::overview::{Member, Overview};
 use crate::operations::health::{Liveness, failures_tolerated};
 use crate::replication::peer::Mode;
@@ -17,12 +18,6 @@ pub(super) fn own_id(view: &ServerView) -> Option<u8> {
 /// "server 2", for the middle of a sentence.
 pub(super) fn own_name(view: &ServerView) -> String {
     own_id(view).map_or_else(|| "the server".to_owned(), |id| format!("server {id}"))
-}
-
-/// "server 2", or "servers 1, 3".
-pub(super) fn server_names(ids: &[u8]) -> String {
-    let list = ids.iter().map(u8::to_string).collect::<Vec<_>>().join(", ");
-    format!("{} {list}", if ids.len() == 1 { "server" } else { "servers" })
 }
 
 /// The members other than this one, with their ids.

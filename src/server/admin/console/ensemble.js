@@ -43,7 +43,8 @@ export function ensemblePage(visit) {
     const { title, tone, text } = verdict();
     render(banner, element("div", { class: `verdict ${tone}`, role: "status" }, element("strong", {}, title), element("span", {}, text && sentence(text))));
     render(totals, element("div", { class: "tiles" }, ...tiles()));
-    render(list, heading("Members", element("div", { class: "buttons" }, ...ensembleActions(visit))),
+    const id = members().find((member) => member.role === "leader")?.ensemble_id;
+    render(list, heading(id ? `Members of ensemble ${id}` : "Members", element("div", { class: "buttons" }, ...ensembleActions(visit))),
       element("div", { class: "card flush stacked" }, table("Members", COLUMNS, members())));
     render(events, heading("Recent events", element("a", { href: "#/events" }, "All events")), timeline(isNotable, 6));
     greyIfStale(totals, overview, history);

@@ -9,6 +9,7 @@ use super::super::api_error::ApiError;
 use super::super::view::ServerView;
 use super::rights::Visitor;
 use super::routes::AdminRoute;
+use crate::config::{SharedSettings, is_secret};
 use crate::database::pipeline::audit_action;
 
 /// A continuous backup downloads all the time, so each caller gets one line for each route in this time, ms.
@@ -36,6 +37,14 @@ pub(super) enum AuditResult {
     Ended { is_success: bool },
 }
 
+/// The value of a misspelt key may be a secret too.
+fn without_secrets(parameters: &[(String, String)]) -> Vec<(String, String)> {
+    let key = parameters.iter().find(|(name, _)| name == "key").map_or("", |(_, key)| SharedSettings::key(key));
+    let is_hidden =
+        |name: &str| name == "login" || name == "value" && (is_secret(key) || !SharedSettings::can_have(key));
+    parameters.iter().filter(|(name, _)| !is_hidden(name)).cloned().collect()
+}
+
 impl AdminRoute {
     pub(super) fn log(
         &self,
@@ -53,7 +62,7 @@ impl AdminRoute {
             _ => "success",
         };
         if view.database.read().audits() {
-            audit_action(&visitor.user, visitor.ip, self.primary(), parameters, result);
+            audit_action(&visitor.user, visitor.ip, self.primary(), &without_secrets(parameters), result);
         }
     }
 

@@ -27,6 +27,8 @@ pub(super) enum Rights {
     Database,
     /// zkd's own actions.
     Operator,
+    /// An operator according to the ensemble's latest settings, which a server without a leader may lack.
+    CurrentOperator,
     /// A login at the console, with the token of its page.
     ConsoleUser,
     /// A login at the console of a caller that could open a session at the client port.
@@ -48,6 +50,8 @@ const ANONYMOUS: Refusal = (
 );
 const NO_OPERATOR: &str = "This needs the login of the superuser, or of an identity in admin.operators. With \
     admin.operatorsByRootAcl=true, all permissions on / are enough, as in zkd 0.2.0";
+const NOT_CURRENT: Refusal =
+    (StatusCode::CONFLICT, "This server has no leader, or is still applying the shared settings. Try again.");
 const NO_CLIENT: Refusal = (
     StatusCode::FORBIDDEN,
     "This server's client port is not open to your address (clientPortAddress), so the console shows you no data.",
@@ -72,6 +76,7 @@ pub(super) struct Visitor {
     not_for_database: Option<Refusal>,
     not_operator: Option<Refusal>,
     not_client: Option<Refusal>,
+    not_current: Option<Refusal>,
     console: ConsoleAccess,
 }
 
@@ -80,6 +85,7 @@ impl Visitor {
     pub(super) async fn new(view: &ServerView, config: &AdminConfig, caller: &Caller, header: Option<&str>) -> Self {
         let [plain, secure] = client_ports(view);
         let (reaches_plain, reaches_secure) = (reaches(caller, plain).await, reaches(caller, secure).await);
+        let has_quorum = view.mode().has_quorum();
         let (database, ip) = (view.database.read(), caller.ip.unwrap_or_else(|| caller.from.ip()));
         let (auth, root) = (database.auth(), database.tree().find("/"));
         let login = header.ok_or(NO_LOGIN).and_then(|header| identities(auth, header, caller).ok_or(INVALID_LOGIN));
@@ -123,6 +129,7 @@ impl Visitor {
             not_for_database,
             not_operator,
             not_client: not_client.filter(|_| !reaches_plain),
+            not_current: (!has_quorum || view.connections.awaits_settings(database.tree())).then_some(NOT_CURRENT),
             console: config.console,
         }
     }
@@ -132,6 +139,7 @@ impl Visitor {
             (Rights::Anyone, _) | (Rights::ConsoleUser, Some((_, true))) => None,
             (Rights::Database, _) => self.not_for_database,
             (Rights::Operator, _) => self.not_operator,
+            (Rights::CurrentOperator, _) => self.not_operator.or(self.not_current),
             (_, None) => Some((StatusCode::UNAUTHORIZED, "Log in first.")),
             (Rights::ReadZnodes, _) => self.not_client,
             (_, Some((_, false))) => Some((StatusCode::FORBIDDEN, "This page has expired. Reload it.")),

@@ -17,7 +17,7 @@ use super::super::view::ServerView;
 use super::super::{connections, environment, members, monitor, sessions, status, watches};
 use super::audit::Audit::{self, Change, Each, Failures, Never, Summary};
 use super::content::Content;
-use super::rights::Rights::{self, Anyone, ConsoleUser, Database, Operator, ReadZnodes, WriteZnodes};
+use super::rights::Rights::{self, Anyone, ConsoleUser, CurrentOperator, Database, Operator, ReadZnodes, WriteZnodes};
 use super::rights::Visitor;
 use super::server::{self, Admin};
 use super::{backup_routes, console, shed};
@@ -211,6 +211,10 @@ pub(super) static ROUTES: &[AdminRoute] = &[
     action!(ResumeMember, Post, Operator, Change("take clients again", false), act::drain::resume),
     action!(Rebalance, Post, Operator, Change("rebalance its clients", false), act::rebalance::run),
     action!(ReloadConfig, Post, Operator, Change("reload its configuration", false), act::reload::run),
+    action!(ListSettings, Any, Operator, Each, act::settings::list),
+    action!(SetSetting, Post, CurrentOperator, Change("change a shared setting", false), act::settings::set),
+    action!(UnsetSetting, Post, CurrentOperator, Change("remove a shared setting", false), act::settings::unset),
+    action!(SetPassword, Post, CurrentOperator, Change("change a shared setting", false), act::settings::password),
     page(&["session"], Get, Anyone, http!(console::session)),
     page(&["login"], Post, Anyone, http!(console::log_in)),
     page(&["logout"], Post, ConsoleUser, http!(console::log_out)),

@@ -1,7 +1,7 @@
 //! Decides whether a new snapshot belongs into a location, and to which of its ensembles.
 //!
 //! 1. A server whose log has the location's last txn is the same ensemble. The copier checks that.
-//! 2. Otherwise the snapshot must have a [`Witness`] of the newest backup's ensemble. It then descends from that ensemble.
+//! 2. Otherwise it must have the ID of the newest backup's ensemble, or a [`Witness`] of it. It then descends from that ensemble.
 //! 3. A descendant is the same ensemble only if it has one of its addresses. At other addresses it may be a copy, such as a test
 //!    system that was restored from these backups, so it gets an ID of its own. If it has changes from a time for which the
 //!    backups are complete without them, it is known to be a copy.
@@ -44,6 +44,8 @@ pub struct SnapshotOrigin {
     pub server: String,
     /// The addresses of all members of its ensemble.
     pub members: Vec<String>,
+    /// The identity that the server reports.
+    pub ensemble_id: Option<String>,
     /// When the server had the snapshot ready.
     pub taken: Timestamp,
     /// The time and the fingerprint of the txn `zxid`, if the server has it in its log.
@@ -98,7 +100,9 @@ impl Lineage {
         origin: &SnapshotOrigin,
         survey: &SnapshotSurvey,
     ) -> Result<String, OtherEnsemble> {
-        let new_id = || format!("{:08x}", fastrand::u32(..));
+        // A copy of the data directories has the identity of the original.
+        let unused = origin.ensemble_id.as_ref().filter(|id| self.0.iter().all(|(backup, _)| backup.ensemble() != *id));
+        let new_id = || unused.cloned().unwrap_or_else(|| format!("{:08x}", fastrand::u32(..)));
         let Some((newest, newest_witnesses)) = self.0.first() else { return Ok(new_id()) };
         let current = newest.ensemble();
         if matches!(origin.relation, Relation::Continues | Relation::AfterGap) {
@@ -108,7 +112,8 @@ impl Lineage {
         let witnesses = |id: &str| of(id).into_iter().flat_map(|(_, witnesses)| witnesses.iter().flatten());
         let has_address =
             |id: &str| of(id).iter().any(|(backup, _)| origin.members.contains(&backup.manifest().server));
-        let has_witness = |id: &str| witnesses(id).any(|witness| survey.has(witness));
+        let has_witness =
+            |id: &str| origin.ensemble_id.as_deref() == Some(id) || witnesses(id).any(|witness| survey.has(witness));
         // An ensemble that never had a persistent znode has nothing but its address.
         if newest_witnesses.is_some() && witnesses(current).next().is_none() && has_address(current) {
             return Ok(current.to_owned());

@@ -31,7 +31,7 @@ pub struct Manifest {
     /// When the backup was begun.
     #[serde(with = "as_text")]
     pub created: Timestamp,
-    /// A random ID that all backups of one ensemble share. It is empty in a location that began with format 1.
+    /// The ID that all backups of one ensemble share. It is empty in a location that began with format 1.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) ensemble: String,
     /// The name of the backup before this one, if no txn lies between its end and this snapshot.

@@ -182,6 +182,7 @@ fn files(location: &Location) -> Vec<String> {
 
 fn origin(zxid: i64) -> SnapshotOrigin {
     SnapshotOrigin {
+        ensemble_id: None,
         zxid: Zxid(zxid),
         server: "zk1:8080".to_owned(),
         members: vec!["zk1:8080".to_owned()],

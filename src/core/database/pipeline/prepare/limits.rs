@@ -9,6 +9,7 @@ use bytes::BytesMut;
 use super::{TxnContext, TxnPreparer};
 use crate::config::{DataLimit, LimitErrorCode};
 use crate::database::auth::AclRefusal;
+use crate::database::auth::SettingsZnode;
 use crate::database::pipeline::activity::cut;
 use crate::database::pipeline::pending_usage::memory_growth;
 use crate::database::tree::{QuotaUsage, Tree};
@@ -70,6 +71,11 @@ impl TxnPreparer {
         self.outstanding.counts_ephemerals = ephemerals_max.is_some();
         self.limits.error_code = error_code;
         (self.limits.session_ephemerals_max, self.limits.metrics) = (ephemerals_max, metrics);
+    }
+
+    /// Sets `enforceQuota`.
+    pub const fn set_enforce_quota(&mut self, is_enforced: bool) {
+        self.config.enforce_quota = is_enforced;
     }
 
     /// Sets the size above which writes that add data are refused, bytes.
@@ -232,6 +238,10 @@ impl TxnPreparer {
 
     fn enforce_quota(&self, context: &TxnContext<'_>, path: &str, added: QuotaUsage) -> Result<(), ErrorCode> {
         let Some((subject, limits, applied)) = context.tree.quota_of(path) else { return Ok(()) };
+        // Anybody can set a quota, and must not block a change of the superuser's password with it.
+        if [SettingsZnode::PARENT, SettingsZnode::PATH].contains(&path) {
+            return Ok(());
+        }
         let pending = self.outstanding.usage.quota(subject);
         let usage = QuotaUsage { count: applied.count + pending.count, bytes: applied.bytes + pending.bytes };
         let over = |limit: i64, used: i64, more: i64| limit > -1 && more > 0 && used + more > limit;

@@ -148,7 +148,7 @@ impl Core {
     }
 
     /// The shortest session timeout for which leases are renewed in time, ms.
-    pub(super) fn shortest_session_ms(&self) -> u64 {
+    fn shortest_session_ms(&self) -> u64 {
         u64::try_from(self.config.session_timeouts.min_ms).unwrap_or(0).max(self.config.tick_ms / 4)
     }
 
@@ -202,6 +202,7 @@ impl Core {
         }
         self.role_status = RoleStatus {
             membership: self.members.membership.clone(),
+            ensemble_id: self.provenance.record.epochs.ensemble_id(),
             cards: self.cards.clone(),
             ended_roles: self.ended_roles,
             move_verdict: self.move_verdict.clone(),

@@ -84,7 +84,7 @@ impl Synchronisation {
             // After a crash the disk has either history, so the marks of neither may vouch for it.
             _ if core.provenance.state == HistoryState::Replaceable => epochs = EpochHistory::default(),
             Some(of_leader) if core.last_zxid() <= Zxid::ZERO => epochs.clone_from(of_leader),
-            Some(_) => {}
+            Some(of_leader) => epochs.keep_common(of_leader),
             // An epoch without txns may never have been established, and then is not in this leader's history.
             None => epochs.truncate(core.log.last.epoch()),
         }

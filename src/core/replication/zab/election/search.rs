@@ -200,7 +200,8 @@ impl LeaderSearch {
         membership.is_electable(sid)
             && !context.unreachable.contains(&sid)
             && !context.avoided.contains_key(&sid)
-            && (history != StateSummary::EMPTY || !self.heard.iter().any(has_data))
+            && (history != StateSummary::EMPTY
+                || context.bootstraps_at_ms.is_none() && !self.heard.iter().any(has_data))
     }
 
     /// The other voters that take part in this election. One that has decided for a server which is still voting is among them:

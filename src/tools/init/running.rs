@@ -1,0 +1,75 @@
+//! Asks the running ensemble for its members and settings, so that the files of a new or reinstalled host are today's.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, ensure};
+use serde::{Deserialize, Serialize};
+
+use super::directory::{EnsembleDirectory, read_inventory};
+use super::expiry::tls_settings;
+use super::inventory::{Inventory, ServerRecord};
+use super::steps::print_note;
+use crate::client::Security;
+use crate::client::admin::Connector;
+use crate::client::api::{ListMembers, ListSettings, ListedSetting};
+use crate::client::overview::{Level, Targets};
+use crate::security::ClientTls;
+use crate::tools::remote::Remote;
+
+/// What the ensemble reported when it was last asked.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct RunningEnsemble {
+    /// The `server.N` lines.
+    pub(super) entries: Vec<String>,
+    /// The leader's own values of the keys that must match or can be shared. zkd 0.2.0 does not report them.
+    pub(super) settings: Option<Vec<ListedSetting>>,
+}
+
+impl RunningEnsemble {
+    /// Connects with the directory's own CA and superuser, so no other ensemble can answer.
+    pub(super) fn ask(root: &str, inventory: &Inventory) -> anyhow::Result<Self> {
+        let tls = Some(Arc::new(ClientTls::new(&tls_settings(root, inventory))?));
+        let timeout = crate::tools::connect_args::timeout_of_environment()?;
+        let connector =
+            Connector { client_tls: tls.clone(), admin_tls: tls, requires_tls: true, timeout, ..Connector::default() };
+        let mut targets = Targets::default();
+        targets.add(&inventory.connection_string())?;
+        let remote = Remote::new(connector, targets, Security::default(), Vec::new(), false)?;
+        let overview = remote.survey();
+        ensure!(overview.verdict.level != Level::SplitBrain, "it has two leaders");
+        let leader = overview.leader().context("no leader answers")?;
+        let (list, _) = remote.act(leader, &ListMembers {})?;
+        let has_settings = leader.info.as_ref().is_some_and(|info| !info.settings.is_empty());
+        let settings = has_settings.then(|| remote.act(leader, &ListSettings { own: true })).transpose()?;
+        Ok(Self {
+            entries: list.members.into_iter().map(|member| member.entry).collect(),
+            settings: settings.map(|(list, _)| list.settings),
+        })
+    }
+
+    /// A new server may have the ID of the member that it will replace.
+    pub(super) fn has_server(&self, server: &ServerRecord) -> bool {
+        let has_entry = self.entries.iter().any(|entry| entry.starts_with(&server.entry(false)));
+        has_entry || !server.joins && self.has_member(server.id)
+    }
+
+    pub(super) fn has_member(&self, id: u8) -> bool {
+        self.entries.iter().any(|entry| entry.starts_with(&format!("server.{id}=")))
+    }
+}
+
+/// Updates the directory of `zkd init`, if this file of a client is in one.
+pub(in crate::tools) fn update_directory(client_file: &Path) {
+    let Ok(file) = client_file.canonicalize() else { return };
+    let Some(root) = file.ancestors().nth(3).filter(|root| read_inventory(&root.to_string_lossy()).is_ok()) else {
+        return;
+    };
+    let updated = EnsembleDirectory::open(root, None).and_then(|mut directory| {
+        directory.follow_ensemble();
+        directory.commit()
+    });
+    if let Err(error) = updated {
+        print_note(&format!("the files in {} are out of date: {error:#}", root.display()));
+    }
+}

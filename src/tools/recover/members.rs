@@ -1,0 +1,91 @@
+//! The members of a recovered ensemble.
+
+use anyhow::{Context, ensure};
+
+use crate::config::{HostPort, ServerSpec};
+use crate::replication::zab::Ensemble;
+use crate::terminal::safe_text::Safe;
+use crate::wire::ids::{Sid, Zxid};
+
+/// Parses the values of `--member`.
+pub(super) fn parse_members(entries: &[String]) -> anyhow::Result<Option<Ensemble>> {
+    if entries.is_empty() {
+        return Ok(None);
+    }
+    let lines = entries.iter().flat_map(|text| text.split(','));
+    let lines: Vec<_> = lines.map(|line| format!("server.{}", line.trim().trim_start_matches("server."))).collect();
+    let members = Ensemble::parse(&lines.join("\n")).context("--member: expected ID=HOST:QUORUM_PORT:ELECTION_PORT")?;
+    ensure!(members.servers().count() == lines.len(), "--member: an ID is repeated");
+    ensure!(members.voters().next().is_some(), "--member: name at least one voter");
+    Ok(Some(members))
+}
+
+/// The members for a database that begins with `zxid`. With that version they replace the members in each server's files; with
+/// version 0 the files apply.
+///
+/// `configured` are those in the survivors' files. An operator may have edited them, so only a later reconfiguration in the data
+/// overrules them.
+pub(super) fn recovered_members<'a>(
+    named: Option<Ensemble>,
+    configured: impl Iterator<Item = &'a Ensemble>,
+    in_data: Option<&'a Ensemble>,
+    zxid: Zxid,
+) -> Option<Ensemble> {
+    let newest = match configured.max_by_key(|members| members.version()) {
+        Some(configured) if configured.version() == 0 => Some(configured),
+        configured => in_data.into_iter().chain(configured).max_by_key(|members| members.version()),
+    };
+    // A client port that is in the entry is no longer in zoo.cfg.
+    let with_port = |(sid, server): (Sid, &ServerSpec)| {
+        let earlier = || Some(HostPort::new(None, newest?.server(sid)?.client.as_ref()?.port));
+        ServerSpec { client: server.client.clone().or_else(earlier), ..server.clone() }
+    };
+    let named = named.map(|named| Ensemble::new(0, named.servers().map(with_port)));
+    // The files of the first day are right until the first reconfiguration.
+    let is_binding = named.is_some() || newest.is_some_and(|members| members.zxid() > Zxid::new(1, 0));
+    let mut members = named.or_else(|| newest.cloned()).filter(|members| members.voters().next().is_some())?;
+    members.set_version(if is_binding { zxid.0 } else { 0 });
+    Some(members)
+}
+
+pub(super) fn describe(members: &Ensemble, in_data: Option<&Ensemble>) -> String {
+    let list = |members: &Ensemble| {
+        let lines =
+            members.servers().map(|(sid, server)| format!("  server.{}={}\n", sid.0, Safe(&server.to_string())));
+        lines.collect::<Vec<_>>().concat()
+    };
+    let earlier = in_data.filter(|earlier| earlier.version() > 0 && !earlier.same_members(members));
+    let earlier = earlier.map(|earlier| format!("the last members in the data were:\n{}", list(earlier)));
+    let effect = match members.version() {
+        0 => "each server's configuration must list them",
+        _ => "servers with reconfigEnabled=true take them from the data; to choose others, use --member",
+    };
+    format!("{}the members of the recovered ensemble are:\n{}{effect}\n", earlier.unwrap_or_default(), list(members))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_operator_decides_and_otherwise_the_last_reconfiguration() {
+        let (first, later, zxid) = (0x1_0000_0000, 0x1_0000_0005, Zxid::new(0x2_0000, 0));
+        let one = |id: u8, version: i64| Ensemble::parse(&format!("server.{id}=h:1:2\nversion={version:x}")).unwrap();
+        let chosen = |named, configured: Option<i64>, in_data| {
+            let configured = configured.map(|version| one(1, version));
+            recovered_members(named, configured.iter(), Some(&one(2, in_data)), zxid).unwrap()
+        };
+        assert_eq!(chosen(None, Some(first), later), one(2, zxid.0));
+        assert_eq!(chosen(None, Some(later), later), one(1, zxid.0));
+        assert_eq!(chosen(None, Some(0), later), one(1, 0));
+        assert_eq!(chosen(None, None, later), one(2, zxid.0));
+        assert_eq!(chosen(None, None, first), one(2, 0));
+        assert_eq!(chosen(parse_members(&[" server.3=h:1:2".into()]).unwrap(), Some(0), later), one(3, zxid.0));
+        let (named, earlier) = (Some(one(1, 0)), Ensemble::parse("server.1=old:1:2;2181").unwrap());
+        let moved = recovered_members(named, None.iter(), Some(&earlier), zxid).unwrap();
+        assert!(moved.text().contains("h:1:2:participant;0.0.0.0:2181"), "{moved}");
+        for wrong in ["1=h:1:2,1=i:1:2", "1=h:1:2:observer", "h"] {
+            assert!(parse_members(&[wrong.into()]).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! `zkd config`: lists and changes the settings that an ensemble shares.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Context, bail};
+use clap::{Args, Subcommand};
+use futures_util::future::join_all;
+use serde::Serialize;
+
+use super::connect_args::ConnectArgs;
+use super::init::{SUPER_AUTH, new_super_login, update_directory};
+use super::remote::any_member;
+use super::values::read_logins;
+use crate::client::api::{Action, ListSettings, ListedSetting, SetPassword, SetSetting, UnsetSetting};
+use crate::config::{SettingOrigin, key_value};
+use crate::disk::replace_file;
+use crate::terminal::safe_text::{Safe, json_document};
+use crate::terminal::{align, print_error_line, print_text};
+
+#[derive(Debug, Args)]
+pub(crate) struct SettingsArgs {
+    #[command(subcommand)]
+    command: SettingsCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum SettingsCommand {
+    /// List the settings that can be shared or must match, and where each value comes from.
+    List {
+        #[command(flatten)]
+        connect: ConnectArgs,
+    },
+    /// Set a value for all members, present and future. It takes precedence over their own configuration.
+    #[command(after_help = "Examples:\n  zkd config set maxClientCnxns=200\n  zkd config set audit.enable true")]
+    Set {
+        /// A key of zoo.cfg, or KEY=VALUE.
+        #[arg(id = "setting", value_name = "KEY")]
+        key: String,
+        /// The value, as in zoo.cfg.
+        #[arg(allow_negative_numbers = true)]
+        value: Option<String>,
+        /// Proceed even if a member is down, or would ignore the setting.
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        change: SettingsChangeArgs,
+    },
+    /// Remove a shared value, so that each member's own value applies again.
+    Unset {
+        /// The key.
+        #[arg(id = "setting", value_name = "KEY")]
+        key: String,
+        #[command(flatten)]
+        change: SettingsChangeArgs,
+    },
+    /// Change the superuser's password on all members.
+    ///
+    /// The new password is random, unless you use --from. It replaces super.auth beside the client configuration; if there is no
+    /// such file, a random one is printed.
+    Password {
+        /// Read the new login from this file, as digest:super:PASSWORD.
+        #[arg(long, value_name = "FILE")]
+        from: Option<PathBuf>,
+        /// Proceed even if a member is down, or would keep the old password.
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        change: SettingsChangeArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+struct SettingsChangeArgs {
+    /// Only check the change.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+pub(crate) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
+    match &args.command {
+        SettingsCommand::List { connect } => list(connect),
+        SettingsCommand::Set { key, value, force, change } => {
+            let (key, value) = match value {
+                Some(value) => (key.trim_end_matches('=').to_owned(), value.clone()),
+                None => key_value(key).map_err(anyhow::Error::msg)?,
+            };
+            send(&change.connect, &SetSetting { key, value, force: *force, dry_run: change.dry_run })
+        }
+        SettingsCommand::Unset { key, change } => {
+            send(&change.connect, &UnsetSetting { key: key.clone(), dry_run: change.dry_run })
+        }
+        SettingsCommand::Password { from, force, change } => change_password(from.as_ref(), *force, change),
+    }
+}
+
+fn send(connect: &ConnectArgs, request: &impl Action) -> anyhow::Result<ExitCode> {
+    let remote = connect.open()?;
+    let (_, json) = remote.act(any_member(&remote.overview()?, None)?, request)?;
+    remote.finish(&json)
+}
+
+fn change_password(from: Option<&PathBuf>, force: bool, change: &SettingsChangeArgs) -> anyhow::Result<ExitCode> {
+    let login = match from {
+        None => new_super_login()?.to_string(),
+        Some(file) => match &*read_logins(file)? {
+            [login] if login.scheme == "digest" => login.data.to_string(),
+            _ => bail!("{} must have one line of the form digest:super:PASSWORD", file.display()),
+        },
+    };
+    let remote = change.connect.open()?;
+    let overview = remote.overview()?;
+    let set = |dry_run| remote.act(any_member(&overview, None)?, &SetPassword { login: login.clone(), force, dry_run });
+    let (_, checked) = set(true)?;
+    if change.dry_run {
+        return remote.finish(&checked);
+    }
+    // The change may take effect although its response is lost, so the password is saved first.
+    let line = format!("digest:{login}\n");
+    let file = change.connect.client_file().map(|file| file.with_file_name(SUPER_AUTH));
+    let Some(file) = file.filter(|file| file.is_file()) else {
+        if from.is_none() {
+            print_error_line(format!("The new login is {}", line.trim_end()));
+        }
+        return remote.finish(&set(false)?.1);
+    };
+    let new = file.with_extension("auth.new");
+    replace_file(&new, &file, line.as_bytes()).with_context(|| format!("write {}", new.display()))?;
+    let (_, json) = set(false).with_context(|| format!("the password in {} may not be in force", new.display()))?;
+    fs::rename(&new, &file).with_context(|| format!("the new password is in force; rename {}", new.display()))?;
+    update_directory(&file);
+    print_error_line(format!("The new login is in {}.", file.display()));
+    remote.finish(&json)
+}
+
+/// A value, and the members that have it from the same origin.
+#[derive(Serialize)]
+struct SettingRow {
+    #[serde(flatten)]
+    setting: ListedSetting,
+    servers: Vec<u8>,
+}
+
+fn list(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
+    let remote = connect.open()?;
+    let overview = remote.overview()?;
+    let members: Vec<_> = overview.members.iter().filter(|member| overview.belongs(member)).collect();
+    let ask = |member| remote.call(member, &ListSettings { own: false }, drop);
+    let (mut all, mut status) = (BTreeMap::<_, Vec<_>>::new(), ExitCode::SUCCESS);
+    for (member, response) in members.iter().zip(remote.block_on(join_all(members.iter().copied().map(ask)))) {
+        match response {
+            Ok((list, _)) => list.settings.into_iter().for_each(|one| all.entry(one).or_default().extend(member.id)),
+            Err(error) => {
+                print_error_line(Safe(&format!("zkd: {} is not listed: {error:#}", member.name())).to_string());
+                status = ExitCode::FAILURE;
+            }
+        }
+    }
+    let rows: Vec<_> = all.into_iter().map(|(setting, servers)| SettingRow { setting, servers }).collect();
+    if remote.json {
+        print_text(&json_document(&serde_json::json!({ "settings": rows }))?);
+    } else if !rows.is_empty() {
+        let head = ["KEY", "VALUE", "FROM", "SERVERS"].map(str::to_owned).to_vec();
+        let lines: Vec<_> = std::iter::once(head).chain(rows.into_iter().map(cells)).collect();
+        print_text(&format!("{}\nWhere a key is not listed, its default applies.\n", align(&lines)));
+    }
+    Ok(status)
+}
+
+fn cells(SettingRow { setting, servers }: SettingRow) -> Vec<String> {
+    let origin = match setting.origin {
+        SettingOrigin::Shared => "shared",
+        SettingOrigin::File => "zoo.cfg",
+        SettingOrigin::CommandLine => "command line",
+    };
+    let servers = servers.iter().map(u8::to_string).collect::<Vec<_>>().join(",");
+    vec![setting.key, setting.value.unwrap_or_else(|| "(hidden)".to_owned()), origin.to_owned(), servers]
+}

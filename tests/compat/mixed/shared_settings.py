@@ -1,0 +1,50 @@
+"""Do Apache and earlier releases keep the shared settings, and keep applications away from them?
+
+    tests/compat/run mixed/shared_settings.py --zkd target/release/zkd [--earlier PATH]
+
+The third member is Apache 3.9, or the earlier release. It gets the settings as a follower, loads them from its files, and then leads.
+Takes about 15 seconds.
+"""
+import subprocess
+import sys
+
+from support.client import error_code
+from support.codes import INVALID_ACL, NO_AUTH, NOT_EMPTY
+from support.ensemble import Ensemble, apache39, zkd
+from support.ports import reserve_port
+from support.program import argument_parser
+
+VALUES = "/zookeeper/settings/values"
+
+
+def main() -> int:
+    parser = argument_parser(__doc__)
+    parser.add_argument("--earlier", help="the binary of an earlier release")
+    args = parser.parse_args()
+    kinds = [zkd(args.zkd), zkd(args.zkd), zkd(args.earlier) if args.earlier else apache39]
+    ensemble = Ensemble(kinds, 3, {"tickTime": "500", "sharedSettings": "true"})
+    ensemble[1].server.extra = {**ensemble[1].server.extra, "admin.enableServer": "true", "admin.serverPort": str(reserve_port())}
+    with ensemble:
+        ensemble[3].stop()
+        ensemble.wait_for_roles()
+        ensemble[3].launch()
+        ensemble.wait_for_roles()
+        command = [args.zkd, "config", "set", "maxCnxns=77", "--server", "127.0.0.1:%d" % ensemble[1].port, "--timeout", "20s"]
+        refused = subprocess.run(command, capture_output=True, text=True, timeout=120)
+        assert refused.returncode == 1 and "Server 3" in refused.stderr, refused
+        subprocess.run([*command, "--force"], check=True, timeout=120)
+        ensemble.with_client(ensemble[3], lambda client: client.sync())
+        ensemble[3].stop()
+        ensemble[3].launch()
+        ensemble.wait_for_roles()
+        ensemble.make_last_member_lead()
+        with ensemble.client(ensemble[3]) as client:
+            found = [error_code(client.get, VALUES), error_code(client.set, VALUES, b""), error_code(client.delete, VALUES),
+                     error_code(client.delete, "/zookeeper/settings"), error_code(client.create, "/a", acl=[(31, "super", "settings")])]
+            assert found == [NO_AUTH, NO_AUTH, NO_AUTH, NOT_EMPTY, INVALID_ACL], found
+    print("the shared settings stay protected under a leader that ignores them")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

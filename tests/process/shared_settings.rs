@@ -1,0 +1,120 @@
+//! `zkd config`: settings for the whole ensemble.
+
+use std::fs;
+
+use zkd::database::auth::{SettingsZnode, digest_id};
+use zkd::wire::ids::Sid;
+use zkd::wire::proto::{AclBytes, ErrorCode, READ_ACL};
+
+use crate::support::site::said;
+use crate::support::{ADMIN_SERVER, Ensemble, PERSISTENT, Server, command, eventually, zkd};
+
+fn lines() -> String {
+    format!("{ADMIN_SERVER}sharedSettings=true\nDigestAuthenticationProvider.superDigest={}\n", digest_id(b"super:old"))
+}
+
+/// Runs a command as the superuser, and returns what it prints, with single spaces.
+fn run(server: &Server, password: &str, line: &str) -> Result<String, String> {
+    let line = format!("{line} --server {} --auth digest:super:{password} --timeout 20s", server.client_address());
+    let output = command(&line.split(' ').collect::<Vec<_>>()).output().expect("zkd runs");
+    let text = said(&output).split_whitespace().collect::<Vec<_>>().join(" ");
+    if output.status.success() { Ok(text) } else { Err(text) }
+}
+
+fn reload_with(server: &Server, more: &str) -> String {
+    fs::write(server.config_file(), fs::read_to_string(server.config_file()).expect("read") + more).expect("written");
+    let reload = || zkd(&["reload", "--pid", &server.pid().as_raw_nonzero().to_string()]);
+    said(&eventually("a reload", || Some(reload()).filter(|output| output.status.success())))
+}
+
+#[test]
+fn a_setting_applies_on_all_members_when_the_command_ends() {
+    let mut ensemble = Ensemble::start(3, &lines());
+    let first = &ensemble[Sid(1)];
+    let mut client = ensemble[Sid(2)].connect();
+    client.create("/app", "").expect("created");
+    assert!(
+        zkd(&["cli", "-server", &first.client_address().to_string(), "setquota", "-N", "1", "/app"]).status.success()
+    );
+    run(first, "old", "config set zookeeper.enforceQuota true --dry-run").unwrap();
+    client.create("/app/a", "").expect("no limit yet");
+    run(first, "old", "config set zookeeper.enforceQuota true").unwrap();
+    assert_eq!(client.create("/app/b", ""), Err(ErrorCode::QUOTA_EXCEEDED));
+
+    assert!(reload_with(first, "enforceQuota=TRUE\n").contains("the shared setting takes precedence"));
+    let list = run(first, "old", "config list").unwrap();
+    assert!(
+        list.contains("enforceQuota true shared 1,2,3") && list.contains("Digest (hidden) zoo.cfg 1,2,3"),
+        "{list}"
+    );
+    reload_with(first, "enforceQuota=false\n");
+    run(first, "old", "config unset enforceQuota").unwrap();
+    client.create("/app/b", "").expect("no limit again");
+
+    ensemble[Sid(3)].stop();
+    let set = |more| eventually("a leader", || run(&ensemble[Sid(1)], "old", more).ok());
+    assert!(run(&ensemble[Sid(1)], "old", "config set maxCnxns=77").unwrap_err().contains("Server 3 does not answer"));
+    set("config set maxCnxns=77 --force");
+    ensemble[Sid(3)].start();
+    let list = || run(&ensemble[Sid(3)], "old", "config list").ok();
+    eventually("it inherits the value", || list().filter(|list| list.contains("maxCnxns 77 shared 1,2,3")));
+
+    // A member without a leader cannot know whether a password is retired.
+    [1, 2].into_iter().for_each(|id| ensemble[Sid(id)].kill());
+    eventually("no leader", || ensemble[Sid(3)].mode().is_none().then_some(()));
+    assert!(run(&ensemble[Sid(3)], "old", "config password --force").unwrap_err().contains("has no leader"));
+}
+
+#[test]
+fn applications_can_neither_plant_nor_read_nor_remove_settings() {
+    let mut server = Server::standalone(&(lines() + "enforceQuota=true\n"));
+    let mut client = server.connect();
+    let planted = format!("DigestAuthenticationProvider.superDigest={}\n", digest_id(b"super:mine"));
+    let acl = AclBytes::encode_list(&[SettingsZnode::ACL]);
+    client.create(SettingsZnode::PARENT, "").expect("as in Apache");
+    let sealed = client.create_with(SettingsZnode::PATH, &planted, PERSISTENT, AclBytes::from_valid_bytes(&acl));
+    assert_eq!(sealed, Err(ErrorCode::INVALID_ACL));
+    client.create_with(SettingsZnode::PATH, &planted, PERSISTENT, READ_ACL).expect("as in Apache");
+    for name in ["", "/settings", "/settings/zookeeper_limits", "/settings/zookeeper_stats"] {
+        let limits = "count=-1,bytes=-1=;byteHardLimit=0;countHardLimit=0";
+        client.create(&format!("/zookeeper/quota/zookeeper{name}"), limits).expect("as in Apache");
+    }
+    server.stop();
+    server.start();
+    run(&server, "mine", "config list").unwrap_err();
+    run(&server, "old", "config set maxCnxns=77").unwrap();
+    run(&server, "mine", "config list").unwrap_err();
+
+    let mut client = server.connect();
+    assert_eq!(client.get(SettingsZnode::PATH).map(drop), Err(ErrorCode::NO_AUTH));
+    assert_eq!(client.set(SettingsZnode::PATH, &planted).map(drop), Err(ErrorCode::NO_AUTH));
+    assert_eq!(client.delete(SettingsZnode::PATH), Err(ErrorCode::NO_AUTH));
+    assert_eq!(client.delete(SettingsZnode::PARENT), Err(ErrorCode::NOT_EMPTY));
+}
+
+#[test]
+fn an_operator_who_is_locked_out_overrides_the_password_on_the_host() {
+    let mut server = Server::standalone(&lines());
+    let hash = digest_id(b"super:forgotten");
+    run(&server, "old", "config set audit.enable=true").unwrap();
+    run(&server, "old", &format!("config set superDigets={hash}")).unwrap_err();
+    run(&server, "old", &format!("config set superDigest={hash}")).unwrap();
+    server.stop();
+    assert!(server.log().contains("key=superDigest") && !server.log().contains(&hash[6..14]));
+    server.start();
+    run(&server, "old", "config list").unwrap_err();
+
+    reload_with(&server, "sharedSettings.ignore=superDigest\n");
+    assert!(run(&server, "old", "config password").unwrap_err().contains("sharedSettings.ignore"));
+    let text = run(&server, "old", "config password --force").unwrap();
+    let password = text.split(' ').find_map(|word| word.strip_prefix("digest:super:")).expect("a login");
+    reload_with(&server, "sharedSettings.ignore=\n");
+    run(&server, "old", "config list").unwrap_err();
+    // Nor do these lock the operator out.
+    for (key, value) in [("maxCnxns", 1), ("dataMaxBytes", 65_536), ("globalOutstandingLimit", 1)] {
+        run(&server, password, &format!("config set {key}={value}")).unwrap();
+        eventually(key, || run(&server, password, &format!("config unset {key}")).ok());
+    }
+    server.stop();
+    assert!(!server.log().contains(password));
+}
