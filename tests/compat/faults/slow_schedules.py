@@ -8,8 +8,8 @@ of a lock dies just before the faults begin. The same schedule runs against both
 
 zkd is worse if a time is longer by more than a second and a fifth, or if it loses more connections or sessions. Then the medians of
 three runs decide, because TCP's retransmissions and the clients' pauses are random. If zkd is still worse, it runs with
-peerTimeoutMs as long as syncLimit, and then with a longer minSessionTimeout. The test fails unless one of them helps: they are
-what a quick failover and safe locks cost.
+peerTimeoutMs as long as syncLimit, and then both run with Reno as TCP's congestion control, because heartbeats can fill BBR's smallest
+window. The test fails unless one of these helps: they show what a quick failover costs.
 """
 import argparse
 import itertools
@@ -165,10 +165,10 @@ def compare(binary: str, number: int, tls: dict[str, str]) -> str:
     """Prints the row of a schedule, and returns its verdict."""
     faults, has_tls = schedule(number)
 
-    def run(kind: str, **more: str) -> Result:
+    def run(kind: str, congestion: str = "", **more: str) -> Result:
         one = json.dumps([kind, {**SETTINGS, **(tls if has_tls else {}), **more}])
-        done = subprocess.run([sys.executable, __file__, "--zkd", binary, "--first", str(number), "--one", one],
-                              capture_output=True, text=True, check=False)
+        done = subprocess.run([sys.executable, __file__, "--zkd", binary, "--first", str(number), "--one", one,
+                               "--congestion", congestion], capture_output=True, text=True, check=False)
         assert done.returncode == 0, "schedule %d fails for %s:\n%s%s" % (number, kind, done.stdout, done.stderr)
         return Result(*json.loads(done.stdout))
 
@@ -180,8 +180,9 @@ def compare(binary: str, number: int, tls: dict[str, str]) -> str:
     if ours.is_worse_than(apaches):
         apaches, ours, verdict = median("apache", apaches), median("zkd", ours), "not worse in the median"
     if ours.is_worse_than(apaches):
-        helps = (key for key in ("peerTimeoutMs", "minSessionTimeout") if not median("zkd", **{key: "10000"}).is_worse_than(apaches))
-        verdict = next(("price of " + key for key in helps), "WORSE")
+        verdict = "WORSE" if median("zkd", peerTimeoutMs="10000").is_worse_than(apaches) else "price of peerTimeoutMs"
+    if verdict == "WORSE" and not median("zkd", congestion="reno").is_worse_than(median("apache", congestion="reno")):
+        verdict = "not worse with Reno"
     figures = " | ".join("%g / %g" % (round(theirs, 1), round(own, 1)) for theirs, own in zip(apaches, ours))
     print("| %d | %s%s | %s | %s |" % (number, ", ".join(map(str, faults)), ", TLS" * has_tls, figures, verdict), flush=True)
     return verdict
@@ -193,9 +194,10 @@ def main() -> int:
     parser.add_argument("--first", type=int, default=0, metavar="N", help="the number of the first one")
     parser.add_argument("--jobs", type=int, default=4, metavar="N", help="how many run at the same time (default 4)")
     parser.add_argument("--one", help=argparse.SUPPRESS)
+    parser.add_argument("--congestion", help=argparse.SUPPRESS)
     args = parser.parse_args()
     if args.one and not is_inside_router():
-        return run_inside_router(SIZE)
+        return run_inside_router(SIZE, ("congctl", args.congestion) if args.congestion else ())
     if args.one:
         run_one(args)
         return 0

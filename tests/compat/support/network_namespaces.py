@@ -26,7 +26,7 @@ def ip(*words, check=True):
                           stderr=subprocess.STDOUT, text=True, check=check).stdout
 
 
-def run_inside_router(size):
+def run_inside_router(size, route_options=()):
     """Runs this program again inside a router with links to `size` servers; returns its exit code."""
     prefix = "zkd%d" % os.getpid()
     router, *servers = spaces = [prefix + "r"] + ["%ss%d" % (prefix, number) for number in range(1, size + 1)]
@@ -40,7 +40,7 @@ def run_inside_router(size):
             ip("-n", router, "link", "set", "s%d" % number, "up")
             ip("-n", space, "address", "add", address(number) + "/24", "dev", "net")
             ip("-n", space, "link", "set", "net", "up")
-            ip("-n", space, "route", "add", "default", "via", "10.77.%d.1" % number)
+            ip("-n", space, "route", "add", "default", "via", "10.77.%d.1" % number, *route_options)
         ip("netns", "exec", router, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
         return subprocess.run(["ip", "netns", "exec", router, sys.executable, *sys.argv],
                               env={**os.environ, ROUTER_VARIABLE: prefix}, check=False).returncode
