@@ -103,6 +103,6 @@ impl World {
             process.purge.give_up(now_ms, &*disk, &files, known)?
         };
         self.trace(|world| format!("{} purges {old:?}", world.name(node)));
-        old.carry_out(|dir, name| disk.remove(dir, name).is_ok(), || drop(disk.sync_dir(Dir::Logs))).then_some(())
+        old.carry_out(|dir, name| disk.remove(dir, name).is_ok(), |dir| drop(disk.sync_dir(dir))).then_some(())
     }
 }

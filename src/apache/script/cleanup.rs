@@ -114,12 +114,13 @@ fn is_full(usage: &DiskUsage) -> bool {
 
 /// Returns whether all files were removed.
 fn remove(logs: &Path, snapshots: &Path, old: &Purge) -> bool {
+    let path = |dir| if dir == Dir::Logs { logs } else { snapshots };
     let remove = |dir, name: &str| {
-        let file = if dir == Dir::Logs { logs } else { snapshots }.join(name);
+        let file = path(dir).join(name);
         print_text(&format!("Removing file: {}\t{}\n", modified(&file), file.display()));
         fs::remove_file(&file).inspect_err(|_| print_error_line(format!("Failed to remove {}", file.display()))).is_ok()
     };
-    old.carry_out(remove, || drop(sync_dir(logs)))
+    old.carry_out(remove, |dir| drop(sync_dir(path(dir))))
 }
 
 /// The modification time, in Java's format.

@@ -38,5 +38,5 @@ fn remove_files(disk: &dyn Disk, old: &Purge) -> bool {
         Ok(()) | Err(_) => true,
     };
     // A full volume may refuse the flush, and must be purged all the same.
-    old.carry_out(remove, || drop(disk.sync_dir(Dir::Logs)))
+    old.carry_out(remove, |dir| drop(disk.sync_dir(dir)))
 }

@@ -18,18 +18,22 @@ pub struct Purge {
 }
 
 impl Purge {
-    /// Calls `remove` for each file, and returns whether it has always succeeded. `sync_logs` flushes the log directory.
+    /// Calls `remove` for each file, and returns whether it has always succeeded. `sync` flushes a directory.
     ///
     /// Zxids do not show a gap between two epochs. So no log may come back after a power failure unless all later ones do, and
     /// with them the snapshots, which mark the gaps that a leader's database has left.
-    pub fn carry_out(&self, mut remove: impl FnMut(Dir, &str) -> bool, sync_logs: impl Fn()) -> bool {
+    pub fn carry_out(&self, mut remove: impl FnMut(Dir, &str) -> bool, sync: impl Fn(Dir)) -> bool {
         let mut are_gone = true;
         for name in &self.logs {
             are_gone &= remove(Dir::Logs, name);
-            sync_logs();
+            sync(Dir::Logs);
         }
         for name in &self.snapshots {
             are_gone &= remove(Dir::Snapshots, name);
+        }
+        if !self.snapshots.is_empty() {
+            // Without its logs, an old snapshot must not stand in for a damaged one.
+            sync(Dir::Snapshots);
         }
         are_gone
     }
