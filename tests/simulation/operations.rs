@@ -1,10 +1,10 @@
 //! Carries out the steps of `zkd member`, of a drain and of autopurge, while the faults happen.
 
 use zkd_core::config::ServerRole;
+use zkd_core::database::storage::Disk;
 use zkd_core::database::storage::log_files::list_logs;
 use zkd_core::database::storage::retention::SNAPSHOTS_MIN;
 use zkd_core::database::storage::snapshot_files::list_snapshots;
-use zkd_core::database::storage::{Dir, Disk};
 use zkd_core::operations::drain::{DrainStep, DrainSteps};
 use zkd_core::operations::health::{Liveness, MemberState};
 use zkd_core::operations::member_change::{MemberChange, MemberLimits, entries};

@@ -14,8 +14,8 @@ use self::space_keeper::SpaceKeeper;
 use super::event_loop::EventLoopHandle;
 use super::settings::ServerSettings;
 use super::snapshot_writer::SnapshotTask;
+use crate::database::storage::Disk;
 use crate::database::storage::retention::Purge;
-use crate::database::storage::{Dir, Disk};
 use crate::events::Event;
 
 /// Starts the thread that watches the free space and, if the configuration asks for it, removes old files.
