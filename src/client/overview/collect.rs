@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, UdpSocket};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -20,6 +20,8 @@ use crate::replication::peer::Mode;
 const NEXT_ROUTE_DELAY: Duration = Duration::from_millis(150);
 /// How long the lookup of a name may take, if it only serves to compare addresses.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// A zxid is not compared with those that were reported this much later, after waiting for a silent server.
+const COMPARABLE_WITHIN: Duration = Duration::from_millis(900);
 
 /// A server that was asked.
 #[derive(Clone, Debug)]
@@ -31,6 +33,7 @@ struct Asked {
     named: bool,
     /// Its response, or the reason why there is none.
     answer: Result<Reached, NoResponse>,
+    ended: Instant,
 }
 
 /// Asks these servers, and all members that they know of.
@@ -47,7 +50,13 @@ pub async fn collect_around(connector: &Connector, own: MemberInfo) -> Overview 
     let host = own.members.iter().find(|member| Some(member.id) == own.id).map_or("localhost", |member| &member.host);
     let routes = own.ports.as_ref().map(|ports| routes(ports, host)).unwrap_or_default();
     let admin = routes.iter().find_map(admin_url);
-    let own = Asked { routes, id: own.id, named: true, answer: Ok(Reached { info: own, client: None, admin }) };
+    let own = Asked {
+        routes,
+        id: own.id,
+        named: true,
+        ended: Instant::now(),
+        answer: Ok(Reached { info: own, client: None, admin }),
+    };
     complete(connector, vec![own], &[]).await
 }
 
@@ -69,10 +78,11 @@ async fn complete(connector: &Connector, mut asked: Vec<Asked>, configured: &[Kn
         asked.extend(found);
     }
     identify(&mut asked).await;
-    let mut members = join_all(combine(asked).into_iter().map(|one| member(connector, one, &known))).await;
-    let most = members.iter().filter_map(|member| Some(member.info.as_ref()?.zxid())).max().unwrap_or_default();
-    for member in &mut members {
-        member.behind = member.info.as_ref().filter(|info| !info.zxid.is_empty()).map(|info| behind(info.zxid(), most));
+    let asked = combine(asked);
+    let lags: Vec<_> = asked.iter().map(|one| lag(one, &asked)).collect();
+    let mut members = join_all(asked.into_iter().map(|one| member(connector, one, &known))).await;
+    for (member, lag) in members.iter_mut().zip(lags) {
+        member.behind = lag;
     }
     Overview { verdict: judge_named(&members, &known), members, known }
 }
@@ -99,7 +109,13 @@ async fn ask_any(connector: &Connector, mut routes: Vec<Route>, path: &str, expe
                 (Some(id), Some(expected)) if id != expected => NoResponse::OtherServer(id),
                 (id, _) => {
                     routes.swap(0, at);
-                    return Asked { routes, id: id.or(expected), named: false, answer: Ok(reached) };
+                    return Asked {
+                        routes,
+                        id: id.or(expected),
+                        named: false,
+                        ended: Instant::now(),
+                        answer: Ok(reached),
+                    };
                 }
             },
             Err(why) => why,
@@ -114,7 +130,7 @@ async fn ask_any(connector: &Connector, mut routes: Vec<Route>, path: &str, expe
         NoResponse::NeedsTls | NoResponse::OtherServer(_) => 4,
         _ => 2,
     });
-    Asked { routes, id: expected, named: false, answer: Err(why.unwrap_or_else(unknown_port)) }
+    Asked { routes, id: expected, named: false, ended: Instant::now(), answer: Err(why.unwrap_or_else(unknown_port)) }
 }
 
 fn unknown_port() -> NoResponse {
@@ -143,7 +159,7 @@ async fn find(connector: &Connector, member: &KnownMember, from: &Asked) -> Aske
     guesses.retain(|guess| from.routes.iter().all(|route| route.place() != guess.place()));
     if guesses.is_empty() {
         let routes = vec![Route::Any { host: member.host.clone(), port: port.unwrap_or_default() }];
-        return Asked { routes, id: Some(member.id), named: false, answer: Err(unknown_port()) };
+        return Asked { routes, id: Some(member.id), named: false, ended: Instant::now(), answer: Err(unknown_port()) };
     }
     let mut asked = ask_any(connector, guesses, "", Some(member.id)).await;
     if matches!(asked.answer, Err(NoResponse::Refused)) {
@@ -241,7 +257,7 @@ fn combine(asked: Vec<Asked>) -> Vec<Asked> {
 }
 
 async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> Member {
-    let Asked { routes: mut all, id, named, answer } = asked;
+    let Asked { routes: mut all, id, named, answer, .. } = asked;
     let known = known.iter().find(|member| Some(member.id) == id);
     let asked_at = all.first().map(Route::to_string).unwrap_or_default();
     let host = all.first().map_or("localhost", |route| route.place().0).to_owned();
@@ -288,6 +304,12 @@ async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> M
     }
 }
 
+fn lag(one: &Asked, all: &[Asked]) -> Option<u64> {
+    let zxid = |of: &Asked| of.answer.as_ref().ok().filter(|at| !at.info.zxid.is_empty()).map(|at| at.info.zxid());
+    let most = all.iter().filter(|other| other.ended <= one.ended + COMPARABLE_WITHIN).filter_map(zxid).max()?;
+    Some(behind(zxid(one)?, most))
+}
+
 /// Transactions between two zxids. Where the epochs differ, those before the last election are not counted.
 const fn behind(zxid: u64, most: u64) -> u64 {
     if zxid >> 32 == most >> 32 { most - zxid } else { most & 0xffff_ffff }
@@ -300,7 +322,13 @@ mod tests {
     fn asked(id: Option<u8>, host: &str, answers: bool) -> Asked {
         let reached = Reached { info: MemberInfo::default(), client: None, admin: None };
         let answer = if answers { Ok(reached) } else { Err(NoResponse::Refused) };
-        Asked { routes: vec![Route::Any { host: host.into(), port: 2181 }], id, named: id.is_none(), answer }
+        Asked {
+            routes: vec![Route::Any { host: host.into(), port: 2181 }],
+            id,
+            named: id.is_none(),
+            ended: Instant::now(),
+            answer,
+        }
     }
 
     #[test]
@@ -321,6 +349,17 @@ mod tests {
         identify(&mut all).await;
         let seen: Vec<_> = combine(all).iter().map(|member| (member.id, member.named)).collect();
         assert_eq!(seen, [(Some(1), true), (Some(2), false)]);
+    }
+
+    #[test]
+    fn writes_during_the_wait_for_a_silent_server_are_no_lag() {
+        let began = Instant::now();
+        let all = [(0, 10), (300, 15), (3000, 90_000), (3000, 12)].map(|(ms, zxid)| {
+            let mut one = Asked { ended: began + Duration::from_millis(ms), ..asked(None, "a", true) };
+            one.answer.as_mut().expect("a response").info.zxid = format!("{zxid:#x}");
+            one
+        });
+        assert_eq!(all.each_ref().map(|one| lag(one, &all)), [5, 0, 0, 89_988].map(Some));
     }
 
     #[test]
