@@ -148,6 +148,23 @@ fn migrate_check_warns_of_what_ends_with_the_jvm() {
 
 #[test]
 #[cfg(target_os = "linux")]
+fn migrate_check_reads_the_command_line_of_the_server_with_its_configuration() {
+    use std::io::Read;
+    use std::process::{Command, Stdio};
+
+    let [own, other] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let words = ["-javaagent:exporter.jar", "org.apache.zookeeper.server.quorum.QuorumPeerMain", "zoo.cfg"];
+    let mut command = Command::new("sh");
+    command.args(["-c", "echo; read line", "java"]).args(words).current_dir(&own);
+    let mut server = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("started");
+    server.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("it runs");
+    let [own, other] = [&own, &other].map(|root| check_with(root.path(), "", &[]).warnings.concat());
+    server.wait().expect("it ends with its input");
+    assert!(own.starts_with("-javaagent:exporter.jar: ") && other.is_empty(), "{own} {other}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
 fn migrate_check_suggests_no_migration_where_zkd_runs() {
     let root = tempfile::tempdir().expect("a directory");
     let directory = root.path().join("data/version-2");
