@@ -31,6 +31,7 @@ pub use drain::{Departure, DepartureState, Drain, DrainPhase};
 pub use election::{ElectionPort, ElectionPortConfig};
 pub use ensemble_addresses::EnsembleAddresses;
 pub use own_connections::{OwnConnections, OwnRights};
+pub(crate) use quorum::bytes_from_leaders;
 pub use quorum::{QuorumPort, QuorumPortConfig};
 pub use quorum_sasl::{QuorumLoginConfig, QuorumSasl, ShownLogin};
 pub use rebalance::Comebacks;

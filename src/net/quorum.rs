@@ -22,6 +22,7 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 use self::pacing::{Pacing, TransferState};
+pub(crate) use self::receiver::bytes_from_leaders;
 use self::receiver::receive_from_leader;
 use self::sender::{Outgoing, send_all};
 use super::PeerInputSink;

@@ -97,7 +97,12 @@ pub(crate) fn read_logins(config: &mut Config, system: JavaProperties) -> Vec<an
 }
 
 fn all_logins(config: &mut Config) -> anyhow::Result<()> {
-    read_logins(config, server_properties(&|name| env::var(name).ok())).into_iter().next().map_or(Ok(()), Err)
+    require_logins(config, &|name| env::var(name).ok())
+}
+
+/// Like [`read_logins`], but an invalid section is an error.
+pub(crate) fn require_logins(config: &mut Config, variable: &dyn Fn(&str) -> Option<String>) -> anyhow::Result<()> {
+    read_logins(config, server_properties(variable)).into_iter().next().map_or(Ok(()), Err)
 }
 
 pub(crate) fn read(file: &Path) -> anyhow::Result<String> {

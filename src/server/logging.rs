@@ -61,6 +61,11 @@ fn filter_for(level: &str) -> EnvFilter {
     EnvFilter::new(format!("{AUDIT}=info,{level},{TIMELINE}=off"))
 }
 
+/// Whether a line in the text format belongs to the audit log.
+pub(crate) fn is_audit_line(line: &str) -> bool {
+    line.split_whitespace().nth(2).and_then(|target| target.strip_suffix(':')) == Some(AUDIT)
+}
+
 /// Starts logging.
 pub(crate) fn start(args: &LoggingArgs) {
     let variable = std::env::var("RUST_LOG").ok().filter(|filter| !filter.is_empty()).map(|text| parse_level(&text));

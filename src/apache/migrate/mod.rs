@@ -31,8 +31,8 @@ enum MigrateCommand {
     Check(CheckArgs),
     /// Follow a running ensemble as a temporary observer, and verify every transaction.
     ///
-    /// The ensemble needs no change or restart. Exits with status 0 if the trial and the check pass, with 1 if the trial fails, and
-    /// with 2 if the check finds problems.
+    /// The ensemble needs no change or restart. Exits with status 0 if the trial and the check pass, with 1 if the trial fails, with 2
+    /// if the check finds problems, and with 4 if there was no digest to compare.
     Trial(trial::TrialArgs),
     /// The observer's process, which `trial` starts.
     #[command(hide = true)]

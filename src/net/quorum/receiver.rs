@@ -4,6 +4,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::BytesMut;
 use tokio::io::AsyncReadExt;
@@ -19,6 +20,13 @@ use crate::wire::ids::LinkId;
 const READ_BYTES: usize = 64 * 1024;
 /// If this many inputs of one connection wait for the event loop, its socket is not read. A long one counts as several.
 const UNHANDLED_MAX: usize = 64;
+
+static BYTES_FROM_LEADERS: AtomicU64 = AtomicU64::new(0);
+
+/// What this process has received from its leaders. Nothing else shows that a snapshot is arriving.
+pub(crate) fn bytes_from_leaders() -> u64 {
+    BYTES_FROM_LEADERS.load(Relaxed)
+}
 
 /// Decodes the packets of a learner until the connection ends. `received` are the bytes that were read before. `on_packet` sees
 /// each packet before the event loop.
@@ -52,6 +60,7 @@ pub(super) async fn receive_from_leader(
     let permits = Arc::new(Semaphore::new(UNHANDLED_MAX));
     loop {
         let bytes = read_more(&mut reader, &mut buffer).await?;
+        BYTES_FROM_LEADERS.fetch_add(bytes as u64, Relaxed);
         let mut messages = Vec::new();
         decoder.take(&mut buffer, &mut messages).map_err(io::Error::other)?;
         inputs.send_with_permit(Input::FromLeader(link, messages), acquire(&permits, bytes).await?);

@@ -5,6 +5,7 @@
     plain       Apache 3.8: Ctrl-C, a new leader, clients, a slow and a hanging observer, a killed command.
     secure      Apache 3.9 with quorum TLS and SASL; a trial that cannot join says why.
     reconfig    Apache 3.9 with a reconfiguration during the trial, whose ID is below the members'.
+    verdicts    Apache 3.9 behind a relay: a slow, a broken and a falsified snapshot, a falsified txn, no writes, a lost leader.
 
 --swap exchanges the versions. Takes about a minute.
 """
@@ -27,6 +28,7 @@ from support.ensemble import PATIENCE_SECONDS, Ensemble, apache38, apache39, wai
 from support.ports import reserve_port
 from support.program import argument_parser, run_parts
 from support.reconfig_ensemble import ReconfigEnsemble, keeping_config, wait_for_version
+from support.relays import Relay
 
 SETTINGS = {"tickTime": "1000"}
 
@@ -51,6 +53,9 @@ class Trial(contextlib.ExitStack):
         before = self.applied(leader)
         wait_until(lambda: self.applied(leader) > before + 20 or self.process.poll() is not None, self.live.read_text)
         assert self.process.poll() is None, self.process.stdout.read()
+
+    def wait_for_line(self, text):
+        wait_until(lambda: text in self.live.read_text().rstrip().rpartition("\n")[2], self.live.read_text)
 
     def observer(self):
         return int(subprocess.check_output(["ps", "-o", "pid=", "--ppid", str(self.process.pid)]))
@@ -94,7 +99,7 @@ def check_plain(binary, older, _):
     with Ensemble(older, 3, SETTINGS) as ensemble:
         leader, port = ensemble.wait_for_roles(), reserve_port()
         member, snapshots = ensemble.followers()[0], int(leader.mntr()["snap_count"])
-        with Trial(binary, member, "--serve", "127.0.0.1:%d" % port) as trial:
+        with Trial(binary, member, "--serve", "127.0.0.1:%d" % port, "--set", "audit.enable=true") as trial:
             with load(ensemble):
                 trial.wait_for_progress(leader)
                 metrics = leader.mntr()
@@ -102,6 +107,8 @@ def check_plain(binary, older, _):
                 assert int(metrics["snap_count"]) <= snapshots + 1
                 with Client(port) as client:
                     assert len(client.children("/")) > 10
+                    client.create("/audited")
+                wait_until(lambda: "\tznode=/audited\t" in trial.live.read_text(), trial.live.read_text)
             leader.stop()
             leader = ensemble.wait_for_roles()
             with load(ensemble):
@@ -167,12 +174,51 @@ def check_reconfig(binary, _, newer):
     return "a trial remains an observer in a reconfiguration, and enters no member's configuration"
 
 
+def check_verdicts(binary, _, newer):
+    with Ensemble(newer, 3, SETTINGS) as ensemble, ensemble.client(leader := ensemble.wait_for_roles()) as client:
+        client.create("/old", b"old." * 150_000)
+        relay = Relay(leader.ports[0])
+
+        def start(*options):
+            return Trial(binary, leader, "--set", "server.%d=127.0.0.1:%d:%d" % (leader.number, relay.port, leader.ports[1]), *options)
+
+        relay.bytes_per_second = 100_000
+        with start("--join-timeout", "4s", "--duration", "1s") as trial:
+            report = trial.report(4)
+            assert (report["failure"], report["tree"], report["txns_applied"]) == (None, "unverified", 0), report
+        relay.heal()
+        for falsified in (b"old.", b"new."):
+            relay.rewrite = lambda piece, falsified=falsified: piece.replace(falsified, b"bad.")
+            client.sync()
+            with start() as trial:
+                trial.wait_for_line("observing")
+                client.create("/new")
+                client.set("/new", b"new." * 10)
+                client.delete("/new")
+                report = trial.report(1)
+                assert "differs" in report["failure"] and (report["digests_compared"] > 0) == (falsified == b"new."), report
+        relay.rewrite = lambda piece: b"" if b"old." in piece else piece
+        snapshots = int(leader.mntr()["snap_count"])
+        with start() as trial:
+            assert "after 3 attempts" in trial.report(1)["failure"]
+            assert int(leader.mntr()["snap_count"]) <= snapshots + 4
+        relay.rewrite = bytes
+        with load(ensemble), start() as trial:
+            trial.wait_for_progress(leader)
+            relay.disconnect_callers()
+            trial.wait_for_line("not joined")
+            trial.process.send_signal(signal.SIGINT)
+            assert trial.report(1)["tree"] == "verified"
+    return "a trial passes only with a leader and a confirmed tree, and waits for a slow snapshot"
+
+
 def main():
     parser = argument_parser(__doc__, with_parts=True)
     parser.add_argument("--swap", action="store_true", help="exchange Apache's versions")
     args = parser.parse_args()
     kinds = (apache39, apache38) if args.swap else (apache38, apache39)
-    run_parts({"plain": check_plain, "secure": check_secure, "reconfig": check_reconfig}, args.only, args.zkd, *kinds)
+    parts = {"plain": check_plain, "secure": check_secure, "reconfig": check_reconfig, "verdicts": check_verdicts}
+    run_parts(parts, args.only, args.zkd, *kinds)
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@ import contextlib
 import socket
 import threading
 import time
+from collections.abc import Callable
 from typing import Any
 
 from support.ensemble import Ensemble, Member
@@ -27,6 +28,8 @@ class Relay:
         # In each direction.
         self.bytes_per_second: float | None = None
         self.forwarded_bytes = 0
+        # An empty result ends the connection.
+        self.rewrite: Callable[[bytes], bytes] = bytes
         self.refuses = False
         # The ends at which connections were accepted.
         self.accepted: list[socket.socket] = []
@@ -50,7 +53,7 @@ class Relay:
 
     def forward(self, source: socket.socket, sink: socket.socket) -> None:
         with contextlib.suppress(OSError):
-            while piece := source.recv(PIECE_BYTES):
+            while (piece := source.recv(PIECE_BYTES)) and (piece := self.rewrite(piece)):
                 self.flows.wait()
                 sink.sendall(piece)
                 self.forwarded_bytes += len(piece)

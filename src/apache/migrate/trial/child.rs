@@ -14,7 +14,9 @@ use super::observer::ObserverOptions;
 use super::report::TrialProgress;
 use crate::apache::migrate::CheckArgs;
 use crate::server::hidden_settings;
+use crate::server::logging::is_audit_line;
 use crate::server::temporary::TemporaryServer;
+use crate::terminal::print_error_line;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -79,9 +81,14 @@ fn lines(pipe: impl Read) -> impl Iterator<Item = String> {
     BufReader::new(pipe).split(b'\n').map_while(Result::ok).map(|line| String::from_utf8_lossy(&line).into_owned())
 }
 
+/// Passes the audit log on, and keeps the end of the rest.
 fn last_lines(pipe: impl Read) -> Vec<String> {
     let mut last = VecDeque::new();
     for line in lines(pipe) {
+        if is_audit_line(&line) {
+            print_error_line(line);
+            continue;
+        }
         if last.len() == LOG_LINES_MAX {
             last.pop_front();
         }

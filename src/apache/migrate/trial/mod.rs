@@ -10,13 +10,13 @@ mod report;
 use std::fs;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use clap::Args;
 
 use self::child::ObserverProcess;
 use self::observer::ObserverOptions;
 pub(super) use self::observer::{ObserverArgs, observe};
-use self::report::{TrialProgress, TrialReport};
+use self::report::{TreeState, TrialProgress, TrialReport};
 use super::{CheckArgs, check};
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::print_error_line;
@@ -34,7 +34,7 @@ pub(super) struct TrialArgs {
     /// End this long after joining, such as 10m. [default: at Ctrl-C]
     #[arg(long, value_name = "DURATION", value_parser = seconds_or_duration)]
     duration: Option<Duration>,
-    /// Give up after this long without a leader. A very large snapshot may need more.
+    /// Give up joining after this long without any data from a leader.
     #[arg(long, value_name = "DURATION", value_parser = seconds_or_duration, default_value = "60s")]
     join_timeout: Duration,
     #[command(flatten)]
@@ -55,45 +55,61 @@ pub(super) fn run(args: &TrialArgs) -> anyhow::Result<TrialReport> {
     );
     let mut process = ObserverProcess::start(&args.member, &args.observer)?;
     let mut progress = TrialProgress::default();
-    let failure = follow(args, &mut process, &interrupt, &mut progress).err().map(|error| format!("{error:#}"));
-    Ok(TrialReport { passed: failure.is_none(), failure, progress, log: process.end(), check })
+    let has_digests = check.data.as_ref().is_some_and(|data| data.digests_compared > 0);
+    let failure =
+        follow(args, has_digests, &mut process, &interrupt, &mut progress).err().map(|error| format!("{error:#}"));
+    let passed = failure.is_none() && progress.tree == TreeState::Verified;
+    Ok(TrialReport { passed, failure, progress, log: process.end(), check })
 }
 
-/// Keeps `last` up to date until the trial ends. An error is the reason why it has failed.
+/// Keeps `last` up to date until the trial ends. An error is the reason why it has failed. `has_digests`: the member's files show that
+/// the ensemble computes digests.
 fn follow(
     args: &TrialArgs,
+    has_digests: bool,
     process: &mut ObserverProcess,
     interrupt: &Interrupt,
     last: &mut TrialProgress,
 ) -> anyhow::Result<()> {
     let (mut joined, mut print_at) = (None::<Instant>, Instant::now() + PRINT_EVERY);
-    // Since when the observer has been without a leader, and its `ended_roles` then.
+    let mut heard = Instant::now();
+    // While the observer is without a leader: its `ended_roles` at the beginning.
     let mut searching = None;
-    while interrupt.check().is_ok() && joined.zip(args.duration).is_none_or(|(at, duration)| at.elapsed() < duration) {
+    while interrupt.check().is_ok() {
         let Some(progress) = process.next_progress()? else { continue };
         if Instant::now() >= print_at || progress.leader != last.leader {
             print_error_line(Safe(&progress.to_string()).to_string());
             print_at = Instant::now() + PRINT_EVERY;
         }
+        if progress.received_bytes > last.received_bytes || progress.waiting.is_none() {
+            heard = Instant::now();
+        }
         *last = progress;
+        if last.tree == TreeState::Unmatched && has_digests {
+            last.tree = TreeState::Differs;
+        }
         ensure!(
-            last.digests_wrong == 0,
+            last.tree != TreeState::Differs,
             "zkd's tree differs from the leader's digest; do not migrate, and report this"
         );
         if let Some(reason) = &last.waiting {
-            let (since, ended_roles) = *searching.get_or_insert_with(|| (Instant::now(), last.ended_roles));
             ensure!(
-                last.ended_roles < ended_roles + FAILED_JOINS_MAX,
+                last.ended_roles < *searching.get_or_insert(last.ended_roles) + FAILED_JOINS_MAX,
                 "cannot join after {FAILED_JOINS_MAX} attempts: {reason}"
             );
-            ensure!(since.elapsed() < args.join_timeout, "cannot join within --join-timeout: {reason}");
+            ensure!(heard.elapsed() < args.join_timeout, "cannot join within --join-timeout: {reason}");
         } else {
-            joined.get_or_insert_with(Instant::now);
             searching = None;
+            let observed = joined.get_or_insert_with(Instant::now).elapsed();
+            if args.duration.is_some_and(|duration| observed >= duration) {
+                break;
+            }
         }
     }
-    if joined.is_none() {
-        bail!("stopped before it had joined: {}", last.waiting.as_deref().unwrap_or("it was still starting"));
-    }
+    ensure!(
+        last.leader.is_some(),
+        "stopped without a leader: {}",
+        last.waiting.as_deref().unwrap_or("it was still starting")
+    );
     Ok(())
 }

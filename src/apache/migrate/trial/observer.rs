@@ -13,7 +13,7 @@ use super::report::TrialProgress;
 use crate::apache::script::settings_beside;
 use crate::config::{Config, DynamicConfig, ServerAddress, ServerRole, ServerSpec};
 use crate::server::admin::ServerView;
-use crate::server::config_files::{load_with, read_logins, server_properties};
+use crate::server::config_files::{load_with, require_logins};
 use crate::server::hidden_settings;
 use crate::server::logging::{self, LoggingArgs};
 use crate::server::process::{self, ProcessKind};
@@ -31,7 +31,7 @@ pub(super) struct ObserverOptions {
     /// The observer's server ID. [default: a high one that is free]
     #[arg(long)]
     id: Option<u8>,
-    /// Serve clients here, with TLS if the member has no plaintext port. Their writes change the ensemble's data.
+    /// Serve clients here, with TLS if a member has only a TLS port. Their writes change the ensemble's data.
     #[arg(long, value_name = "IP:PORT")]
     serve: Option<SocketAddr>,
 }
@@ -82,23 +82,23 @@ fn load(args: &ObserverArgs) -> anyhow::Result<Config> {
     overrides.extend(["dataDir", "dataLogDir"].map(|key| (key.to_owned(), args.directory.display().to_string())));
     // Any ID will do until the members are known.
     fs::write(args.directory.join("myid"), ID_MAX.to_string()).context("write to the temporary directory")?;
-    let mut logins =
-        |config: &mut Config| read_logins(config, server_properties(&variable)).into_iter().next().map_or(Ok(()), Err);
-    let config = load_with(Some(&args.config), &overrides, &mut logins)?;
+    let config = load_with(Some(&args.config), &overrides, &mut |config| require_logins(config, &variable))?;
     ensure!(config.is_distributed(), "a standalone server accepts no observers; try zkd on a copy of its data instead");
     Ok(config)
 }
 
 /// Switches off whatever would use the member's ports or files, compete for its disk, or ask the leader for more snapshots.
 fn isolate(config: &mut Config, serve: Option<SocketAddr>) {
-    let has_plaintext = config.client_port.is_some() || config.members.servers.values().any(|one| one.client.is_some());
+    let only_tls =
+        |one: &ServerSpec| one.client.is_none() && (one.secure_client.is_some() || config.tls.client_port.is_some());
+    let has_plaintext = config.client_port.is_some() || !config.members.servers.values().any(only_tls);
     let port = |is_open: bool| serve.filter(|_| is_open).map(|at| (at.ip().to_string(), at.port())).unzip();
     (config.client_host, config.client_port) = port(has_plaintext);
     (config.tls.client_host, config.tls.client_port) = port(!has_plaintext);
     config.admin.enabled = false;
     config.prometheus.enabled = false;
     config.file = None;
-    config.audit = false;
+    config.audit &= serve.is_some();
     config.force_sync = false;
     config.self_repair = false;
     config.scrub_interval_ms = 0;

@@ -6,8 +6,24 @@ use indicatif::{HumanBytes, HumanCount};
 use serde::{Deserialize, Serialize};
 
 use crate::apache::migrate::report::{MigrationReport, list};
-use crate::metrics::AdvancedSummary;
+use crate::metrics::{AdvancedSummary, BasicSummary};
+use crate::net::bytes_from_leaders;
 use crate::server::admin::{ServerView, memory_pages};
+
+/// The exit status of a trial that has neither failed nor verified its tree.
+const INCONCLUSIVE: u8 = 4;
+
+/// What the leader's digests say about the observer's tree.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum TreeState {
+    #[default]
+    Unverified,
+    /// Txns have followed the synchronisation, and none had the tree's digest. Perhaps they had none at all.
+    Unmatched,
+    Verified,
+    Differs,
+}
 
 /// The observer's state. The counts begin with the trial.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -18,11 +34,13 @@ pub(super) struct TrialProgress {
     pub(super) waiting: Option<String>,
     /// How often it has lost a leader, or failed to join one.
     pub(super) ended_roles: u64,
+    pub(super) received_bytes: u64,
+    pub(super) tree: TreeState,
     last_zxid: String,
     znodes: usize,
     txns_applied: u64,
     digests_compared: u64,
-    pub(super) digests_wrong: u64,
+    digests_wrong: u64,
     /// From the leader's timestamp until a txn is applied, so it includes the difference of the clocks.
     lag_p50_ms: u64,
     lag_p99_ms: u64,
@@ -41,15 +59,25 @@ impl TrialProgress {
         let data_max = view.metrics.overload.usage.lock().data_max;
         let database = view.database.read();
         let (digests, data_bytes) = (database.digests(), database.tree().memory_bytes());
+        let last = database.last_zxid();
+        // Apache's snapshots are fuzzy, so digests may differ until the synchronisation has ended.
+        let must_match = role.serves && database.tree().options().digest && last > role.since && last.counter() > 0;
+        let tree = match database.is_fuzzy() {
+            _ if digests.mismatches > 0 => TreeState::Differs,
+            true if must_match => TreeState::Unmatched,
+            false if digests.matches > 0 => TreeState::Verified,
+            _ => TreeState::Unverified,
+        };
         Self {
             id: view.info.ensemble.as_ref().map(|ensemble| ensemble.me.0),
             leader: role.elected.filter(|_| role.serves).map(|sid| sid.0),
             waiting: (!role.serves).then(|| role.no_service.clone().unwrap_or_else(|| "it is connecting".to_owned())),
             ended_roles: role.ended_roles,
-            last_zxid: database.last_zxid().to_string(),
+            received_bytes: bytes_from_leaders(),
+            tree,
+            last_zxid: last.to_string(),
             znodes: database.tree().len() + 1,
-            // The txns of a synchronisation have no lag, and those of Apache 3.5 no digest.
-            txns_applied: lag.count().max(digests.matches + digests.mismatches),
+            txns_applied: view.metrics.basic(BasicSummary::commit_commit_proc_req_queued).sum(),
             digests_compared: digests.matches + digests.mismatches,
             digests_wrong: digests.mismatches,
             lag_p50_ms,
@@ -76,7 +104,12 @@ impl fmt::Display for TrialProgress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.leader {
             Some(leader) => write!(f, "observing server {leader}: {}", self.figures().join("; ")),
-            None => write!(f, "not joined: {}", self.waiting.as_deref().unwrap_or_default()),
+            None => write!(
+                f,
+                "not joined, {} received: {}",
+                HumanBytes(self.received_bytes),
+                self.waiting.as_deref().unwrap_or_default()
+            ),
         }
     }
 }
@@ -94,31 +127,34 @@ pub(in crate::apache::migrate) struct TrialReport {
 
 impl TrialReport {
     pub(in crate::apache::migrate) const fn exit_status(&self) -> u8 {
-        if self.passed { self.check.exit_status() } else { 1 }
+        match self.failure {
+            Some(_) => 1,
+            None if self.check.ready && !self.passed => INCONCLUSIVE,
+            None => self.check.exit_status(),
+        }
     }
 }
 
 impl fmt::Display for TrialReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (progress, mut check) = (&self.progress, self.check.clone());
-        if !self.passed {
+        if self.failure.is_some() {
             check.next.clear();
         }
         writeln!(f, "\n{check}")?;
         list(f, "the observer's last warnings", &self.log)?;
-        if let Some(id) = progress.id.filter(|_| self.passed || progress.txns_applied > 0) {
+        if let Some(id) = progress.id.filter(|_| self.failure.is_none() || progress.txns_applied > 0) {
             let title = format!("observer {id}, with {} znodes at zxid {}", progress.znodes, progress.last_zxid);
             list(f, &title, &progress.figures())?;
         }
         match &self.failure {
             Some(failure) => writeln!(f, "TRIAL FAILED: {failure}"),
+            None if !self.passed => writeln!(
+                f,
+                "The trial is inconclusive: the observer joined, but no digest has confirmed its tree. That needs a write \
+                 during the trial, and digest.enabled on Apache 3.6 or later."
+            ),
             None if !check.ready => writeln!(f, "The trial passed, but the check has found problems; see above."),
-            None if progress.digests_compared == 0 => {
-                writeln!(
-                    f,
-                    "The observer joined, but compared no digest. That needs writes, and digest.enabled on Apache 3.6 or later."
-                )
-            }
             None => writeln!(f, "The trial passed."),
         }
     }
