@@ -17,6 +17,8 @@ BATCH = 2000
 SET_WATCHES_XID, SET_WATCHES_2, GET_CHILDREN = -8, 105, 8
 # The other clients run for this long, which must cover the whole event.
 SECONDS = 6
+# The event begins when they have written so often.
+WRITES_BEFORE = 2000
 
 
 def measure(bench: Bench, rows: list[Row]) -> None:
@@ -29,8 +31,12 @@ def measure(bench: Bench, rows: list[Row]) -> None:
                 with long_list(server.port, bench.options.znodes) if is_list else catch_up(server.port) as event:
                     args = [*load("get=1,set=1", 4), "--root", "/others", "--warmup", "0", "--seconds", str(SECONDS)]
                     undisturbed = bench.run(server, args, [server])["max_us"]
-                    others = pool.submit(bench.run, server, args, [server])
-                    time.sleep(1)
+                    with servers.Client(server.port) as probe:
+                        probe.exists("/")
+                        under_load = probe.zxid + WRITES_BEFORE
+                        others = pool.submit(bench.run, server, args, [server])
+                        while probe.zxid < under_load and not others.done():
+                            probe.exists("/")
                     began = time.monotonic()
                     event()
                     took = time.monotonic() - began
