@@ -261,6 +261,9 @@ fn servers_keep_their_metrics_words_and_routes() {
         let follower = ensemble.sids().find(|sid| *sid != leader).expect("a follower");
         standalone.connect().create("/app", "").expect("created");
         ensemble[follower].connect().create("/app", "").expect("created");
+        // As before a recording: some fields exist only after a backup.
+        let (admin, backup) = (admin_address(&standalone), standalone.config_file().with_file_name("backup"));
+        succeed(&["backup", "--server", &admin.to_string(), text_of(&backup)]);
         let servers = [&standalone, &ensemble[leader], &ensemble[follower]];
         assert_none(&servers.map(|server| broken_by(server, provider)).concat());
     }
