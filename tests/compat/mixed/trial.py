@@ -175,7 +175,9 @@ def check_reconfig(binary, _, newer):
 
 
 def check_verdicts(binary, _, newer):
-    with Ensemble(newer, 3, SETTINGS) as ensemble, ensemble.client(leader := ensemble.wait_for_roles()) as client:
+    # The client sends no pings, and its expiry would be a txn.
+    settings = {**SETTINGS, "minSessionTimeout": "600000", "maxSessionTimeout": "600000"}
+    with Ensemble(newer, 3, settings) as ensemble, ensemble.client(leader := ensemble.wait_for_roles()) as client:
         client.create("/old", b"old." * 150_000)
         relay = Relay(leader.ports[0])
 
@@ -189,7 +191,6 @@ def check_verdicts(binary, _, newer):
         relay.heal()
         for falsified in (b"old.", b"new."):
             relay.rewrite = lambda piece, falsified=falsified: piece.replace(falsified, b"bad.")
-            client.sync()
             with start() as trial:
                 trial.wait_for_line("observing")
                 client.create("/new")
