@@ -8,6 +8,7 @@ mod atomic_file;
 mod background_pace;
 mod direct_io;
 mod disk_usage;
+mod live_log;
 mod load_database;
 mod loader_threads;
 mod log_padding;

@@ -1,11 +1,15 @@
 //! The data directories of another server, which are only read: nothing is created, locked or removed. Changes that a
 //! starting server would make are counted instead.
 
+use std::collections::HashMap;
 use std::fs;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use parking_lot::Mutex;
+
+use super::live_log::{LiveLog, WrittenEnd};
 use super::real_disk::{Directories, OpenError, VERSION_DIR, is_same, names, refuse_mixed_up};
 use crate::database::storage::{Dir, Disk};
 
@@ -17,6 +21,7 @@ pub struct ReadOnlyDisk {
     data_root: PathBuf,
     log_root: PathBuf,
     changes: AtomicUsize,
+    log_ends: Mutex<HashMap<String, WrittenEnd>>,
 }
 
 impl ReadOnlyDisk {
@@ -45,7 +50,7 @@ impl ReadOnlyDisk {
         }
         let root = |dir: &Path| dir.parent().unwrap_or(dir).to_owned();
         let (data_root, log_root) = (root(&snapshots), root(&logs));
-        Ok(Self { snapshots, logs, data_root, log_root, changes: AtomicUsize::new(0) })
+        Ok(Self { snapshots, logs, data_root, log_root, changes: AtomicUsize::new(0), log_ends: Mutex::default() })
     }
 
     /// The number of changes that a starting server would have made.
@@ -74,6 +79,10 @@ impl ReadOnlyDisk {
 
 impl Disk for ReadOnlyDisk {
     fn names(&self, dir: Dir) -> io::Result<Vec<String>> {
+        // A log may have a successor by now, and an earlier end would leave a gap before that.
+        if dir == Dir::Logs {
+            self.log_ends.lock().clear();
+        }
         names(self.dir(dir))
     }
 
@@ -83,6 +92,10 @@ impl Disk for ReadOnlyDisk {
 
     fn open(&self, dir: Dir, name: &str, offset: u64) -> io::Result<Box<dyn Read + Send>> {
         let mut file = fs::File::open(self.path(dir, name))?;
+        if dir == Dir::Logs && name.starts_with("log.") {
+            let end = self.log_ends.lock().entry(name.to_owned()).or_default().clone();
+            return Ok(Box::new(LiveLog { file, offset, end }));
+        }
         file.seek(SeekFrom::Start(offset))?;
         Ok(Box::new(file))
     }
@@ -117,6 +130,26 @@ impl Disk for ReadOnlyDisk {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_growing_log_gets_no_hole_and_a_real_hole_stays() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let before = [vec![1; 100], vec![0; 70_000], vec![2; 100], vec![0; 200_000]].concat();
+        fs::write(dir.path().join("log.1"), &before).expect("written");
+        let disk = ReadOnlyDisk::with_files_in(dir.path().into(), dir.path().into()).expect("opened");
+        let open = || disk.open(Dir::Logs, "log.1", 0).expect("a log");
+        let whole = || io::read_to_string(open()).expect("read").into_bytes();
+        let (mut reader, mut seen) = (open(), vec![0; 80_000]);
+        reader.read_exact(&mut seen).expect("read");
+
+        let mut after = before.clone();
+        after[70_200..100_000].fill(3);
+        fs::write(dir.path().join("log.1"), &after).expect("written");
+        reader.read_to_end(&mut seen).expect("read");
+        assert!(seen == before && whole() == before, "later txns are visible");
+        disk.names(Dir::Logs).expect("listed");
+        assert!(whole() == after, "a new listing does not show them");
+    }
 
     #[test]
     fn a_server_finds_no_files_beside_version_2() {
