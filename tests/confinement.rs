@@ -14,8 +14,7 @@ const NO_AUTH: ErrorCode = ErrorCode::NO_AUTH;
 const RULES: &str = "appRule.a=path=/apps/a read=/shared MODE for sasl:a\nappRule.b=path=/apps/b MODE for sasl:b\n";
 
 fn server(mode: &str) -> Server {
-    let mut server =
-        Server::with(|config| (config.prepare.extended_types, config.prepare.reconfig_enabled) = (true, true));
+    let mut server = Server::with_settings(|config| (config.extended_types, config.reconfig) = (true, true));
     let mut client = server.connect();
     for path in ["/apps", "/apps/a", "/apps/a/x", "/apps/ab", "/apps/b", "/apps/b/secret", "/shared", "/free"] {
         client.write(&mut server, OpCode::CREATE, &create(path, 0));

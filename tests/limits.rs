@@ -2,6 +2,8 @@
 
 mod support;
 
+use std::sync::Arc;
+
 use support::standalone::{Client, Server, error_of, get, set};
 use zkd::config::{DataLimit, ElasticShare, LimitErrorCode};
 use zkd::database::pipeline::DatabaseLimits;
@@ -139,12 +141,8 @@ fn one_setting_restores_quota_exceeded() {
     let error_code = LimitErrorCode::QuotaExceeded;
     let mut server = Server::with(|config| {
         config.limits.data = Some(DataLimit::fixed(100_000));
-        (config.limits.session_ephemerals_max, config.limits.error_code) = (Some(1), error_code);
-    });
-    server.database.write().set_limits(DatabaseLimits {
-        session_watches_max: Some(0),
-        error_code,
-        ..DatabaseLimits::NONE
+        let memory = &mut Arc::make_mut(&mut config.settings).memory;
+        (memory.session_ephemerals_max, memory.session_watches_max, memory.error_code) = (Some(1), Some(0), error_code);
     });
     let mut client = connect(&mut server);
     client.send(&server, OpCode::EXISTS, &get("/", true));
@@ -171,7 +169,7 @@ fn a_snapshot_is_given_up_only_when_its_old_versions_exceed_their_share() {
 
 #[test]
 fn a_session_has_no_more_ephemerals_than_its_limit() {
-    let mut server = Server::with(|config| config.limits.session_ephemerals_max = Some(2));
+    let mut server = Server::with_settings(|config| config.memory.session_ephemerals_max = Some(2));
     let (mut client, mut other) = (connect(&mut server), connect(&mut server));
     let ephemeral = |path| create(path, "", 1);
     let three = multi(["/a", "/b", "/c"].map(ephemeral));
@@ -183,7 +181,7 @@ fn a_session_has_no_more_ephemerals_than_its_limit() {
 
 #[test]
 fn hard_quotas_are_exact_and_a_znode_may_always_shrink() {
-    let mut server = Server::with(|config| config.prepare.enforce_quota = true);
+    let mut server = Server::with_settings(|config| config.enforce_quota = true);
     let mut client = connect(&mut server);
     let limits = "/zookeeper/quota/t/zookeeper_limits";
     let quota = [
@@ -273,7 +271,7 @@ fn the_caches_of_the_largest_holder_go_on() {
 #[test]
 fn a_session_has_no_more_watches_than_its_limit() {
     let mut server = Server::new();
-    server.database.write().set_limits(DatabaseLimits { session_watches_max: Some(5), ..DatabaseLimits::NONE });
+    server.reload(|settings| settings.memory.session_watches_max = Some(5));
     let mut client = connect(&mut server);
     assert_eq!(watch(&server, &mut client, paths(0..10)), 5);
 }

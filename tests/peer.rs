@@ -364,7 +364,7 @@ fn an_early_acl_check_refuses_forbidden_writes_and_forwards_all_others() {
 #[test]
 fn a_close_session_txn_lists_the_ephemerals_unless_that_is_disabled() {
     for close_session_txn in [true, false] {
-        let mut server = Server::with(|rules| rules.prepare.close_session_txn = close_session_txn);
+        let mut server = Server::with_settings(|settings| settings.close_session_txn = close_session_txn);
         let mut client = server.connect();
         client.write(&mut server, OpCode::CREATE, &create("/e", 1));
         server.flush();

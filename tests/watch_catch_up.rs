@@ -4,7 +4,6 @@ mod support;
 
 use support::standalone::{Client, Server, create, set};
 use zkd_core::database::auth::Identity;
-use zkd_core::database::pipeline::DatabaseLimits;
 use zkd_core::wire::ids::Zxid;
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{Acl, AclBytes, ErrorCode, OpCode, Perms};
@@ -56,7 +55,7 @@ fn each_path_gets_its_net_change_in_order() {
         connect(server).set_watches(server, since, [&[], &[], &[], &["/a", "/a/old", "/a/never", "/a/same"], &[]]);
     assert_eq!(single, ["deleted /a/old", "children /a"]);
     assert_eq!(replay(server, now, "/"), (vec![], false));
-    server.database.write().set_limits(DatabaseLimits { watches_catch_up: false, ..DatabaseLimits::NONE });
+    server.reload(|settings| settings.watches_catch_up = false);
     assert_eq!(replay(server, since, "/"), (vec![], false));
 }
 
@@ -90,7 +89,7 @@ fn beyond_the_recent_changes_the_tree_stands_in_and_a_doubt_is_reported() {
 fn behind_a_slow_write_only_a_long_catch_up_pauses_the_connection() {
     for (changes, watches_catch_up, pauses) in [(1, true, false), (100, false, false), (100, true, true)] {
         let server = &mut Server::new();
-        server.database.write().set_limits(DatabaseLimits { watches_catch_up, ..DatabaseLimits::NONE });
+        server.reload(|settings| settings.watches_catch_up = watches_catch_up);
         let since = change(server, "+/a");
         change(server, &"=/a ".repeat(changes));
         let mut client = connect(server);

@@ -6,19 +6,16 @@ use std::sync::Arc;
 
 use libfuzzer_sys::fuzz_target;
 use parking_lot::RwLock;
+use zkd::config::Config;
 use zkd::database::auth::AuthConfig;
 use zkd::database::pipeline::{
-    ClientConnection, Database, EarlyRefusalConfig, FrameArrival, LargeRequestConfig, PrepareConfig, ReceiveConfig,
-    Received, ServerStatistics, SessionRequest, SharedDatabase, receive,
+    ClientConnection, Database, EarlyRefusalConfig, FrameArrival, LargeRequestConfig, ReceiveConfig, Received,
+    ServerStatistics, SessionRequest, SharedDatabase, receive,
 };
-use zkd::database::session::SessionTimeoutBounds;
 use zkd::database::storage::Durable;
 use zkd::database::storage::epochs::Epochs;
-use zkd::database::storage::recovery::RecoveryOptions;
 use zkd::database::tree::{Tree, TreeOptions, TtlEncoding};
-use zkd::replication::peer::{
-    Input, Output, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig, StateMachine,
-};
+use zkd::replication::peer::{Input, Output, PeerConfig, PeerLimits, QuorumPeer, RecoveredState, StateMachine};
 use zkd::replication::zab::EnsembleRecord;
 use zkd::wire::ids::{ConnectionId, Now, Sid, Zxid};
 
@@ -39,21 +36,17 @@ impl Server {
         let database: SharedDatabase = Arc::new(RwLock::new(database));
         let rules = PeerConfig {
             sid: Sid(1),
-            tick_ms: 2000,
-            session_timeouts: SessionTimeoutBounds { min_ms: 4000, max_ms: 40_000 },
-            prepare: PrepareConfig {
-                auth,
+            settings: Arc::new(Config {
+                tick_ms: 2000,
                 extended_types: true,
-                namespaces: Arc::default(),
                 enforce_quota: true,
-                reconfig_enabled: true,
-                digest: true,
-                close_session_txn: true,
-                epoch_txns_max: None,
-                record_bytes_max: RecoveryOptions::default().body_bytes_max,
-            },
-            snapshots: SnapshotConfig { txns: Some(100), bytes: Some(0) },
-            reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
+                reconfig: true,
+                snapshot_txns: Some(100),
+                snapshot_bytes: Some(0),
+                ..Config::default()
+            }),
+            auth,
+            epoch_txns_max: None,
             limits: PeerLimits::NONE,
             seed: 1,
             ensemble: None,

@@ -109,7 +109,7 @@ mod tests {
     fn a_server_is_called_as_the_reference_is() {
         let set = |words: &[&str]| {
             let config = config(words).expect("understood");
-            (config.client_port, config.data_dir, config.tick_ms, config.connections_per_address_max)
+            (config.client_port, config.data_dir, config.tick_ms, config.connections_per_address_max.unwrap_or(0))
         };
         let data = || "/nowhere/data".into();
         assert_eq!(set(&["2190", "/nowhere/data"]), (Some(2190), data(), 3000, 0));

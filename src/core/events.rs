@@ -1,6 +1,6 @@
 //! What happens to a server, as data. Each event has a line in the log, and a sentence in the console's timeline.
 //!
-//! The timeline needs no login, so its sentences name no client and no znode.
+//! The timeline needs no login, so its sentences name no client, no znode and no value of a setting.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -130,6 +130,9 @@ events! {
         => Action("{summary}"),
         INFO in "server::admin::actions"
         (action, id, user, %from, outcome = result.ok(), error = result.err(), "an operator's action has ended");
+    SettingChanged { user: &'a str, key: &'a str, public_key: &'a str, verb: &'a str }
+        => Action("{verb} the shared setting {public_key} at the request of {user}"),
+        INFO in "server::admin::actions" (user, key, "an operator has {verb} a shared setting");
     NotServing { reason: &'a str }
         => Measured("does not serve clients: {reason}"),
         WARN in "replication::peer::no_service" (reason, "this server does not serve clients");

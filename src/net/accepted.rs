@@ -66,7 +66,7 @@ fn begin(context: &Arc<ClientContext>, group: &Arc<ConnectionGroup>, accepted: I
     let limits = context.limits.get().connections;
     let connection = admit(context, &limits, port, client)?;
     let (context, group) = (Arc::clone(context), Arc::clone(group));
-    match set_up(socket, limits.keep_alive) {
+    match set_up(socket, context.limits.get().settings.client_keep_alive) {
         Ok(stream) if matches!(tls_mode, TlsMode::Plain) => {
             Some(Either::Left(ConnectionIo::new(context, group, connection, Stream::Plain(stream))))
         }
@@ -131,7 +131,7 @@ async fn serve_with_tls(
     socket: TcpStream,
 ) {
     let in_progress = context.connections.handshakes.fetch_add(1, Relaxed);
-    let handshakes_max = context.limits.get().connections.handshakes_max;
+    let handshakes_max = context.limits.get().settings.handshakes_max.unwrap_or(u64::MAX);
     let opened = if in_progress < handshakes_max {
         group.run_handshake(tls_mode.open_for_client(socket)).await
     } else {

@@ -12,21 +12,22 @@ pub(super) use self::rate_limits::RateLimits;
 pub(super) use self::write_window::WriteTurn;
 use self::write_window::WriteWindow;
 use super::ConnectionLimits;
-use crate::config::{MemoryBudget, RateLimitConfig};
+use crate::config::{Config, MemoryBudget};
 
 /// The limits on connections and on their requests, which a reload replaces.
 #[derive(Debug)]
 pub struct ClientLimits {
     /// Limits on numbers and sizes.
     pub connections: ConnectionLimits,
+    pub(super) settings: Arc<Config>,
     pub(super) rates: RateLimits,
 }
 
 impl ClientLimits {
     /// No client has used any of its rate yet.
     #[must_use]
-    pub fn new(connections: ConnectionLimits, rates: RateLimitConfig) -> Self {
-        Self { connections, rates: RateLimits::new(rates) }
+    pub fn new(connections: ConnectionLimits, settings: &Arc<Config>) -> Self {
+        Self { connections, settings: Arc::clone(settings), rates: RateLimits::new(settings) }
     }
 }
 

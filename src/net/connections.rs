@@ -33,10 +33,6 @@ pub struct ConnectionLimits {
     pub receive: ReceiveConfig,
     /// `zookeeper.nio.sessionlessCnxnTimeout`, ms: a connection that has not asked for a session by then is closed.
     pub sessionless_ms: u64,
-    /// `zookeeper.netty.server.outstandingHandshake.limit`: TLS handshakes in progress at once.
-    pub handshakes_max: u64,
-    /// `zookeeper.clientTcpKeepAlive`.
-    pub keep_alive: bool,
 }
 
 /// If this many requests of one connection wait for a write to be applied, the connection is not read.
@@ -272,8 +268,6 @@ mod tests {
             early: EarlyRefusalConfig::NONE,
         },
         sessionless_ms: 10_000,
-        handshakes_max: u64::MAX,
-        keep_alive: false,
     };
 
     const LOCAL: ([u8; 4], u16) = ([127, 0, 0, 1], 1);

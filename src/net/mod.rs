@@ -35,7 +35,7 @@ pub(crate) use quorum::bytes_from_leaders;
 pub use quorum::{QuorumPort, QuorumPortConfig};
 pub use quorum_sasl::{QuorumLoginConfig, QuorumSasl, ShownLogin};
 pub use rebalance::Comebacks;
-pub use throttle::{ConnectionThrottleConfig, RequestThrottleConfig, Throttles};
+pub use throttle::{ConnectionThrottleConfig, Throttles};
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -11,11 +11,10 @@ use std::task::Waker;
 
 use parking_lot::Mutex;
 
-pub use self::requests::RequestThrottleConfig;
 pub(super) use self::requests::Stall;
 pub use self::sessions::ConnectionThrottleConfig;
 use self::sessions::TokenBucket;
-use crate::config::Reloadable;
+use crate::config::{Reloadable, ThrottleConfig};
 use crate::database::pipeline::ServerStatistics;
 use crate::metrics::{BasicSummary, Counter, Metrics};
 use crate::wire::ids::SessionId;
@@ -24,7 +23,7 @@ use crate::wire::ids::SessionId;
 #[derive(Debug)]
 pub struct Throttles {
     bucket: Mutex<TokenBucket>,
-    pub(super) requests: Reloadable<RequestThrottleConfig>,
+    pub(super) requests: Reloadable<ThrottleConfig>,
     /// The limit in `requests`, which every request reads.
     requests_max: AtomicI64,
     statistics: Arc<ServerStatistics>,
@@ -41,13 +40,13 @@ impl Throttles {
     #[must_use]
     pub fn new(
         connections: ConnectionThrottleConfig,
-        requests: RequestThrottleConfig,
+        requests: &ThrottleConfig,
         statistics: Arc<ServerStatistics>,
         metrics: Arc<Metrics>,
     ) -> Self {
         Self {
             bucket: Mutex::new(TokenBucket::new(connections)),
-            requests: Reloadable::new(requests),
+            requests: Reloadable::new(requests.clone()),
             requests_max: AtomicI64::new(requests.requests_max),
             statistics,
             metrics,
@@ -58,9 +57,9 @@ impl Throttles {
     }
 
     /// Changes the limits. Stalled requests notice that when they check the limit next.
-    pub fn configure(&self, connections: ConnectionThrottleConfig, requests: RequestThrottleConfig) {
+    pub fn configure(&self, connections: ConnectionThrottleConfig, requests: &ThrottleConfig) {
         self.bucket.lock().configure(connections);
-        self.requests.set(requests);
+        self.requests.set(requests.clone());
         self.requests_max.store(requests.requests_max, Relaxed);
     }
 

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use futures_util::future::Either;
 use rustix::fs::Mode;
 
+use super::admin::user_name;
 use super::logging;
 use super::node::{Server, ServerError, ServerSettings, ServiceManager};
 use super::reload::{ConfigSource, ServerReloader, socket};
@@ -111,8 +112,8 @@ fn serve(
     let runtime = signals::runtime()?;
     let service_manager = ServiceManager::from_environment();
     let server = Server::start(settings, |live| ServerReloader::start(source, config, live)).inspect_err(|_| {
-        if let Some(user) = &settings.audit {
-            audit_server(user, "serverStart", "failure");
+        if settings.config.audit {
+            audit_server(&user_name(), "serverStart", "failure");
         }
     })?;
     let ended = runtime.block_on(async {

@@ -107,7 +107,7 @@ fn row(member: &Member) -> [String; 9] {
 }
 
 /// A size in units of 1000 bytes.
-pub(super) fn bytes(count: u64) -> String {
+fn bytes(count: u64) -> String {
     let units = ["B", "kB", "MB", "GB", "TB"];
     let mut value = count as f64;
     let mut unit = 0;

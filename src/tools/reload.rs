@@ -14,19 +14,22 @@ use super::remote::{Remote, admin_of, member_with_id};
 use crate::client::admin::AdminError;
 use crate::client::api::{ReloadConfig, ReloadReport};
 use crate::client::overview::Member;
-use crate::config::{SettingChange, is_secret};
+use crate::config::{Key, SettingChange, is_secret};
 use crate::server::reload::socket;
 use crate::terminal::safe_text::{Safe, json_document};
 use crate::terminal::signals::runtime;
 use crate::terminal::{print_error_line, print_text};
 
+fn long_help() -> String {
+    format!(
+        "Edit the configuration on each server first. Each server reads its own files, and checks them before any server changes \
+         anything. The exit status is 1 if a server was not reloaded.\n\nA reload applies the passwords of clients in the JAAS \
+         configuration, and these keys: {}. It lists all other changes as needing a restart.\n\n{EXAMPLES}",
+        Key::names_of(|key| key.is_reloadable).join(", ")
+    )
+}
+
 const EXAMPLES: &str = "\
-Edit the configuration on each server first. Each server reads its own files, and checks them before any server changes anything.
-
-A reload applies logLevel, the limits on connections, requests, watches, ephemerals and data, rate limits, throttles, superusers, \
-the passwords of clients in the JAAS configuration, the 4lw settings and leaderPriority. It lists all other changes as \
-needing a restart. The exit status is 1 if a server was not reloaded.
-
 Examples:
   zkd reload --server zk1:2181 --dry-run
   zkd reload --server zk1:2181 --auth-file super.txt
@@ -34,7 +37,7 @@ Examples:
   zkd reload --pid 4711";
 
 #[derive(Debug, Args)]
-#[command(after_long_help = EXAMPLES)]
+#[command(after_long_help = long_help())]
 pub(crate) struct ReloadArgs {
     /// Reload only this member. Default: all members.
     #[arg(long, value_name = "ID")]

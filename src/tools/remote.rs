@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, bail};
+use futures_util::future::join_all;
 use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
@@ -17,6 +18,8 @@ use crate::client::overview::{Absence, Member, Overview, Targets, collect};
 use crate::terminal::safe_text::{Safe, SafeLines, json_document};
 use crate::terminal::signals::runtime;
 use crate::terminal::{print_error_line, print_text};
+
+type ResponsesById<A> = Vec<(Option<u8>, <A as Action>::Response)>;
 
 /// The servers that the user has named, and how to reach them.
 pub(crate) struct Remote {
@@ -112,6 +115,32 @@ impl Remote {
             _ => error.into(),
         })?;
         Ok((A::Response::deserialize(&json).context("cannot read the response")?, json))
+    }
+
+    /// Sends a request to all members, or only to one. Returns their ids and responses, and whether all have responded. The others
+    /// are named on standard error.
+    ///
+    /// # Errors
+    /// If there is no member `only`.
+    pub(crate) fn ask_members<A: Action>(
+        &self,
+        overview: &Overview,
+        only: Option<u8>,
+        request: &A,
+    ) -> anyhow::Result<(ResponsesById<A>, bool)> {
+        let members = match only {
+            Some(id) => vec![member_with_id(overview, id)?],
+            None => overview.members.iter().filter(|member| overview.belongs(member)).collect(),
+        };
+        let responses = self.block_on(join_all(members.iter().map(|member| self.call(member, request, drop))));
+        let responses = members.iter().zip(responses).filter_map(|(member, response)| {
+            let report =
+                |error| print_error_line(Safe(&format!("zkd: {} is left out: {error:#}", member.name())).to_string());
+            response.map(|(response, _)| (member.id, response)).map_err(report).ok()
+        });
+        let responses: Vec<_> = responses.collect();
+        let is_complete = responses.len() == members.len();
+        Ok((responses, is_complete))
     }
 
     /// The chroot in the connection string, if there is one. After an admin port, a path is `admin.commandURL` instead.

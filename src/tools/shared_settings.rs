@@ -1,21 +1,21 @@
-//! `zkd config`: lists and changes the settings that an ensemble shares.
+//! `zkd config`: shows and changes the settings that an ensemble shares.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
-use futures_util::future::join_all;
 use serde::Serialize;
 
 use super::connect_args::ConnectArgs;
 use super::init::{SUPER_AUTH, new_super_login, update_directory};
 use super::remote::any_member;
-use super::values::read_logins;
-use crate::client::api::{Action, ListSettings, ListedSetting, SetPassword, SetSetting, UnsetSetting};
-use crate::config::{SettingOrigin, key_value};
+use super::values::{self, read_logins};
+use crate::client::api::{Action, GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, UnsetSetting};
+use crate::client::overview::server_names;
+use crate::config::{HIDDEN, Key, KeyDefault, SharedSettings, key_value};
 use crate::disk::replace_file;
 use crate::terminal::safe_text::{Safe, json_document};
 use crate::terminal::{align, print_error_line, print_text};
@@ -33,8 +33,25 @@ enum SettingsCommand {
         #[command(flatten)]
         connect: ConnectArgs,
     },
+    /// Print the value of one key that is in effect, or its default.
+    ///
+    /// The exit status is 1, and no value is printed, if the key has none, if it is a secret, or if the members that respond have
+    /// different values.
+    Get {
+        /// A key of zoo.cfg.
+        #[arg(id = "setting", value_name = "KEY")]
+        key: String,
+        /// Ask only this member.
+        #[arg(long, value_name = "ID")]
+        member: Option<u8>,
+        #[command(flatten)]
+        connect: ConnectArgs,
+    },
     /// Set a value for all members, present and future. It takes precedence over their own configuration.
-    #[command(after_help = "Examples:\n  zkd config set maxClientCnxns=200\n  zkd config set audit.enable true")]
+    #[command(after_help = format!(
+        "Keys: {}.\n\nExamples:\n  zkd config set maxClientCnxns=200\n  zkd config set audit.enable true",
+        Key::names_of(|key| key.is_shared).join(", ")
+    ))]
     Set {
         /// A key of zoo.cfg, or KEY=VALUE.
         #[arg(id = "setting", value_name = "KEY")]
@@ -84,11 +101,15 @@ struct SettingsChangeArgs {
 pub(crate) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
     match &args.command {
         SettingsCommand::List { connect } => list(connect),
+        SettingsCommand::Get { key, member, connect } => get(SharedSettings::key(key), *member, connect),
         SettingsCommand::Set { key, value, force, change } => {
             let (key, value) = match value {
                 Some(value) => (key.trim_end_matches('=').to_owned(), value.clone()),
                 None => key_value(key).map_err(anyhow::Error::msg)?,
             };
+            // The server judges all other keys, because it may know more of them.
+            let name = SharedSettings::key(&key);
+            let value = if SharedSettings::can_have(name) { values::setting(name, &value)? } else { value };
             send(&change.connect, &SetSetting { key, value, force: *force, dry_run: change.dry_run })
         }
         SettingsCommand::Unset { key, change } => {
@@ -145,20 +166,40 @@ struct SettingRow {
     servers: Vec<u8>,
 }
 
+fn get(key: &str, member: Option<u8>, connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
+    let row = Key::typed(key).map_err(anyhow::Error::msg)?;
+    ensure!(!row.is_membership(), "{key} is part of the membership, which `zkd member list` shows");
+    let remote = connect.open()?;
+    let (mut all, mut is_hidden) = (BTreeMap::<_, Vec<_>>::new(), false);
+    for (id, shown) in remote.ask_members(&remote.overview()?, member, &GetSetting { key: key.to_owned() })?.0 {
+        is_hidden |= shown.hidden;
+        all.entry(shown.setting.value).or_default().extend(id);
+    }
+    ensure!(!is_hidden, "{key} is set, but its value is a secret");
+    let describe = |(value, ids): (&Option<String>, &Vec<u8>)| {
+        format!("{} on {}", value.as_deref().unwrap_or("not set"), server_names(ids))
+    };
+    ensure!(
+        all.len() < 2,
+        "{key} differs: {}; choose one with --member",
+        all.iter().map(describe).collect::<Vec<_>>().join("; ")
+    );
+    let (value, servers) = all.pop_first().with_context(|| format!("no member has told its value of {key}"))?;
+    let value = value.with_context(|| match row.default {
+        KeyDefault::Described(words) => format!("{key} is not set (default: {})", words.replace('`', "")),
+        KeyDefault::Unset | KeyDefault::Value(_) => format!("{key} is not set"),
+    })?;
+    let json = serde_json::json!({ "key": key, "value": value, "servers": servers });
+    print_text(&if remote.json { json_document(&json)? } else { format!("{}\n", Safe(&value)) });
+    Ok(ExitCode::SUCCESS)
+}
+
 fn list(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
     let remote = connect.open()?;
-    let overview = remote.overview()?;
-    let members: Vec<_> = overview.members.iter().filter(|member| overview.belongs(member)).collect();
-    let ask = |member| remote.call(member, &ListSettings { own: false }, drop);
-    let (mut all, mut status) = (BTreeMap::<_, Vec<_>>::new(), ExitCode::SUCCESS);
-    for (member, response) in members.iter().zip(remote.block_on(join_all(members.iter().copied().map(ask)))) {
-        match response {
-            Ok((list, _)) => list.settings.into_iter().for_each(|one| all.entry(one).or_default().extend(member.id)),
-            Err(error) => {
-                print_error_line(Safe(&format!("zkd: {} is not listed: {error:#}", member.name())).to_string());
-                status = ExitCode::FAILURE;
-            }
-        }
+    let (lists, is_complete) = remote.ask_members(&remote.overview()?, None, &ListSettings { own: false })?;
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for (id, list) in lists {
+        list.settings.into_iter().for_each(|one| all.entry(one).or_default().extend(id));
     }
     let rows: Vec<_> = all.into_iter().map(|(setting, servers)| SettingRow { setting, servers }).collect();
     if remote.json {
@@ -168,15 +209,10 @@ fn list(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
         let lines: Vec<_> = std::iter::once(head).chain(rows.into_iter().map(cells)).collect();
         print_text(&format!("{}\nWhere a key is not listed, its default applies.\n", align(&lines)));
     }
-    Ok(status)
+    Ok(if is_complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn cells(SettingRow { setting, servers }: SettingRow) -> Vec<String> {
-    let origin = match setting.origin {
-        SettingOrigin::Shared => "shared",
-        SettingOrigin::File => "zoo.cfg",
-        SettingOrigin::CommandLine => "command line",
-    };
     let servers = servers.iter().map(u8::to_string).collect::<Vec<_>>().join(",");
-    vec![setting.key, setting.value.unwrap_or_else(|| "(hidden)".to_owned()), origin.to_owned(), servers]
+    vec![setting.key, setting.value.unwrap_or_else(|| HIDDEN.to_owned()), setting.origin.name().to_owned(), servers]
 }

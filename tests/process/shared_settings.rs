@@ -7,7 +7,7 @@ use zkd::wire::ids::Sid;
 use zkd::wire::proto::{AclBytes, ErrorCode, READ_ACL};
 
 use crate::support::site::said;
-use crate::support::{ADMIN_SERVER, Ensemble, PERSISTENT, Server, command, eventually, zkd};
+use crate::support::{ADMIN_SERVER, Ensemble, PERSISTENT, Server, admin_address, ask_admin, command, eventually, zkd};
 
 fn lines() -> String {
     format!("{ADMIN_SERVER}sharedSettings=true\nDigestAuthenticationProvider.superDigest={}\n", digest_id(b"super:old"))
@@ -117,4 +117,89 @@ fn an_operator_who_is_locked_out_overrides_the_password_on_the_host() {
     }
     server.stop();
     assert!(!server.log().contains(password));
+}
+
+#[test]
+fn a_script_gets_one_value_or_none() {
+    let mut ensemble = Ensemble::start(3, &(lines() + "dataMaxBytes=100M\n"));
+    let get = |server: &Server, line: &str| {
+        let line =
+            format!("config get {line} --server {} --auth digest:super:old --timeout 20s", server.client_address());
+        let output = zkd(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(output.status.success(), !output.stdout.is_empty(), "{output:?}");
+        if output.status.success() { Ok(String::from_utf8(output.stdout).expect("text")) } else { Err(said(&output)) }
+    };
+    let first = &ensemble[Sid(1)];
+    assert_eq!(get(first, "dataMaxBytes").unwrap(), "100M\n");
+    assert_eq!(get(first, "zookeeper.enforceQuota").unwrap(), "false\n");
+    run(first, "old", "config set enforceQuota TRUE").unwrap();
+    assert_eq!(get(first, "enforceQuota").unwrap(), "true\n");
+    reload_with(first, "maxCnxns=77\nsnapCount=5\n");
+    assert_eq!(get(first, "maxCnxns --member 1").unwrap(), "77\n");
+    for (key, reason) in [
+        ("maxCnxns", "0 on servers 2, 3; 77 on server 1"),
+        ("snapCount", "is not set (default: 100000"),
+        ("superDigest", "is a secret"),
+        ("maxCnxn", "did you mean maxCnxns"),
+        ("server.1", "zkd member list"),
+    ] {
+        let refusal = get(first, key).unwrap_err();
+        assert!(refusal.contains(reason) && !refusal.contains(&digest_id(b"super:old")[6..]), "{refusal}");
+    }
+    ensemble[Sid(3)].stop();
+    assert_eq!(eventually("a leader", || get(&ensemble[Sid(1)], "dataMaxBytes").ok()), "100M\n");
+}
+
+#[test]
+fn a_change_shows_both_values_and_is_recorded_with_its_operator() {
+    let mut server = Server::standalone(&(lines() + "audit.enable=true\nmaxCnxns=77\n"));
+    let hash = &digest_id(b"ann:secret")[4..];
+    let mut said = String::new();
+    for (line, change) in [
+        ("set maxWatchesPerSession=9 --dry-run", "maxWatchesPerSession: 0 (default) -> 9"),
+        ("set maxCnxns=88", "maxCnxns: 77 (zoo.cfg) -> 88"),
+        ("set maxCnxns=99", "maxCnxns: 88 -> 99"),
+        ("unset maxCnxns", "maxCnxns: 99 -> 77 (zoo.cfg)"),
+        ("set unreadAnswersMaxBytes=100M", "unreadAnswersMaxBytes: (not set) -> 100M"),
+        (&format!("set admin.operators=digest:ann:{hash}"), "admin.operators: (not set) -> (hidden)"),
+        ("unset admin.operators", "admin.operators: (hidden) -> (not set)"),
+    ] {
+        said += &run(&server, "old", &format!("config {line}")).unwrap();
+        assert!(said.ends_with(change), "{said}");
+    }
+    run(&server, "old", "app add orders --path /orders --identity sasl:orders --max-bytes 100M").unwrap();
+    assert!(run(&server, "old", "app list").unwrap().contains("0 of 100M"));
+
+    let events = ask_admin(admin_address(&server), "GET", "history", "", b"").text();
+    for event in ["changed the shared setting maxCnxns", "removed the shared setting maxCnxns", "setting appRule.*"] {
+        assert!(events.contains(&format!("{event} at the request of super")), "{events}");
+    }
+    assert!(!events.contains("orders") && !events.contains("maxWatches"), "{events}");
+    server.stop();
+    let log = server.log();
+    let is_recorded = |line: &str| line.contains("user=super") && line.contains("key=maxCnxns&old=88&new=99");
+    assert!(log.lines().any(is_recorded) && log.contains("key=appRule.orders&new=%28hidden%29"), "{log}");
+    assert!(![said, events, log].concat().contains(&hash[..8]));
+}
+
+#[test]
+fn a_list_of_words_is_understood_or_refused() {
+    let server = Server::standalone(&(lines() + "admin.operators=ip:127.0.0.0/8\n"));
+    let answers = |word| !server.four_letter_word(word).expect("a response").contains("whitelist");
+    run(&server, "old", "config set 4lw.commands.whitelist MNTR;ruok").unwrap();
+    assert_eq!(["mntr", "ruok", "envi"].map(answers), [true, true, false]);
+    assert!(run(&server, "old", "config set 4lw.commands.whitelist mnrt").unwrap_err().contains("did you mean mntr"));
+    let form = b"key=4lw.commands.whitelist&value=mnrt";
+    let answer = ask_admin(admin_address(&server), "POST", "config_set", "", form);
+    assert!(answer.text().contains("did you mean mntr") && answers("mntr"));
+}
+
+#[test]
+fn an_application_whose_rule_is_refused_today_can_be_locked_out() {
+    let server = Server::standalone(&(lines() + "appRule.a=path=/a,/b for sasl:a\n"));
+    assert!(
+        run(&server, "old", "app add b --path /c,/d --identity sasl:b").unwrap_err().contains("--path /a --path /b")
+    );
+    run(&server, "old", "app remove a").unwrap();
+    assert!(run(&server, "old", "app list").unwrap().contains("sasl:a removed"));
 }

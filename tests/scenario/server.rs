@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use zkd_core::config::ServerSpec;
+use zkd_core::config::{Config, QuorumConfig, ServerSpec};
 use zkd_core::database::auth::AuthConfig;
-use zkd_core::database::pipeline::PrepareConfig;
-use zkd_core::database::session::SessionTimeoutBounds;
 use zkd_core::database::storage::recovery::RecoveryOptions;
 use zkd_core::database::storage::repair::{RepairCause, RepairHistory};
 use zkd_core::replication::peer::{
-    EnsembleConfig, Input, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState, RepairState, RoleStatus,
-    SnapshotConfig, StateMachine, can_be_repaired,
+    EnsembleConfig, Input, PeerConfig, PeerLimits, QuorumPeer, RecoveredState, RepairState, RoleStatus, StateMachine,
+    can_be_repaired,
 };
 use zkd_core::replication::zab::{ElectionConfig, Ensemble, Membership};
 use zkd_core::wire::ids::{Sid, Zxid};
@@ -169,57 +167,47 @@ impl World {
 
     fn rules(&self, node: Node, auth: &Arc<AuthConfig>) -> PeerConfig {
         let settings = &self.settings;
+        let quorum = QuorumConfig {
+            init_limit: 10,
+            sync_limit: 5,
+            leader_serves: settings.leader_serves,
+            commit_log_count: settings.history_txns,
+            force_snapshot_sync: settings.force_snapshot,
+            snap_syncs_max: settings.syncs_max,
+            diff_syncs_max: settings.syncs_max,
+            local_sessions: settings.local_sessions,
+            local_sessions_upgrade: settings.local_sessions,
+            read_only_mode: settings.read_only_mode,
+            observer_writes: settings.observer_writes,
+            observer_master_port: settings.observer_masters.then_some(2191),
+            observer_election_ms: 1,
+            keeps_connections: settings.keeps_connections,
+            commits_early: settings.commits_early,
+            ..QuorumConfig::default()
+        };
         PeerConfig {
             sid: Sid(node),
-            tick_ms: TICK_MS,
-            session_timeouts: SessionTimeoutBounds { min_ms: 1000, max_ms: 10_000 },
-            prepare: PrepareConfig {
-                auth: Arc::clone(auth),
-                extended_types: false,
-                enforce_quota: false,
-                namespaces: Arc::default(),
-                reconfig_enabled: settings.reconfig_enabled,
-                digest: true,
-                close_session_txn: true,
-                record_bytes_max: RecoveryOptions::default().body_bytes_max,
-                epoch_txns_max: (!settings.standalone).then_some(settings.epoch_txns_max),
-            },
+            settings: Arc::new(Config {
+                tick_ms: TICK_MS,
+                reconfig: settings.reconfig_enabled,
+                standalone: settings.standalone_enabled,
+                snapshot_txns: Some(settings.snapshot_txns),
+                quorum,
+                ..Config::default()
+            }),
+            auth: Arc::clone(auth),
+            epoch_txns_max: (!settings.standalone).then_some(settings.epoch_txns_max),
             metrics: Arc::default(),
-            snapshots: SnapshotConfig { txns: Some(settings.snapshot_txns), bytes: None },
-            reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
             limits: settings.limits,
             seed: node.into(),
             ensemble: (!settings.standalone).then(|| EnsembleConfig {
                 membership: self.members(node),
-                standalone_enabled: settings.standalone_enabled,
-                several_addresses: false,
-                init_limit: 10,
-                sync_limit: 5,
-                connect_limit: 0,
                 election: ElectionConfig {
                     resend_min_ms: 200,
                     resend_max_ms: 2000,
                     finalize_ms: 200,
                     bootstrap_wait_ms: settings.bootstraps_once.then_some(2000),
                 },
-                leader_serves: settings.leader_serves,
-                history_txns: settings.history_txns,
-                force_snapshot: settings.force_snapshot,
-                ack_latency_every: 1000,
-                snap_syncs_max: settings.syncs_max,
-                diff_syncs_max: settings.syncs_max,
-                sync_from_log: true,
-                local_sessions: settings.local_sessions,
-                local_sessions_upgrade: settings.local_sessions,
-                read_only_mode: settings.read_only_mode,
-                connect_retry_ms: 100,
-                observer_writes: settings.observer_writes,
-                observer_reconnect_ms: 0,
-                observer_masters: settings.observer_masters,
-                observer_delay_ms: 1,
-                peer_timeout_ms: 1500,
-                keeps_connections: settings.keeps_connections,
-                commits_early: settings.commits_early,
             }),
         }
     }

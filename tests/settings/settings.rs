@@ -1,6 +1,9 @@
 //! The table of settings, and what is derived from it.
 
 mod comparison;
+mod manual;
+mod table;
+mod values;
 
 use zkd_core::config::Config;
 

@@ -1,4 +1,4 @@
-//! An operator who moves the leader, changes priorities, drains members and closes sessions, while the faults happen.
+//! An operator who moves the leader, changes priorities and settings, drains members and closes sessions, while the faults happen.
 
 use zkd_core::replication::peer::{Input, MemberCard};
 use zkd_core::wire::ids::SessionId;
@@ -27,6 +27,9 @@ impl World {
             self.continue_drain(node);
             self.continue_purge(node);
             self.plan_step(node);
+        }
+        if self.plan.reloads && self.random.bool() {
+            self.reload(node);
         }
         let input = match self.random.u32(0..10) {
             0..2 => Input::MoveLeader(None),

@@ -184,6 +184,8 @@ pub(crate) struct Plan {
     pub(crate) data_bytes_max: Option<u64>,
     /// `maxWatchesPerSession`.
     pub(crate) session_watches_max: Option<usize>,
+    /// The operator also changes the limits of running servers.
+    pub(crate) reloads: bool,
     pub(crate) weights: FaultWeights,
     /// The percentage of faults for a single server that hit the leader.
     pub(crate) aim_at_leader: u32,
@@ -278,6 +280,7 @@ impl Plan {
             read_only_mode: false,
             data_bytes_max: None,
             session_watches_max: None,
+            reloads: false,
             weights,
             aim_at_leader: *pick(random, &[20, 50, 80]),
         };
@@ -295,6 +298,7 @@ impl Plan {
         plan.slows_down = plan.has_slow_files && extra.u32(0..10) == 0;
         plan.commits_early = extra.u32(0..3) == 0;
         plan.resumes_watches = extra.bool();
+        plan.reloads = plan.operator_every.is_some() && extra.u32(0..3) == 0;
         plan
     }
 

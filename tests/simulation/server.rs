@@ -4,10 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use zkd_core::config::DataLimit;
 use zkd_core::database::auth::AuthConfig;
-use zkd_core::database::pipeline::{DatabaseLimits, PrepareConfig};
-use zkd_core::database::session::SessionTimeoutBounds;
 use zkd_core::database::storage::recovery::RecoveryOptions;
 use zkd_core::database::storage::repair::RepairHistory;
 use zkd_core::database::tree::{TreeOptions, TtlEncoding};
@@ -15,8 +12,7 @@ use zkd_core::metrics::Metrics;
 use zkd_core::operations::drain::DrainSteps;
 use zkd_core::operations::purge::PurgeSteps;
 use zkd_core::replication::peer::{
-    EnsembleConfig, Input, MemberCard, OracleAnswer, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState,
-    RepairState, SnapshotConfig, StateMachine,
+    EnsembleConfig, Input, MemberCard, OracleAnswer, PeerConfig, QuorumPeer, RecoveredState, RepairState, StateMachine,
 };
 use zkd_core::replication::zab::Membership;
 use zkd_core::wire::ids::{Sid, Zxid};
@@ -25,6 +21,7 @@ use super::bit_rot::Rot;
 use super::election::ElectionPeer;
 use super::plan::{Plan, sid};
 use super::schedule::{Event, Us, ms};
+use super::settings::ServerSettings;
 use super::support::client_port::ClientPort;
 use super::support::disk::SimDisk;
 use super::support::executor::OutputExecutor;
@@ -41,6 +38,7 @@ pub(crate) struct Server {
     pub(crate) members_before: Membership,
     /// Its configuration has no server lines.
     pub(crate) is_standalone: bool,
+    pub(crate) settings: ServerSettings,
     pub(crate) card: MemberCard,
     /// `db.autocreate`.
     pub(crate) autocreate: bool,
@@ -113,6 +111,7 @@ impl Server {
             members_before: members.clone(),
             members,
             is_standalone: plan.begins_standalone && node == 0,
+            settings: ServerSettings::new(plan, node),
             card: MemberCard::default(),
             autocreate: !waits_for_data,
             disk: Rc::default(),
@@ -137,60 +136,16 @@ impl Server {
 }
 
 fn rules(plan: &Plan, server: &Server, auth: &Arc<AuthConfig>, seed: u64) -> PeerConfig {
-    let tick = i32::try_from(plan.tick_ms).expect("a short tick");
-    let timing = plan.timing;
     PeerConfig {
         sid: sid(server.node),
-        tick_ms: plan.tick_ms,
-        session_timeouts: SessionTimeoutBounds { min_ms: tick * 2, max_ms: tick * 20 },
-        prepare: PrepareConfig {
-            auth: Arc::clone(auth),
-            extended_types: false,
-            enforce_quota: false,
-            namespaces: Arc::default(),
-            reconfig_enabled: plan.reconfigures,
-            digest: true,
-            close_session_txn: true,
-            record_bytes_max: RecoveryOptions::default().body_bytes_max,
-            epoch_txns_max: (!server.is_standalone).then_some(u32::MAX - 1),
-        },
+        settings: Arc::clone(&server.settings.config),
+        auth: Arc::clone(auth),
+        epoch_txns_max: (!server.is_standalone).then_some(u32::MAX - 1),
         metrics: Arc::default(),
-        snapshots: SnapshotConfig { txns: Some(plan.snapshot_txns), bytes: None },
-        reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
-        // One start in three has no room for two trees.
-        limits: PeerLimits {
-            replaced_tree_bytes_max: if seed.is_multiple_of(3) { 0 } else { u64::MAX },
-            data: plan.data_bytes_max.map(DataLimit::fixed),
-            ..PeerLimits::NONE
-        },
+        limits: server.settings.limits(seed),
         seed,
-        ensemble: (!server.is_standalone).then(|| EnsembleConfig {
-            membership: server.members.clone(),
-            standalone_enabled: plan.standalone_enabled,
-            several_addresses: false,
-            init_limit: timing.init_limit,
-            sync_limit: timing.sync_limit,
-            connect_limit: timing.connect_limit,
-            election: timing.election,
-            leader_serves: plan.leader_serves,
-            history_txns: plan.history_txns,
-            force_snapshot: plan.force_snapshot,
-            ack_latency_every: 3,
-            snap_syncs_max: 2,
-            diff_syncs_max: 2,
-            sync_from_log: plan.sync_from_log,
-            connect_retry_ms: timing.connect_retry_ms,
-            observer_writes: plan.observer_writes,
-            observer_reconnect_ms: timing.observer_reconnect_ms,
-            observer_masters: plan.observer_masters,
-            observer_delay_ms: timing.observer_delay_ms,
-            local_sessions: plan.local_sessions,
-            local_sessions_upgrade: plan.local_sessions,
-            read_only_mode: plan.read_only_mode,
-            commits_early: plan.commits_early,
-            keeps_connections: plan.keeps_connections && !plan.is_older(server.node),
-            peer_timeout_ms: if plan.is_older(server.node) { u64::MAX } else { plan.peer_timeout_ms },
-        }),
+        ensemble: (!server.is_standalone)
+            .then(|| EnsembleConfig { membership: server.members.clone(), election: plan.timing.election }),
     }
 }
 
@@ -251,8 +206,6 @@ impl World {
             self.invariants.started(node, last, epochs);
         }
         storage.database.write().set_metrics(&self.servers[node].metrics);
-        let session_watches_max = self.plan.session_watches_max;
-        storage.database.write().set_limits(DatabaseLimits { session_watches_max, ..DatabaseLimits::NONE });
         let recovered_state = RecoveredState { committed: self.servers[node].committed, ..recovered_state };
         let now = self.clock(node);
         let history = RepairHistory::load(&*disk).expect("a disk that can be read");
@@ -337,6 +290,7 @@ impl World {
         if !self.is_foreign(node) {
             self.observe(node);
         }
+        self.check_settings(node);
         self.serve_clients(node);
         self.check_lock_holders();
         let now = self.clock(node);

@@ -30,6 +30,7 @@ mod requests;
 mod schedule;
 mod search;
 mod server;
+mod settings;
 mod slowness;
 #[path = "../support/mod.rs"]
 mod support;

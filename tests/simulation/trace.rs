@@ -18,6 +18,7 @@ impl World {
                     format!("writes {writes:?}")
                 }
                 Input::Connect(client, request) => format!("connect {} {request:?}", client.id.0),
+                Input::NewSettings(new) => format!("new settings: {:?} {:?}", new.settings.memory, new.limits),
                 Input::Truncated(restored) => format!("truncated: {}", restored.is_some()),
                 Input::FromLeader(link, arrivals) => format!("from the leader {}: {}", link.0, arrivals.len()),
                 other => format!("{other:?}"),

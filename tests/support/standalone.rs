@@ -8,14 +8,13 @@ use bytes::Bytes;
 use zkd_core::config::Config;
 use zkd_core::database::auth::{AuthConfig, Confinement};
 use zkd_core::database::pipeline::{
-    ClientConnection, FrameArrival, LongRead, PrepareConfig, ReceiveConfig, Received, ServerStatistics, SessionRequest,
-    SharedDatabase, WriteRequest, receive,
+    ClientConnection, DatabaseLimits, FrameArrival, LongRead, PrepareConfig, ReceiveConfig, Received, ServerStatistics,
+    SessionRequest, SharedDatabase, WriteRequest, receive,
 };
-use zkd_core::database::session::SessionTimeoutBounds;
 use zkd_core::database::storage::recovery::RecoveryOptions;
 use zkd_core::database::tree::TreeOptions;
 use zkd_core::replication::peer::{
-    Input, Output, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig, RecoveredState, SnapshotConfig, StateMachine,
+    Input, Output, PeerConfig, PeerLimits, QuorumPeer, RecoveredState, ReloadedSettings, StateMachine,
 };
 use zkd_core::wire::ids::{ConnectionId, Now, SessionId, Sid, Zxid};
 use zkd_core::wire::jute::JuteWrite;
@@ -29,17 +28,7 @@ use super::storage::{OpenOptions, Storage};
 
 /// The rules for preparing txns on a standalone server.
 pub(crate) fn prepare_config(auth: Arc<AuthConfig>) -> PrepareConfig {
-    PrepareConfig {
-        auth,
-        extended_types: false,
-        enforce_quota: false,
-        namespaces: Arc::default(),
-        reconfig_enabled: false,
-        digest: true,
-        close_session_txn: true,
-        record_bytes_max: RecoveryOptions::default().body_bytes_max,
-        epoch_txns_max: None,
-    }
+    PrepareConfig { settings: Arc::default(), auth, metrics: Arc::default(), epoch_txns_max: None }
 }
 
 pub(crate) struct Server {
@@ -94,7 +83,11 @@ impl Server {
     }
 
     pub(crate) fn with_snapshots_every(txns: u64) -> Self {
-        Self::with(|rules| rules.snapshots.txns = Some(txns))
+        Self::with_settings(|settings| settings.snapshot_txns = Some(txns))
+    }
+
+    pub(crate) fn with_settings(change: impl FnOnce(&mut Config)) -> Self {
+        Self::with(|rules| change(Arc::make_mut(&mut rules.settings)))
     }
 
     pub(crate) fn with(change: impl FnOnce(&mut PeerConfig)) -> Self {
@@ -115,12 +108,10 @@ impl Server {
             Storage::open(&Rc::default(), &options, Arc::clone(&auth)).expect("an empty disk");
         let mut rules = PeerConfig {
             sid: Sid(1),
-            tick_ms: 2000,
-            session_timeouts: SessionTimeoutBounds { min_ms: 4000, max_ms: 40_000 },
-            prepare: prepare_config(auth),
+            settings: Arc::new(Config { tick_ms: 2000, ..Config::default() }),
+            auth,
+            epoch_txns_max: None,
             metrics: Arc::default(),
-            snapshots: SnapshotConfig::default(),
-            reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
             limits: PeerLimits::NONE,
             seed: 1,
             ensemble: None,
@@ -139,9 +130,19 @@ impl Server {
     /// Applies the settings for applications in these lines of zoo.cfg.
     pub(crate) fn confine(&mut self, lines: &str) {
         let config = Config::parse("zoo.cfg", &format!("dataDir=/d\n{lines}"), &[]).expect("valid settings");
-        let auth = AuthConfig { confinement: Confinement::new(config.applications), ..AuthConfig::default() };
-        self.database.write().set_auth(Arc::new(auth));
-        self.peer.set_limits(PeerLimits::NONE, false);
+        self.reload(|settings| settings.applications = config.applications);
+    }
+
+    /// Changes the settings of the running server, and lifts its limits on memory.
+    pub(crate) fn reload(&mut self, change: impl FnOnce(&mut Config)) {
+        let mut settings = Arc::clone(self.database.read().settings());
+        change(Arc::make_mut(&mut settings));
+        let auth = Arc::new(AuthConfig {
+            confinement: Confinement::new(settings.applications.clone()),
+            ..AuthConfig::default()
+        });
+        let (limits, database_limits) = (PeerLimits::NONE, DatabaseLimits::NONE);
+        self.give(Input::NewSettings(Box::new(ReloadedSettings { settings, auth, limits, database_limits })));
     }
 
     /// Whether txns wait for a flush of the log.

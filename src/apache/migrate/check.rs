@@ -14,14 +14,17 @@ use super::java_only;
 use super::logins::{check_certificates, check_sasl};
 use super::report::{Data, KeysByEffect, MigrationReport};
 use crate::apache::script::settings_beside;
-use crate::config::{Config, DataLimit, JavaProperties, NoteLevel, ServerRole, SettingEffect, is_secret, key_value};
+use crate::config::{
+    Config, DataLimit, HIDDEN, InApache, JavaProperties, Key, MatchBy, NoteLevel, ServerRole, SettingEffect,
+    has_secret, key_value,
+};
 use crate::database::auth::AuthConfig;
 use crate::database::storage::epochs::{EpochFile, open_epochs, read_epoch};
 use crate::database::storage::log_files::list_logs;
 use crate::database::storage::recovery::{DatabaseOrigin, recover};
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::database::tree::TreeOptions;
-use crate::disk::{Directories, OpenError, ReadOnlyDisk};
+use crate::disk::{OpenError, ReadOnlyDisk};
 use crate::platform::read_kernel_file;
 use crate::replication::peer::DatabaseLoader;
 use crate::server::config_files::{load_with, read, read_logins, server_properties};
@@ -56,7 +59,8 @@ pub fn check(args: &CheckArgs) -> anyhow::Result<MigrationReport> {
     let variable = |name: &str| script.as_ref().map_or_else(|| env::var(name).ok(), |variable| variable(name));
     let (beside, system) = (beside.unwrap_or_default(), server_properties(&variable));
     report.warnings = java_only::warnings(&args.config, &variable);
-    let shown = |(key, value): &(String, String)| format!("{key}={}", if is_secret(key) { "(hidden)" } else { value });
+    let shown =
+        |(key, value): &(String, String)| format!("{key}={}", if has_secret(key, value) { HIDDEN } else { value });
     report.flags = beside.iter().map(shown).collect();
     if beside.is_empty() {
         let text = "if the Apache server gets -Dzookeeper.KEY=VALUE from elsewhere, for example from JAVA_OPTS of its systemd unit, \
@@ -123,27 +127,15 @@ fn check_server(config: &Config, report: &mut MigrationReport) {
         Err(error) => return report.problems.push(format!("{:#}", anyhow::Error::from(error))),
     };
     report.server = Some(describe_server(config));
-    let secrets = config.secrets_to_match().into_keys().map(|key| (key, "(hidden)".to_owned()));
-    report.same_everywhere = secrets.chain(config.settings_to_match()).chain(config.safeguards_to_match()).collect();
+    let secrets = config.secrets_to_match().into_keys().map(|key| (key, HIDDEN.to_owned()));
+    report.same_everywhere =
+        secrets.chain(config.texts_to_match(|by| !matches!(by, MatchBy::Fingerprint(_)))).collect();
     let notes = config.notes.iter().filter(|note| note.level == NoteLevel::Warning).map(|note| note.text.clone());
     report.notes.extend(notes.filter(|text| !report.keys.ignored.contains(text)));
     if let Err(problem) = check_data(&settings, config, report) {
         report.problems.push(format!("{problem:#}"));
     }
 }
-
-/// Apache reads these keys only as Java system properties. zkd also reads them from the file.
-const BARE: [&str; 9] = [
-    "java.security.auth.login.config",
-    "java.security.krb5.conf",
-    "java.security.krb5.kdc",
-    "java.security.krb5.realm",
-    "jute.maxbuffer",
-    "readonlymode.enabled",
-    "znode.container.checkIntervalMs",
-    "znode.container.maxPerMinute",
-    "znode.container.maxNeverUsedIntervalMs",
-];
 
 fn sort_keys_by_effect(survey: &[(String, SettingEffect)], report: &mut MigrationReport) {
     let KeysByEffect { understood, ignored, refused } = &mut report.keys;
@@ -153,7 +145,7 @@ fn sort_keys_by_effect(survey: &[(String, SettingEffect)], report: &mut Migratio
             SettingEffect::Limited(why) => ignored.push(why.clone()),
             SettingEffect::Refused(why) => refused.push(why.clone()),
         }
-        if BARE.contains(&key.as_str()) {
+        if Key::find(key).is_some_and(|row| row.in_apache == InApache::BareProperty && row.name() == key) {
             report
                 .notes
                 .push(format!("{key}: Apache reads this setting only as -D{key}; zkd also reads it from the file"));
@@ -177,11 +169,7 @@ fn describe_server(config: &Config) -> String {
 }
 
 fn check_data(settings: &ServerSettings, config: &Config, report: &mut MigrationReport) -> anyhow::Result<()> {
-    let directories = Directories {
-        data_dir: settings.data_dir.clone(),
-        data_log_dir: settings.data_log_dir.clone(),
-        autocreate: false,
-    };
+    let directories = settings.directories();
     let disk = ReadOnlyDisk::open(&directories).map_err(|error| match error {
         OpenError::Missing(dir) => anyhow::anyhow!(
             "there is no directory {}, so a server with this file would start with an empty database; correct dataDir and \
@@ -191,15 +179,15 @@ fn check_data(settings: &ServerSettings, config: &Config, report: &mut Migration
         error => error.into(),
     })?;
     let mut data = Data {
-        data_dir: settings.data_dir.display().to_string(),
-        data_log_dir: settings.data_log_dir.display().to_string(),
+        data_dir: settings.config.data_dir.display().to_string(),
+        data_log_dir: settings.config.log_dir().display().to_string(),
         snapshots: list_snapshots(&disk)?.len(),
         logs: list_logs(&disk)?.len(),
         accepted_epoch: read_epoch(&disk, EpochFile::Accepted)?,
         current_epoch: read_epoch(&disk, EpochFile::Current)?,
         ..Data::default()
     };
-    let tree = TreeOptions { ttl_encoding: settings.ttl_encoding, digest: settings.digest, ..TreeOptions::default() };
+    let tree = settings.tree_options(TreeOptions::default().hash_seed);
     let mut loading = DatabaseLoader::new(tree, 0);
     let recovered = recover(&disk, &settings.recovery, &mut loading)
         .map_err(|error| anyhow::anyhow!("{error}; {}", recovery_advice(&error, settings)))?;
@@ -217,7 +205,7 @@ fn check_data(settings: &ServerSettings, config: &Config, report: &mut Migration
     data.data_max_bytes = check_data_limit(data.data_bytes, settings, report);
     data.ephemerals = database.tree().num_ephemerals();
     data.sessions = database.sessions().len();
-    data.digest = settings.digest.then(|| format!("{:#x}", database.tree().digest()));
+    data.digest = settings.config.digest.then(|| format!("{:#x}", database.tree().digest()));
     if data.digests_wrong > 0 {
         let text = "the data are damaged: the tree differs from the stored digests; compare with the other servers, and let this one \
                     resynchronize from them with an empty database";
@@ -255,7 +243,7 @@ fn check_data_limit(bytes: u64, settings: &ServerSettings, report: &mut Migratio
         report.problems.push(format!("{facts}, so zkd would refuse writes that add data; {advice}"));
     } else if DataLimit::is_close(bytes, limit) {
         report.notes.push(format!("{facts}, so zkd may soon refuse writes that add data; {advice}"));
-    } else if settings.memory.memory_bytes_max.is_none() {
+    } else if settings.config.memory.memory_bytes_max.is_none() {
         report
             .notes
             .push(format!("{facts}; if the server gets less than this command, check with --set memoryMaxBytes=SIZE"));

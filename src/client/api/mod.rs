@@ -81,6 +81,7 @@ requests! {
     "rebalance": Rebalance { over: Option<Duration>, dry_run: bool } -> Rebalanced;
     "reload": ReloadConfig { dry_run: bool } -> ConfigReloaded;
     "config_list": ListSettings { own: bool } -> SettingList;
+    "config_get": GetSetting { key: String } -> ShownSetting;
     "config_set": SetSetting { key: String, value: String, force: bool, dry_run: bool } -> SettingsChanged;
     "config_unset": UnsetSetting { key: String, dry_run: bool } -> SettingsChanged;
     "config_password": SetPassword { login: String, force: bool, dry_run: bool } -> SettingsChanged;
@@ -146,7 +147,7 @@ responses! {
         remaining_clients: Vec<RemainingClient>
     }
     RemainingClient { session: String, address: String, reason: String }
-    SettingsChanged { message: String, changed: bool, exceptions: Vec<String> }
+    SettingsChanged { message: String, changed: bool, exceptions: Vec<String>, old: Option<String>, new: Option<String> }
     AppList { applications: Vec<ListedApp> }
     ListedApp {
         name: String, identity: String, mode: String, subtrees: Vec<AppSubtree>, read_paths: Vec<String>, sessions: u64,
@@ -187,10 +188,18 @@ pub(crate) struct SettingList {
     pub(crate) settings: Vec<ListedSetting>,
 }
 
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ShownSetting {
+    #[serde(flatten)]
+    pub(crate) setting: ListedSetting,
+    /// Whether it has a value that is not shown.
+    pub(crate) hidden: bool,
+}
+
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) struct ListedSetting {
     pub(crate) key: String,
-    /// `None` for a secret.
+    /// `None` for a secret, and if there is no value.
     pub(crate) value: Option<String>,
     pub(crate) origin: SettingOrigin,
 }

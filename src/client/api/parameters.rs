@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 
 use super::sessions::{SessionOrder, parse_session_id};
-use crate::config::parse_duration;
+use crate::config::{parse_duration, znode_path};
 use crate::database::pipeline::TraceKind;
 use crate::operations::member_entry::parse_id;
 use crate::wire::ids::{SessionId, Sid, Zxid};
@@ -66,7 +66,7 @@ parameters! {
     Zxid: |text| text.trim().parse().or(Err("expected a zxid such as 0x100000003"))?, |zxid| zxid;
     SessionId: |text| parse_session_id(text)?, |id| id;
     ZnodePath:
-        |text| crate::wire::path::validate(text).map(|()| Self(text.to_owned())).map_err(|error| error.to_string())?,
+        |text| znode_path(text).map(Self).map_err(|error| error.to_string())?,
         |Self(path)| path;
     Duration:
         |text| parse_duration(text).filter(|it| it.as_secs() <= 86_400).ok_or("expected a duration of at most 24h, such as 30s")?,

@@ -1,11 +1,13 @@
 //! Settings of the admin server.
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use super::values::{ValueResult, ValueText, choice, expected, most_similar, names};
+use super::{AdminConfig, TlsSettings};
 
-use super::TlsSettings;
-use super::keys::{Expected, expected, list};
-use crate::wire::proto::Network;
+/// The four-letter words that a server knows.
+pub const FOUR_LETTER_WORDS: [&str; 20] = [
+    "conf", "cons", "crst", "dirs", "dump", "envi", "gtmk", "hash", "info", "isro", "lgif", "mntr", "ruok", "srst",
+    "srvr", "stat", "stmk", "wchc", "wchp", "wchs",
+];
 
 /// `admin.console`: what the web console may do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -16,43 +18,6 @@ pub enum ConsoleAccess {
     Read,
     /// Authenticated users can also change data, subject to ACLs.
     Write,
-}
-
-/// Settings of the admin server. The defaults are Apache's (CF-28, CF-29, CF-31, CF-32).
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct AdminConfig {
-    /// `admin.enableServer`.
-    pub enabled: bool,
-    /// `admin.serverAddress`, a name or an address; `None` is all addresses.
-    pub host: Option<String>,
-    /// `admin.serverPort`; 0 is any free port.
-    pub port: u16,
-    /// `admin.commandURL`, without a trailing slash.
-    pub command_url: String,
-    /// `admin.idleTimeout`, ms.
-    pub idle_ms: u64,
-    /// `admin.snapshot.enabled`.
-    pub snapshot: bool,
-    /// `admin.restore.enabled`.
-    pub restore: bool,
-    /// `admin.backup.allowAnonymous`: remote callers need not authenticate for `snapshot`, `restore` and `shed_connections`.
-    pub allow_anonymous: bool,
-    /// `admin.operators`: schemes and ids, as in an ACL.
-    pub operators: Vec<(String, String)>,
-    /// `admin.operatorsByRootAcl`: whoever may download the database is an operator.
-    pub operators_by_root_acl: bool,
-    /// `admin.console`.
-    pub console: ConsoleAccess,
-    /// `IPAuthenticationProvider.usexforwardedfor`: a reverse proxy gives the caller's address in the header `X-Forwarded-For`.
-    pub uses_forwarded_for: bool,
-    /// `admin.rateLimiterIntervalInMS`.
-    pub interval_ms: u64,
-    /// `admin.portUnification`: the port accepts both HTTP and HTTPS.
-    pub port_unification: bool,
-    /// `admin.forceHttps`: the port accepts only HTTPS.
-    pub force_https: bool,
-    /// `admin.needClientAuth`: an HTTPS client must present a certificate.
-    pub needs_certificates: bool,
 }
 
 impl AdminConfig {
@@ -72,69 +37,36 @@ impl AdminConfig {
     }
 }
 
-impl Default for AdminConfig {
-    fn default() -> Self {
-        Self {
-            enabled: true,
-            host: None,
-            port: 8080,
-            command_url: "/commands".to_owned(),
-            idle_ms: 30_000,
-            snapshot: true,
-            restore: true,
-            allow_anonymous: false,
-            operators: Vec::new(),
-            operators_by_root_acl: false,
-            console: ConsoleAccess::Read,
-            uses_forwarded_for: false,
-            interval_ms: 300_000,
-            port_unification: false,
-            force_https: false,
-            needs_certificates: false,
-        }
+/// Parses `4lw.commands.whitelist`.
+pub(super) fn four_letter_words(value: &mut ValueText<'_>) -> ValueResult<Vec<String>> {
+    let words = names(value, str::to_ascii_lowercase);
+    if let Some(unknown) = words.iter().find(|word| *word != "*" && !FOUR_LETTER_WORDS.contains(&word.as_str())) {
+        let advice = match most_similar(unknown, FOUR_LETTER_WORDS) {
+            Some(word) => format!("did you mean {word}?"),
+            None => format!("expected *, or a list of {}", FOUR_LETTER_WORDS.join(", ")),
+        };
+        value.unusable(format!("zkd has no four-letter word {unknown}; {advice}"));
     }
+    Ok(words)
 }
 
-/// Parses `admin.operators`. The subject of a certificate has commas itself, each followed by `NAME=`.
-pub(super) fn operators(text: &str) -> Result<Vec<(String, String)>, Expected> {
-    const FORM: &str = "a list of digest:USER:HASH, x509:SUBJECT or ip:NETWORK, with commas between them";
-    let mut all: Vec<(String, String)> = Vec::new();
-    for part in list(text) {
-        let is_attribute = part.split_once('=').is_some_and(|(name, _)| !name.contains(':'));
-        match (all.last_mut(), part.split_once(':')) {
-            (Some((scheme, id)), _) if scheme == "x509" && is_attribute => id.extend([",", &part]),
-            (_, Some((scheme, id))) if is_operator_id(scheme, id) => all.push((scheme.to_owned(), id.to_owned())),
-            _ => return expected(FORM),
-        }
-    }
-    Ok(all)
+pub(super) fn console(value: &mut ValueText<'_>) -> ValueResult<ConsoleAccess> {
+    use ConsoleAccess::{Off, Read, Write};
+    // YAML reads `off` as false.
+    choice(value, &[("off", Off), ("false", Off), ("read", Read), ("write", Write)])
 }
 
-pub(super) fn is_operator_id(scheme: &str, id: &str) -> bool {
-    /// MD5 has the shortest. A password in its place would never match.
-    const HASH_BYTES_MIN: usize = 16;
-    let is_hash = |hash| BASE64_STANDARD.decode(hash).is_ok_and(|bytes| bytes.len() >= HASH_BYTES_MIN);
-    match scheme {
-        "digest" => id.split_once(':').is_some_and(|(_, hash)| is_hash(hash)),
-        "x509" => !id.is_empty(),
-        "ip" => Network::parse(id).is_some(),
-        _ => false,
+/// Parses `admin.commandURL`, and removes trailing slashes.
+pub(super) fn url(value: &mut ValueText<'_>) -> ValueResult<String> {
+    match value.text.starts_with('/') && !value.text.contains(['?', '#', ' ', '"', '<']) {
+        true => Ok(value.text.trim_end_matches('/').to_owned()),
+        false => expected("a path like /commands"),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use crate::config::Config;
-
-    #[test]
-    fn operators_are_listed_as_in_an_acl() {
-        let all = super::operators("x509:CN=ann, O=zkd,ip:10.0.0.0/8 , digest:joe:oesAybBun9icKJjQSTRN8OBueSc=").ok();
-        let ids: Vec<_> = all.iter().flatten().map(|(_, id)| id).collect();
-        assert_eq!(ids, ["CN=ann,O=zkd", "10.0.0.0/8", "joe:oesAybBun9icKJjQSTRN8OBueSc="]);
-        for text in ["joe", "digest:joe:secret", "sasl:joe", "ip:zk1", "x509:CN=ann,joe", "ip:10.0.0.1 ip:10.0.0.2"] {
-            assert!(super::operators(text).is_err(), "{text}");
-        }
-    }
 
     #[test]
     fn https_for_the_admin_server_needs_stores() {

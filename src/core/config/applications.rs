@@ -1,30 +1,14 @@
 //! The settings that keep applications apart (docs/confinement.md).
 
-use std::collections::BTreeMap;
 use std::fmt;
 
-use super::Secret;
-use super::admin::is_operator_id;
-use super::keys::{Expected, expected};
+use super::client_name::identity;
+use super::values::{Expected, ValueResult, ValueText, expected, znode_path};
+use super::{Secret, Setting, SettingSource};
 use crate::wire::path;
 
 const RULE_SYNTAX: &str = "subtrees and who may use them, for example `path=/kafka read=/shared for x509:CN=kafka`";
 const SECRET_CHARS_MIN: usize = 32;
-
-/// All of them.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct ApplicationConfig {
-    /// `appRule.NAME`, by name.
-    pub rules: BTreeMap<String, AppRule>,
-    /// `revokedClient.NAME`, by name.
-    pub revoked: BTreeMap<String, RevokedIdentity>,
-    /// `protectQuotasAndRoot`.
-    pub protects_root: bool,
-    /// `X509AuthenticationProvider.superUserPattern`: what comes before and after the `*`.
-    pub super_pattern: Option<(String, String)>,
-    /// `sessionSecret`. `None` stands for Apache's passwords, and so does an empty list.
-    pub session_secrets: Vec<Option<Secret>>,
-}
 
 /// What happens to a request that a rule forbids.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -71,26 +55,31 @@ impl AppRule {
     /// # Errors
     /// What was expected instead.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let (words, identity) = text.split_once(" for ").ok_or(RULE_SYNTAX)?;
-        let (scheme, id) = identity.trim().split_once(':').unwrap_or_default();
-        if scheme == "ip" || !(is_operator_id(scheme, id) || scheme == "sasl" && !id.is_empty()) {
-            return Err("an identity as in an ACL: x509:SUBJECT, sasl:USER or digest:USER:HASH".to_owned());
-        }
-        let mut rule = Self { scheme: scheme.to_owned(), id: id.to_owned(), ..Self::default() };
+        let setting = Setting::new(SettingSource::CommandLine, "appRule", text);
+        Self::read(&mut ValueText::new(&setting, None)).map_err(|Expected(form)| form)
+    }
+
+    pub(super) fn read(value: &mut ValueText<'_>) -> ValueResult<Self> {
+        let Some((words, who)) = value.text.split_once(" for ") else { return expected(RULE_SYNTAX) };
+        let Some((scheme, id)) = identity(value, who, true).filter(|(scheme, _)| scheme != "ip") else {
+            return expected("an identity as in an ACL: x509:SUBJECT, sasl:USER or digest:USER:HASH");
+        };
+        value.means(format_args!("{words} for {scheme}:{id}"));
+        let mut rule = Self { scheme, id, ..Self::default() };
         for word in words.split_ascii_whitespace() {
-            match word.split_once('=') {
-                Some(("path", path)) => rule.paths.push(subtree(path)?),
-                Some(("read", path)) => rule.read_paths.push(subtree(path)?),
-                _ => {
-                    let modes = [AppMode::Enforce, AppMode::Report, AppMode::Removed];
-                    rule.mode = modes.into_iter().find(|mode| mode.name() == word).ok_or(RULE_SYNTAX)?;
-                }
+            let mode =
+                [AppMode::Enforce, AppMode::Report, AppMode::Removed].into_iter().find(|mode| mode.name() == word);
+            match (word.split_once('='), mode) {
+                (Some(("path", path)), _) => rule.paths.push(subtree(value, path)?),
+                (Some(("read", path)), _) => rule.read_paths.push(subtree(value, path)?),
+                (_, Some(mode)) => rule.mode = mode,
+                (_, None) => return expected(RULE_SYNTAX),
             }
         }
         if rule.paths.iter().any(|own| own == "/" || path::covers("/zookeeper", own)) {
-            return Err("a subtree other than / and /zookeeper, which all clients need".to_owned());
+            return expected("a subtree other than / and /zookeeper, which all clients need");
         }
-        if rule.paths.is_empty() && rule.read_paths.is_empty() { Err(RULE_SYNTAX.to_owned()) } else { Ok(rule) }
+        if rule.paths.is_empty() && rule.read_paths.is_empty() { expected(RULE_SYNTAX) } else { Ok(rule) }
     }
 
     /// The identity without the hash of a password.
@@ -101,10 +90,18 @@ impl AppRule {
     }
 }
 
-fn subtree(text: &str) -> Result<String, String> {
-    let text = text.strip_suffix('/').filter(|rest| !rest.is_empty()).unwrap_or(text);
+fn subtree(value: &mut ValueText<'_>, text: &str) -> ValueResult<String> {
     let path = text.replace("%20", " ").replace("%25", "%");
-    path::validate(&path).map_err(|error| format!("the path of a znode, but {error}"))?;
+    let path = znode_path(&path).map_err(|error| Expected(format!("the path of a znode, but {error}")))?;
+    if path
+        .split('/')
+        .any(|name| name.ends_with([',', ';', ' ', '*']) || name.contains(",path=") || name.contains(",read="))
+    {
+        value.unusable(format!(
+            "\"{path}\" is read as one znode, not as a list or a pattern; name the top of each subtree by itself, as in \
+             `path=/a path=/b` or `--path /a --path /b`"
+        ));
+    }
     Ok(path)
 }
 
@@ -127,29 +124,34 @@ pub struct RevokedIdentity {
 }
 
 impl RevokedIdentity {
-    pub(super) fn parse(text: &str) -> Result<Self, Expected> {
-        let read = |(time, id): (&str, &str)| {
-            Some(Self { id: id.to_owned(), until: time.trim().parse::<jiff::Timestamp>().ok()?.as_second() })
-        };
-        let syntax = "a time and an identity, for example `2026-01-31T12:00:00Z for x509:CN=kafka`";
-        text.split_once(" for x509:").and_then(read).map_or_else(|| expected(syntax), Ok)
+    pub(super) fn parse(value: &mut ValueText<'_>) -> ValueResult<Self> {
+        let read = value.text.split_once(" for ").and_then(|(time, who)| {
+            let until = time.trim().parse::<jiff::Timestamp>().ok()?.as_second();
+            // The id of a certificate without a subject is empty.
+            let id = match who {
+                "x509:" => String::new(),
+                _ => identity(value, who, true).filter(|(scheme, _)| scheme == "x509")?.1,
+            };
+            value.means(format_args!("{time} for x509:{id}"));
+            Some(Self { id, until })
+        });
+        read.map_or_else(
+            || expected("a time and an identity, for example `2026-01-31T12:00:00Z for x509:CN=kafka`"),
+            Ok,
+        )
     }
 }
 
-pub(super) fn super_pattern(text: &str) -> Result<(String, String), Expected> {
-    match text.split_once('*') {
-        Some((before, after)) if text.len() > 1 && !after.contains('*') => Ok((before.to_owned(), after.to_owned())),
-        _ => expected("a certificate's id with one * for a name, for example CN=*,OU=operators"),
+pub(super) fn session_secrets(value: &mut ValueText<'_>) -> ValueResult<Vec<Option<Secret>>> {
+    let is_valid = |word: &str| word == "none" || word.len() >= SECRET_CHARS_MIN;
+    let words: Vec<_> = value.text.split(',').map(str::trim).collect();
+    if !words.iter().all(|word| is_valid(word)) {
+        return expected("at least 32 random characters, or none; several values have commas between them");
     }
-}
-
-pub(super) fn session_secrets(text: &str) -> Result<Vec<Option<Secret>>, Expected> {
-    let read = |word: &str| match word.trim() {
-        "none" => Ok(None),
-        word if word.len() >= SECRET_CHARS_MIN => Ok(Some(Secret(word.to_owned()))),
-        _ => expected("at least 32 random characters, or none; several values have commas between them"),
-    };
-    text.split(',').map(read).collect()
+    if words.iter().any(|word| word.contains(' ') && word.split_whitespace().all(is_valid)) {
+        value.unusable("values with spaces between them are read as one secret; write NEW,OLD");
+    }
+    Ok(words.into_iter().map(|word| (word != "none").then(|| Secret(word.to_owned()))).collect())
 }
 
 #[cfg(test)]
@@ -159,7 +161,7 @@ mod tests {
     #[test]
     fn a_rule_is_read_as_it_is_written() {
         let rule = AppRule::parse("path=/a%20for%20b/  read=/%2520 report for x509:CN=a, O=fit for use").unwrap();
-        assert_eq!([&rule.paths[0], &rule.read_paths[0], &rule.id], ["/a for b", "/%20", "CN=a, O=fit for use"]);
+        assert_eq!([&rule.paths[0], &rule.read_paths[0], &rule.id], ["/a for b", "/%20", "CN=a,O=fit for use"]);
         assert_eq!(AppRule::parse(&rule.to_string()), Ok(rule));
         for (wrong, cause) in [
             ("path=/a", "for example"),

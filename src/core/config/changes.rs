@@ -1,43 +1,14 @@
 //! Compares the configuration of a running server with one that was read again: which changes apply at once, and which need a
 //! restart.
-//!
-//! [`Config::take_reloadable`] alone defines what can be reloaded. A key is reloadable if that function carries over all that the
-//! key sets.
-
-mod must_match;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use super::dynamic_file::DYNAMIC_FILE;
-use super::redaction::HIDDEN;
 use super::{
-    AcceptedLogins, Config, DynamicConfig, MemoryConfig, NoteLevel, OwnLogin, Secret, Setting, SettingSource,
-    is_secret, keys,
+    AcceptedLogins, Config, DynamicConfig, HIDDEN, Key, NoteLevel, OwnLogin, Setting, SettingSource, has_secret, keys,
 };
-
-/// The settings as they were written, by key without the prefix `zookeeper.`. Their `Debug` output has no values.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct WrittenSettings {
-    /// The values that apply.
-    effective: BTreeMap<String, Secret>,
-    /// The values in the file, which the command line may override.
-    in_file: BTreeMap<String, Secret>,
-    origins: BTreeMap<String, SettingOrigin>,
-}
-
-/// Where the value of a setting comes from.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum SettingOrigin {
-    /// The shared settings.
-    Shared,
-    /// The server's configuration file.
-    File,
-    /// Its command line or environment.
-    CommandLine,
-}
 
 /// What a reload changes, or would change.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -61,41 +32,9 @@ pub struct SettingChange {
     pub new: Option<String>,
 }
 
-impl WrittenSettings {
-    pub(super) fn add(&mut self, setting: &Setting) {
-        let (key, value) = (setting.name().to_owned(), Secret(setting.value.clone()));
-        if matches!(setting.place, SettingSource::Line(..)) {
-            self.in_file.insert(key.clone(), value.clone());
-        }
-        let origin = match setting.place {
-            SettingSource::Line(..) => SettingOrigin::File,
-            SettingSource::CommandLine | SettingSource::Variable(_) => SettingOrigin::CommandLine,
-            SettingSource::Ensemble => SettingOrigin::Shared,
-        };
-        self.origins.insert(key.clone(), origin);
-        self.effective.insert(key, value);
-    }
-
-    /// The value of a key that applies.
-    #[must_use]
-    pub fn get(&self, key: &str) -> Option<&str> {
-        self.effective.get(key).map(|value| &*value.0)
-    }
-
-    /// Each key with the value that applies, secret or not, and its origin.
-    pub fn with_origins(&self) -> impl Iterator<Item = (&str, &str, SettingOrigin)> {
-        self.effective().filter_map(|(key, value)| Some((key, value, *self.origins.get(key)?)))
-    }
-
-    /// The keys, without the prefix `zookeeper.`, and the values that apply.
-    pub(super) fn effective(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.effective.iter().map(|(key, value)| (key.as_str(), value.0.as_str()))
-    }
-}
-
 impl SettingChange {
     fn new(key: &str, old: Option<&str>, new: Option<&str>) -> Self {
-        let shown = |value: &str| if is_secret(key) { HIDDEN } else { value }.to_owned();
+        let shown = |value: &str| if has_secret(key, value) { HIDDEN } else { value }.to_owned();
         Self { key: key.to_owned(), old: old.map(shown), new: new.map(shown) }
     }
 
@@ -110,63 +49,34 @@ impl Config {
     #[must_use]
     pub fn reloaded(&self, new: &Self, committed: Option<&DynamicConfig>) -> (Self, ConfigChanges) {
         let (mut result, mut changes) = (self.clone(), ConfigChanges::default());
-        result.take_reloadable(new);
-        for (key, old_value, new_value) in differences(&self.written.effective, &new.written.effective) {
-            let (old_value, new_value) = (old_value.map(|value| &*value.0), new_value.map(|value| &*value.0));
-            let (mut before, after) = (effect_of(key, old_value), effect_of(key, new_value));
-            if before == after || DynamicConfig::has_key(key) || self.is_rewritten(key, new) {
-                continue;
-            }
-            let change = SettingChange::new(key, old_value, new_value);
-            before.take_reloadable(&after);
-            if before == after {
+        keys::copy_reloadable(&mut result, new);
+        // With `skipACL`, any client could change the shared settings.
+        result.sharing.is_enabled &= !self.skip_acl;
+        if !self.accepts_tickets() && !new.accepts_tickets() {
+            result.sasl.logins.clone_from(&new.sasl.logins);
+        }
+        let (old_values, new_values) = (self.written.effective().collect(), new.written.effective().collect());
+        for (key, old_value, new_value) in differences(&old_values, &new_values) {
+            let (old_value, new_value) = (old_value.copied(), new_value.copied());
+            let is_reloadable =
+                Key::find(key).is_some_and(|row| row.is_reloadable) && !(key == "sharedSettings" && self.skip_acl);
+            if is_reloadable {
+                // Also for a new spelling of the same value, because members compare fingerprints of these texts.
                 copy_entry(&mut result.written.effective, &new.written.effective, key);
-                copy_entry(&mut result.written.origins, &new.written.origins, key);
                 copy_entry(&mut result.properties, &new.properties, &format!("zookeeper.{key}"));
-                changes.applied.push(change);
-            } else {
-                changes.needs_restart.push(change);
+            }
+            if effect_of(key, old_value) != effect_of(key, new_value)
+                && !DynamicConfig::has_key(key)
+                && !self.is_rewritten(key, new)
+            {
+                let list = if is_reloadable { &mut changes.applied } else { &mut changes.needs_restart };
+                list.push(SettingChange::new(key, old_value, new_value));
             }
         }
         self.compare_logins(new, &mut changes);
         self.compare_members(new, committed, &mut changes);
         changes.warnings = self.new_warnings(new);
         (result, changes)
-    }
-
-    /// Takes the settings that a running server can change.
-    fn take_reloadable(&mut self, new: &Self) {
-        self.log_level.clone_from(&new.log_level);
-        self.words.clone_from(&new.words);
-        self.has_keeper_format = new.has_keeper_format;
-        self.quorum.leader_priority = new.quorum.leader_priority;
-        self.sharing.is_enabled = new.sharing.is_enabled && !self.skip_acl;
-        self.sharing.ignored.clone_from(&new.sharing.ignored);
-        (self.audit, self.enforce_quota) = (new.audit, new.enforce_quota);
-        self.watches_catch_up = new.watches_catch_up;
-
-        self.connections_per_address_max = new.connections_per_address_max;
-        self.connections_max = new.connections_max;
-        self.handshakes_max = new.handshakes_max;
-        self.outstanding_max = new.outstanding_max;
-        self.large_request_bytes_max = new.large_request_bytes_max;
-        self.large_request_threshold = new.large_request_threshold;
-        self.throttle.clone_from(&new.throttle);
-        self.rate_limits.clone_from(&new.rate_limits);
-        // The queues get their shares of `memoryMaxBytes` when they are created.
-        self.memory = MemoryConfig { memory_bytes_max: self.memory.memory_bytes_max, ..new.memory };
-
-        self.applications.clone_from(&new.applications);
-        self.admin.operators.clone_from(&new.admin.operators);
-        self.super_digest.clone_from(&new.super_digest);
-        self.tls.x509_super.clone_from(&new.tls.x509_super);
-        self.sasl.super_users.clone_from(&new.sasl.super_users);
-        self.sasl.super_password.clone_from(&new.sasl.super_password);
-        self.sasl.file.clone_from(&new.sasl.file);
-        self.sasl.section.clone_from(&new.sasl.section);
-        if !self.accepts_tickets() && !new.accepts_tickets() {
-            self.sasl.logins.clone_from(&new.sasl.logins);
-        }
     }
 
     const fn accepts_tickets(&self) -> bool {
@@ -237,7 +147,8 @@ impl Config {
     fn new_warnings(&self, new: &Self) -> Vec<String> {
         let notes = new.notes.iter().filter(|note| note.level == NoteLevel::Warning && !self.notes.contains(note));
         let edited = differences(&self.written.in_file, &new.written.in_file);
-        let overridden = edited.filter(|(key, _, value)| value.is_some() && new.written.effective.get(*key) != *value);
+        let overridden = edited
+            .filter(|(key, _, value)| value.is_some() && new.written.effective.get(*key).map(|it| &it.text) != *value);
         let overridden = overridden.map(|(key, ..)| {
             format!("{key} has changed in the file, but has no effect there: the server's command line or environment sets it")
         });
@@ -247,22 +158,19 @@ impl Config {
 
 /// The defaults with one setting. That tells whether two values mean the same, and whether a key has any effect.
 fn effect_of(key: &str, value: Option<&str>) -> Config {
-    let mut config = Config::bare();
-    if let Some(value) = value {
-        let setting = Setting { place: SettingSource::CommandLine, key: key.to_owned(), value: value.to_owned() };
-        let _was_checked = keys::apply(&mut config, &setting);
-    }
-    config.notes.clear();
+    let mut config = Config::default();
+    let _was_checked =
+        value.map(|value| keys::read(&mut config, &Setting::new(SettingSource::CommandLine, key, value), None));
     config
 }
 
 /// The keys whose values differ, with both values.
-fn differences<'a, T: PartialEq>(
-    old: &'a BTreeMap<String, T>,
-    new: &'a BTreeMap<String, T>,
+fn differences<'a, K: AsRef<str> + Ord, T: PartialEq>(
+    old: &'a BTreeMap<K, T>,
+    new: &'a BTreeMap<K, T>,
 ) -> impl Iterator<Item = (&'a str, Option<&'a T>, Option<&'a T>)> {
     let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
-    keys.into_iter().map(|key| (key.as_str(), old.get(key), new.get(key))).filter(|(_, old, new)| old != new)
+    keys.into_iter().map(|key| (key.as_ref(), old.get(key), new.get(key))).filter(|(_, old, new)| old != new)
 }
 
 fn copy_entry<T: Clone>(to: &mut BTreeMap<String, T>, from: &BTreeMap<String, T>, key: &str) {
@@ -309,7 +217,7 @@ mod tests {
         let (running, changes) = config("").reloaded(&new, None);
         assert_eq!(changes.applied, [SettingChange::new("maxCnxns", None, Some("9"))]);
         assert_eq!(keys_of(&changes.needs_restart), ["memoryMaxBytes", "tickTime"]);
-        assert_eq!((running.connections_max, running.tick_ms), (9, 3000));
+        assert_eq!((running.connections_max, running.tick_ms), (Some(9), 3000));
         let (_, again) = running.reloaded(&new, None);
         assert_eq!((again.applied, again.needs_restart), (Vec::new(), changes.needs_restart));
     }

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use super::jaas::JaasFile;
-use super::keys::{Expected, expected, flag, number};
+use super::values::{Expected, ValueText, expected, flag, natural, text};
 use super::{
-    Config, ConfigError, JavaProperties, KerberosConfig, OwnLogin, Setting, SettingSource, TlsSettings, kerberos,
-    properties, sasl, tls,
+    Config, ConfigError, JavaProperties, KerberosConfig, Key, OwnLogin, Setting, SettingSource, TlsSettings, keys,
+    properties, sasl,
 };
 
 /// How a client connects and authenticates to a server.
@@ -146,9 +146,9 @@ impl ClientConfig {
 
     /// The settings for TLS are those of a server, so they are parsed as such.
     fn apply_tls(&mut self, settings: &[&Setting]) -> Result<(), ConfigError> {
-        let mut server = Config::bare();
+        let mut server = Config::default();
         for setting in settings.iter().filter(|setting| !WITHOUT_EFFECT.contains(&setting.name())) {
-            tls::apply(&mut server, setting).unwrap_or(Ok(()))?;
+            keys::apply(&mut server, setting)?;
         }
         self.tls = server.tls.client;
         self.warnings.extend(server.notes.into_iter().map(|note| note.text));
@@ -173,30 +173,20 @@ impl ClientConfig {
     }
 
     fn apply(&mut self, setting: &Setting) -> Result<(), ConfigError> {
-        let (key, value) = (setting.name(), setting.value.as_str());
+        let (key, value) = (setting.name(), &mut ValueText::new(setting, None));
         let applied = match key {
             "client.secure" => flag(value).map(|v| self.secure = v),
             "disableAutoWatchReset" => flag(value).map(|v| self.restores_watches = !v),
-            "request.timeout" => number(value, 0..=i64::from(i32::MAX))
-                .map(|ms: u32| self.request_timeout_ms = Some(ms).filter(|ms| *ms > 0)),
-            "java.security.auth.login.config" => sasl::file(value).map(|v| self.sasl.file = Some(v)),
-            "zkd.server" if value.is_empty() => expected("a connection string, such as zk1:2181,zk2:2181"),
-            "zkd.server" => {
-                self.servers = Some(value.to_owned());
-                Ok(())
-            }
+            "request.timeout" => natural(value).map(|ms: u32| self.request_timeout_ms = Some(ms).filter(|ms| *ms > 0)),
+            sasl::JAAS_FILE => sasl::java_file(value).map(|v| self.sasl.file = Some(v)),
+            "zkd.server" if value.text.is_empty() => expected("a connection string, such as zk1:2181,zk2:2181"),
+            "zkd.server" => text(value).map(|v| self.servers = Some(v)),
             "sasl.client" => flag(value).map(|v| self.sasl.enabled = v),
-            "sasl.clientconfig" if value.is_empty() => expected("the name of a section in the JAAS configuration"),
-            "sasl.clientconfig" => {
-                value.clone_into(&mut self.sasl.section);
-                Ok(())
-            }
-            "server.principal" | "sasl.client.username" => {
-                value.clone_into(&mut self.sasl.service);
-                Ok(())
-            }
+            "sasl.clientconfig" => sasl::section_name(value).map(|v| self.sasl.section = v),
+            "server.principal" | "sasl.client.username" => text(value).map(|v| self.sasl.service = v),
             _ if key.starts_with("java.security.krb5.") && KEYS.contains(&key) => {
-                kerberos::apply(&mut self.sasl.kerberos, key, value).unwrap_or(Ok(()))
+                let mut server = Config { kerberos: self.sasl.kerberos.clone(), ..Config::default() };
+                return keys::apply(&mut server, setting).map(|_| self.sasl.kerberos = server.kerberos);
             }
             _ if WITHOUT_EFFECT.contains(&key) => Ok(()),
             _ => {
@@ -214,11 +204,14 @@ const fn is_in_file(setting: &Setting) -> bool {
 
 /// The keys about TLS that apply to clients.
 fn tls_keys() -> impl Iterator<Item = String> {
-    tls::keys().filter(|key| key.starts_with("ssl.") && !key.starts_with("ssl.quorum."))
+    Key::all()
+        .map(Key::name)
+        .filter(|key| key.starts_with("ssl.") && !key.starts_with("ssl.quorum."))
+        .map(str::to_owned)
 }
 
 fn is_about_tls(name: &str) -> bool {
-    name == "ssl.sslProvider" || tls_keys().any(|key| key == name)
+    tls_keys().any(|key| key == name)
 }
 
 /// The key that the user probably meant. Case and punctuation are ignored, and so is a `-D` that was pasted from a command line.

@@ -6,7 +6,8 @@ impl Config {
     pub(super) fn check(&mut self, file: &str) -> Result<(), ConfigError> {
         let fail = |reason: &str| Err(ConfigError::Combination { file: file.to_owned(), reason: reason.to_owned() });
         if self.data_dir.as_os_str().is_empty() {
-            let hint = self.misspelt_data_dir.as_deref().unwrap_or("add a line like dataDir=/var/lib/zookeeper");
+            let misspelt = self.notes.iter().rfind(|note| note.text.ends_with("did you mean dataDir?"));
+            let hint = misspelt.map_or("add a line like dataDir=/var/lib/zookeeper", |note| &note.text);
             return fail(&format!("dataDir is not set; {hint}"));
         }
         if self.client_host.is_some() && self.client_port.is_none() {
@@ -19,6 +20,7 @@ impl Config {
         if let Err(reason) = checked.and_then(|()| self.prometheus.check()) {
             return fail(&reason);
         }
+        self.doubts(|_| true).into_iter().for_each(|text| self.note(NoteLevel::Warning, text));
         if self.tls.skips_host_names() {
             let text =
                 "host names in other servers' certificates are not checked, because fips-mode is true by default";
@@ -55,10 +57,10 @@ impl Config {
                 "observers need an ensemble: two participants, or one participant and standaloneEnabled=false",
             );
         }
-        if self.is_distributed() && self.quorum.init_limit.is_none() {
+        if self.is_distributed() && self.quorum.init_limit == 0 {
             return fail("an ensemble needs initLimit; add a line like initLimit=10");
         }
-        if self.is_distributed() && self.quorum.sync_limit.is_none() {
+        if self.is_distributed() && self.quorum.sync_limit == 0 {
             return fail("an ensemble needs syncLimit; add a line like syncLimit=5");
         }
         if let Some(reason) = self.missing_jaas_file() {

@@ -91,7 +91,7 @@ mod tests {
                     [server]\n1 = \"a:1:2\"\nprincipal = \"x\"\n[autopurge]\npurgeInterval = 2\n[group]\n1 = \"1\"\n";
         let after = with_dynamic_file("zkd.toml", text, "/c/zkd.toml.dynamic.5", true).unwrap();
         let read = Config::parse("zkd.toml", &after, &[]).unwrap();
-        assert_eq!((read.tick_ms, read.client_port, read.purge_interval_ms), (5, None, 7_200_000));
+        assert_eq!((read.tick_ms, read.client_port, read.purge_interval.map(|it| it.as_secs())), (5, None, Some(7200)));
         assert_eq!((read.members.is_empty(), read.dynamic_file), (true, Some("/c/zkd.toml.dynamic.5".into())));
         assert!(after.contains("principal") && !after.contains("peerType") && !after.contains("group"), "{after}");
         assert!(with_dynamic_file("zkd.toml", "a = ", "d", true).unwrap_err().to_string().starts_with("zkd.toml:1: "));

@@ -1,6 +1,6 @@
 //! The hash algorithm for ids of the scheme `digest`: `zookeeper.DigestAuthenticationProvider.digestAlg` (CF-74).
 
-use super::keys::Expected;
+use super::values::{ValueResult, ValueText, choice};
 
 /// A hash algorithm.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -46,13 +46,20 @@ const NAMES: &[(&str, DigestAlgorithm)] = &[
     ("MD5", DigestAlgorithm::Md5),
 ];
 
-/// Finds an algorithm by its Java name, ignoring case.
-pub(super) fn algorithm(name: &str) -> Result<DigestAlgorithm, Expected> {
-    match NAMES.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)) {
-        Some((_, algorithm)) => Ok(*algorithm),
-        None => {
-            let names = "SHA1, SHA-224, SHA-256, SHA-384, SHA-512, SHA-512/224, SHA-512/256, SHA3-256, SHA3-384, SHA3-512 or MD5";
-            Err(Expected(names.to_owned()))
+impl DigestAlgorithm {
+    /// The length of a hash.
+    pub(super) const fn hash_bytes(self) -> usize {
+        match self {
+            Self::Md5 => 16,
+            Self::Sha1 => 20,
+            Self::Sha224 | Self::Sha512To224 => 28,
+            Self::Sha256 | Self::Sha512To256 | Self::Sha3To256 => 32,
+            Self::Sha384 | Self::Sha3To384 => 48,
+            Self::Sha512 | Self::Sha3To512 => 64,
         }
     }
+}
+
+pub(super) fn algorithm(value: &mut ValueText<'_>) -> ValueResult<DigestAlgorithm> {
+    choice(value, NAMES)
 }

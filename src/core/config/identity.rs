@@ -1,6 +1,6 @@
 //! Determines which member of the ensemble this server is, from the file `myid` and the matching `server.N` entry.
 
-use super::keys::host;
+use super::values::listen_host;
 use super::{Config, ConfigError, HostPort, NoteLevel, TlsConfig};
 use crate::wire::ids::Sid;
 
@@ -61,7 +61,7 @@ impl Config {
             );
         }
         let Some(client) = server.client else { return Ok(()) };
-        let Ok(line_host) = host(&client.host) else {
+        let Ok(line_host) = listen_host(&client.host) else {
             return refuse(format!("server.{id}: {client}: expected a host name or an address before the client port"));
         };
         let is_same_host = self.client_host.is_none() || self.client_host == line_host;
@@ -78,7 +78,8 @@ impl Config {
             Some(port) if port == secure.port => Ok(()),
             Some(port) => Err(format!("secureClientPort={port} takes precedence; remove it")),
             None => {
-                let client_host = host(&secure.host).map_err(|_| "expected a host name or an address before it")?;
+                let client_host =
+                    listen_host(&secure.host).map_err(|_| "expected a host name or an address before it")?;
                 let tls = TlsConfig {
                     client_port: Some(secure.port),
                     client_host,

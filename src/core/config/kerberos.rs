@@ -3,42 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use super::keys::{Expected, expected};
-use super::sasl::{file, path_of_url, without_prefix};
-use super::{JavaProperties, NameRules, Secret};
-
-/// Settings for Kerberos.
-#[derive(Clone, PartialEq, Debug)]
-pub struct KerberosConfig {
-    /// `java.security.krb5.conf`: the configuration of Kerberos. `None` is `/etc/krb5.conf`.
-    pub file: Option<PathBuf>,
-    /// `java.security.krb5.realm`: the default realm, instead of the one in that file.
-    pub realm: Option<String>,
-    /// `java.security.krb5.kdc`: the KDCs of that realm, separated by colons.
-    pub kdcs: Option<String>,
-    /// `security.auth_to_local`: how principals become users.
-    pub name_rules: NameRules,
-    /// `kerberos.removeHostFromPrincipal`: the user `zk/host@REALM` is `zk@REALM` in ACLs.
-    pub remove_host: bool,
-    /// `kerberos.removeRealmFromPrincipal`: the user `bob@REALM` is `bob` in ACLs.
-    pub remove_realm: bool,
-    /// `quorum.auth.kerberos.servicePrincipal`: the principal of the other servers. `_HOST` is replaced by each server's host.
-    pub quorum_service: String,
-}
-
-impl Default for KerberosConfig {
-    fn default() -> Self {
-        Self {
-            file: None,
-            realm: None,
-            kdcs: None,
-            name_rules: NameRules::default(),
-            remove_host: false,
-            remove_realm: false,
-            quorum_service: "zkquorum/localhost".to_owned(),
-        }
-    }
-}
+use super::sasl::{path_of_url, without_prefix};
+use super::values::{ValueResult, ValueText, expected, only};
+use super::{JavaProperties, KerberosConfig, Secret};
 
 /// The service principal for incoming connections: others authenticate with tickets for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -80,46 +47,16 @@ pub enum TicketCache {
 /// The `principal` of a service that accepts tickets for every principal in its keytab.
 const ANY_PRINCIPAL: &str = "*";
 
-/// The keys that [`apply`] handles.
-pub(super) const KEYS: [&str; 8] = [
-    "java.security.krb5.conf",
-    "java.security.krb5.realm",
-    "java.security.krb5.kdc",
-    "security.auth_to_local",
-    "kerberos.canonicalizeHostNames",
-    "kerberos.removeHostFromPrincipal",
-    "kerberos.removeRealmFromPrincipal",
-    "quorum.auth.kerberos.servicePrincipal",
-];
+pub(super) fn no_reverse_lookups(value: &mut ValueText<'_>) -> ValueResult<()> {
+    let form = "false, because zkd does no reverse DNS lookups; use the principals' host names in the server.N entries";
+    if value.text.eq_ignore_ascii_case("true") { expected(form) } else { Ok(()) }
+}
 
-/// Applies a setting about Kerberos. Returns `None` for all other settings.
-pub(super) fn apply(kerberos: &mut KerberosConfig, key: &str, value: &str) -> Option<Result<(), Expected>> {
-    Some(match key {
-        "java.security.krb5.conf" => file(value).map(|v| kerberos.file = Some(v)),
-        "java.security.krb5.realm" => {
-            kerberos.realm = Some(value.to_owned()).filter(|realm| !realm.is_empty());
-            Ok(())
-        }
-        "java.security.krb5.kdc" => {
-            kerberos.kdcs = Some(value.to_owned()).filter(|kdcs| !kdcs.is_empty());
-            Ok(())
-        }
-        "security.auth_to_local" => NameRules::parse(value).map(|v| kerberos.name_rules = v),
-        "kerberos.canonicalizeHostNames" if value.eq_ignore_ascii_case("true") => expected(
-            "false, because zkd does no reverse DNS lookups; use the principals' host names in the server.N entries",
-        ),
-        "kerberos.canonicalizeHostNames" => Ok(()),
-        "kerberos.removeHostFromPrincipal" => exact_flag(value).map(|v| kerberos.remove_host = v),
-        "kerberos.removeRealmFromPrincipal" => exact_flag(value).map(|v| kerberos.remove_realm = v),
-        "quorum.auth.kerberos.servicePrincipal" => match value.split('/').collect::<Vec<_>>()[..] {
-            [service, host] if !service.is_empty() && !host.is_empty() => {
-                value.clone_into(&mut kerberos.quorum_service);
-                Ok(())
-            }
-            _ => expected("a service and a host, like zkquorum/_HOST, where _HOST stands for the host of each server"),
-        },
-        _ => return None,
-    })
+pub(super) fn service(value: &mut ValueText<'_>) -> ValueResult<String> {
+    match value.text.split('/').collect::<Vec<_>>()[..] {
+        [service, host] if !service.is_empty() && !host.is_empty() => Ok(value.text.to_owned()),
+        _ => expected("a service and a host, like zkquorum/_HOST, where _HOST stands for the host of each server"),
+    }
 }
 
 impl KerberosConfig {
@@ -134,12 +71,8 @@ impl KerberosConfig {
 }
 
 /// Parses `true` or `false`, in lowercase only: Apache compares these two settings exactly, and they determine a user's identity.
-fn exact_flag(text: &str) -> Result<bool, Expected> {
-    match text {
-        "true" => Ok(true),
-        "false" => Ok(false),
-        _ => expected("true or false, in lowercase"),
-    }
+pub(super) fn exact_flag(value: &mut ValueText<'_>) -> ValueResult<bool> {
+    only(value, &["true", "false"], "true or false, in lowercase").map(|()| value.text == "true")
 }
 
 /// The options of a `Krb5LoginModule`, and the properties that it takes its defaults from.

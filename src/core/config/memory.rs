@@ -1,6 +1,7 @@
 //! How much memory a server may use, and how it divides that among its data and its queues (docs/overload.md).
 
-use super::keys::{Expected, expected};
+use super::MemoryConfig;
+use super::values::{ValueResult, ValueText, choice, expected, parse_size};
 use crate::wire::proto::ErrorCode;
 
 const MIB: u64 = 1 << 20;
@@ -40,23 +41,6 @@ impl From<LimitErrorCode> for ErrorCode {
             LimitErrorCode::QuotaExceeded => Self::QUOTA_EXCEEDED,
         }
     }
-}
-
-/// The settings that limit memory. Each field names its key.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct MemoryConfig {
-    /// `memoryMaxBytes`; `None` is what the system allows.
-    pub memory_bytes_max: Option<u64>,
-    /// `dataMaxBytes`.
-    pub data: DataLimitSetting,
-    /// `unreadAnswersMaxBytes`; `None` is a share of the memory.
-    pub unread_bytes_max: Option<u64>,
-    /// `maxWatchesPerSession`; `None` is no limit.
-    pub session_watches_max: Option<usize>,
-    /// `maxEphemeralsPerSession`; `None` is no limit.
-    pub session_ephemerals_max: Option<usize>,
-    /// `limitErrorCode`.
-    pub error_code: LimitErrorCode,
 }
 
 /// One server's limit on the size of the tree, bytes; `u64::MAX` if it is off.
@@ -191,70 +175,36 @@ impl MemoryBudget {
     }
 }
 
-/// Parses a number of bytes, with an optional unit as Java, Docker and Kubernetes write it. All units are powers of 1024.
-#[must_use]
-pub fn bytes(text: &str) -> Option<u64> {
-    let text = text.to_ascii_lowercase();
-    let (number, unit) = text.split_at(text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len()));
-    let shift = match unit {
-        "" | "b" => 0,
-        "k" | "kb" | "ki" | "kib" => 10,
-        "m" | "mb" | "mi" | "mib" => 20,
-        "g" | "gb" | "gi" | "gib" => 30,
-        "t" | "tb" | "ti" | "tib" => 40,
-        _ => return None,
+pub(super) fn memory_limit(value: &mut ValueText<'_>) -> ValueResult<Option<u64>> {
+    match parse_size(value.text) {
+        Some(bytes @ MEMORY_BYTES_MIN..) => Ok(Some(bytes)),
+        _ => choice(value, &[("auto", None)])
+            .or_else(|_| expected("auto, or a size of at least 32M, for example 512M or 4G")),
+    }
+}
+
+pub(super) fn data_limit(value: &mut ValueText<'_>) -> ValueResult<DataLimitSetting> {
+    use DataLimitSetting::{Auto, Bytes, Off};
+    match parse_size(value.text) {
+        Some(bytes @ 65_536..) => Ok(Bytes(bytes)),
+        _ => choice(value, &[("auto", Auto), ("off", Off), ("false", Off), ("0", Off), ("-1", Off)])
+            .or_else(|_| expected("auto, off, or a size of at least 64K, for example 512M or 4G")),
+    }
+}
+
+pub(super) fn error_code(value: &mut ValueText<'_>) -> ValueResult<LimitErrorCode> {
+    let (code, name) = match value.text.to_ascii_lowercase().replace('_', "").as_str() {
+        "badarguments" | "-8" => (LimitErrorCode::BadArguments, "BadArguments"),
+        "quotaexceeded" | "-125" => (LimitErrorCode::QuotaExceeded, "QuotaExceeded"),
+        _ => return expected("BadArguments or QuotaExceeded"),
     };
-    let number = number.trim();
-    let bytes = match number.parse::<u64>() {
-        Ok(whole) => whole.checked_mul(1 << shift)?,
-        Err(_) if shift > 0 => (number.parse::<f64>().ok()? * (1u64 << shift) as f64) as u64,
-        Err(_) => return None,
-    };
-    (1..=i64::MAX.unsigned_abs()).contains(&bytes).then_some(bytes)
-}
-
-/// Parses `memoryMaxBytes`.
-pub(super) fn memory_limit(text: &str) -> Result<Option<u64>, Expected> {
-    match bytes(text).filter(|bytes| *bytes >= MEMORY_BYTES_MIN) {
-        Some(bytes) => Ok(Some(bytes)),
-        None if text.eq_ignore_ascii_case("auto") => Ok(None),
-        None => expected("auto, or a size of at least 32M, for example 512M or 4G"),
-    }
-}
-
-/// Parses `dataMaxBytes`.
-pub(super) fn data_limit(text: &str) -> Result<DataLimitSetting, Expected> {
-    match (text.to_ascii_lowercase().as_str(), bytes(text)) {
-        ("auto", _) => Ok(DataLimitSetting::Auto),
-        ("off" | "false" | "0" | "-1", _) => Ok(DataLimitSetting::Off),
-        (_, Some(bytes)) if bytes >= 64 << 10 => Ok(DataLimitSetting::Bytes(bytes)),
-        (_, _) => expected("auto, off, or a size of at least 64K, for example 512M or 4G"),
-    }
-}
-
-/// Parses `limitErrorCode`.
-pub(super) fn limit_error_code(text: &str) -> Result<LimitErrorCode, Expected> {
-    match text.to_ascii_lowercase().replace('_', "").as_str() {
-        "badarguments" | "-8" => Ok(LimitErrorCode::BadArguments),
-        "quotaexceeded" | "-125" => Ok(LimitErrorCode::QuotaExceeded),
-        _ => expected("BadArguments or QuotaExceeded"),
-    }
+    value.means(name);
+    Ok(code)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sizes_are_read_as_people_write_them() {
-        for text in ["536870912", "512m", "512M", "512Mi", "512 MiB", "512MB", "0.5g", "524288k"] {
-            assert_eq!(bytes(text), Some(512 * MIB), "{text}");
-        }
-        for text in ["", "M", "-5M", "0", "1.5", "12 apples", "1e9", "nanG", "99999999999T"] {
-            assert_eq!(bytes(text), None, "{text}");
-        }
-        assert!(memory_limit("512").is_err() && data_limit("512").is_err(), "the unit is missing");
-    }
 
     #[test]
     fn the_shares_fit_into_the_memory() {

@@ -1,13 +1,15 @@
 //! Configuration: zoo.cfg, the same settings as TOML, and settings from the command line.
 //!
 //! This module parses text into a [`Config`]; it reads no files. An unknown key is a warning that names it. An invalid
-//! value is an error with file, line, key, value and what was expected. docs/configuration.md lists every key.
+//! value is an error with file, line, key, value and what was expected. `table.rs` declares every key.
 
 mod admin;
 mod applications;
 mod changes;
 mod client;
+mod client_name;
 mod combinations;
+mod comparison;
 mod dynamic_config;
 mod dynamic_file;
 mod encoding;
@@ -27,22 +29,25 @@ mod quorum;
 mod rate_limit;
 mod redaction;
 mod reloadable;
+mod row;
 mod sasl;
 mod servers;
 mod setting_effects;
 mod shared;
+mod subject;
+mod table;
 mod throttle;
 mod tls;
 mod tomlfile;
 mod values;
+mod written;
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-pub use admin::{AdminConfig, ConsoleAccess};
-pub use applications::{AppMode, AppRule, ApplicationConfig, RevokedIdentity};
-pub use changes::{ConfigChanges, SettingChange, SettingOrigin, WrittenSettings};
+pub use admin::{ConsoleAccess, FOUR_LETTER_WORDS};
+pub use applications::{AppMode, AppRule, RevokedIdentity};
+pub use changes::{ConfigChanges, SettingChange};
 pub use client::{ClientConfig, ClientSaslConfig};
 pub use dynamic_config::DynamicConfig;
 pub use dynamic_file::{dynamic_file_text, with_dynamic_file};
@@ -51,221 +56,40 @@ pub use hash::DigestAlgorithm;
 pub use host_port::{HostPort, is_loopback, is_wildcard};
 pub use identity::{MyIdError, parse_myid};
 pub use java_properties::JavaProperties;
-pub use kerberos::{KerberosClient, KerberosConfig, KerberosService, TicketCache, path_of_keytab};
-pub use keys::key_of_variable;
-pub use memory::{
-    DataLimit, DataLimitSetting, ElasticShare, LimitErrorCode, MemoryBudget, MemoryConfig, bytes as parse_size,
-};
+pub use kerberos::{KerberosClient, KerberosService, TicketCache, path_of_keytab};
+pub use keys::{WITHOUT_EFFECT, is_secret, key_of_variable};
+pub use memory::{DataLimit, DataLimitSetting, ElasticShare, LimitErrorCode, MemoryBudget};
 pub use name_rules::NameRules;
 pub use overrides::{all_jvm_properties, is_zookeeper_property, jvm_properties, key_value};
-pub use prometheus::PrometheusConfig;
 pub use properties::parse_properties;
-pub use quorum::QuorumConfig;
-pub use rate_limit::{LimitedClients, RateLimitConfig, RateLimitRule};
-pub use redaction::is_secret;
+pub use rate_limit::{LimitedClients, RateLimitRule};
+pub use redaction::{HIDDEN, has_secret};
 pub use reloadable::{CurrentValue, Reloadable};
-pub use sasl::{AcceptedLogins, OwnLogin, QuorumSaslConfig, SaslConfig, SaslCredentials, UserPasswords, path_of_url};
+pub use row::{InApache, Key, KeyDefault, MatchBy};
+pub use sasl::{AcceptedLogins, OwnLogin, SaslCredentials, UserPasswords, path_of_url};
 pub use servers::{ServerAddress, ServerRole, ServerSpec};
 pub use setting_effects::SettingEffect;
-pub use shared::{SharedSettings, SharingConfig};
-pub use throttle::{SessionWeights, ThrottleConfig};
-pub use tls::{
-    CIPHER_SUITES, ClientAuth, ClientIdentity, ConfiguredFile, Secret, StoreConfig, StoreType, TlsConfig, TlsSettings,
-    TlsVersion,
-};
-pub use values::{LOG_FILTERS, log_filter, parse_duration};
+pub use shared::SharedSettings;
+pub use subject::java_attribute;
+pub use table::*;
+pub use throttle::SessionWeights;
+pub use tls::{CIPHER_SUITES, ClientAuth, ClientIdentity, ConfiguredFile, Secret, StoreType, TlsVersion};
+pub use values::{LOG_FILTERS, SIZES, exact_size, log_filter, parse_duration, parse_size, rounded_size, znode_path};
+pub use written::{CheckedValue, SettingOrigin, WrittenSettings};
 
 use self::dynamic_file::DYNAMIC_FILE;
 use crate::wire::ids::Sid;
 
-/// How snapshots are compressed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum SnapshotCompression {
-    /// Not at all.
+/// How a snapshot file is compressed, as given by the suffix of its name.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub enum Compression {
+    /// No compression.
     #[default]
-    None,
-    /// `gz`.
+    Plain,
+    /// One gzip member.
     Gz,
-    /// `snappy`.
+    /// Snappy blocks in the framing of snappy-java.
     Snappy,
-}
-
-/// All settings, and what the files say about this server. Each field names its key. The defaults are Apache's (features.md,
-/// group CF).
-#[derive(Clone, PartialEq, Debug)]
-pub struct Config {
-    /// `dataDir`.
-    pub data_dir: PathBuf,
-    /// `dataLogDir`; `None` is `dataDir`.
-    pub data_log_dir: Option<PathBuf>,
-    /// `clientPort`.
-    pub client_port: Option<u16>,
-    /// `clientPortAddress`, a name or an address; `None` is all addresses.
-    pub client_host: Option<String>,
-    /// `clientPortListenBacklog`; -1 is the system's default.
-    pub listen_backlog: i32,
-    /// `zookeeper.nio.numSelectorThreads`: threads that serve client connections; `None` is half of the cores. If it is 1, that
-    /// thread also does all other work except writing the log.
-    pub client_threads: Option<usize>,
-    /// `tickTime`, ms.
-    pub tick_ms: u64,
-    /// `minSessionTimeout`, ms; `None` is two ticks.
-    pub session_timeout_min_ms: Option<i32>,
-    /// `maxSessionTimeout`, ms; `None` is twenty ticks.
-    pub session_timeout_max_ms: Option<i32>,
-    /// `maxClientCnxns`; 0 is no limit.
-    pub connections_per_address_max: usize,
-    /// `maxCnxns`; 0 is no limit.
-    pub connections_max: usize,
-    /// `jute.maxbuffer`, bytes.
-    pub frame_bytes_max: usize,
-    /// `zookeeper.jute.maxbuffer.extrasize`, bytes; `None` is as much as `jute.maxbuffer`.
-    pub frame_extra_bytes: Option<usize>,
-    /// `globalOutstandingLimit`.
-    pub outstanding_max: i64,
-    /// `largeRequestMaxBytes`.
-    pub large_request_bytes_max: usize,
-    /// `largeRequestThreshold`, bytes; `None` is off.
-    pub large_request_threshold: Option<usize>,
-    /// Limits on memory.
-    pub memory: MemoryConfig,
-    /// Limits on the rate of requests.
-    pub rate_limits: RateLimitConfig,
-    /// What keeps applications apart.
-    pub applications: ApplicationConfig,
-    /// `selfRepair`.
-    pub self_repair: bool,
-    /// `scrubInterval`, ms; 0 is off.
-    pub scrub_interval_ms: u64,
-    /// `nio.sessionlessCnxnTimeout`, ms.
-    pub sessionless_ms: u64,
-    /// `netty.server.outstandingHandshake.limit`; `None` is off.
-    pub handshakes_max: Option<u64>,
-    /// `clientTcpKeepAlive`.
-    pub client_keep_alive: bool,
-    /// Limits on new connections and on requests.
-    pub throttle: ThrottleConfig,
-    /// `flushDelay`, ms; 0 is none.
-    pub flush_delay_ms: u64,
-    /// `maxWriteQueuePollTime`, ms; `None` is a third of `flushDelay`.
-    pub flush_poll_ms: Option<u64>,
-    /// `maxBatchSize`; `None` is no limit.
-    pub flush_txns_max: Option<usize>,
-    /// `closeSessionTxn.enabled`.
-    pub close_session_txn: bool,
-    /// `enableEagerACLCheck`.
-    pub eager_acl_check: bool,
-    /// `snapCount`.
-    pub snapshot_txns: Option<u64>,
-    /// `snapSizeLimitInKb`, in bytes; 0 is off.
-    pub snapshot_bytes: Option<u64>,
-    /// `txnLogSizeLimitInKb`, in bytes; `None` is off.
-    pub log_bytes_max: Option<u64>,
-    /// `preAllocSize`, in bytes.
-    pub log_preallocation_bytes: u64,
-    /// `forceSync`.
-    pub force_sync: bool,
-    /// `fsync.warningthresholdms`.
-    pub fsync_warning_ms: u64,
-    /// `snapshot.compression.method`.
-    pub snapshot_compression: SnapshotCompression,
-    /// `snapshot.trust.empty`.
-    pub trust_empty_snapshot: bool,
-    /// `datadir.autocreate`.
-    pub data_dir_autocreate: bool,
-    /// `db.autocreate`.
-    pub database_autocreate: bool,
-    /// `digest.enabled`.
-    pub digest: bool,
-    /// `serializeLastProcessedZxid.enabled`.
-    pub snapshot_last_zxid: bool,
-    /// `autopurge.snapRetainCount`, at least 3.
-    pub purge_keep: usize,
-    /// `autopurge.purgeInterval`, ms; 0 is off.
-    pub purge_interval_ms: u64,
-    /// `extendedTypesEnabled`.
-    pub extended_types: bool,
-    /// `emulate353TTLNodes`; without `extendedTypesEnabled` it has no effect.
-    pub emulate_353: bool,
-    /// `enforceQuota`.
-    pub enforce_quota: bool,
-    /// `persistentWatchCatchUp`: persistent watches get the changes that they have missed during a reconnection.
-    pub watches_catch_up: bool,
-    /// `skipACL`.
-    pub skip_acl: bool,
-    /// `znode.container.checkIntervalMs`.
-    pub container_check_ms: u64,
-    /// `znode.container.maxPerMinute`.
-    pub container_per_minute_max: u64,
-    /// `znode.container.maxNeverUsedIntervalMs`; 0 is never.
-    pub container_never_used_ms: i64,
-    /// `DigestAuthenticationProvider.enabled`.
-    pub digest_auth: bool,
-    /// `DigestAuthenticationProvider.digestAlg`.
-    pub digest_algorithm: DigestAlgorithm,
-    /// The warning about a key that looks like `dataDir`.
-    pub misspelt_data_dir: Option<String>,
-    /// `DigestAuthenticationProvider.superDigest`.
-    pub super_digest: Option<String>,
-    /// `enforce.auth.enabled`.
-    pub enforce_auth: bool,
-    /// `enforce.auth.schemes`.
-    pub enforce_auth_schemes: Vec<String>,
-    /// `ensembleAuthName`: names by which clients may address this ensemble; `None` accepts every name.
-    pub ensemble_names: Option<Vec<String>>,
-    /// Whether `authProvider.N` names the provider of the scheme `ensemble`.
-    pub ensemble_auth: bool,
-    /// Whether `authProvider.N` names `KeyAuthenticationProvider`.
-    pub key_auth: bool,
-    /// TLS settings.
-    pub tls: TlsConfig,
-    /// SASL settings.
-    pub sasl: SaslConfig,
-    /// Settings for Kerberos.
-    pub kerberos: KerberosConfig,
-    /// `4lw.commands.whitelist`; `*` is all.
-    pub words: Vec<String>,
-    /// `4lw.keeperFormat`: whether `mntr` and `dirs` respond as ClickHouse expects it.
-    pub has_keeper_format: bool,
-    /// `logLevel`, as a filter for the log.
-    pub log_level: Option<String>,
-    /// `audit.enable`.
-    pub audit: bool,
-    /// `sharedSettings`, and its exceptions.
-    pub sharing: SharingConfig,
-    /// The admin server.
-    pub admin: AdminConfig,
-    /// `metricsProvider.*`.
-    pub prometheus: PrometheusConfig,
-    /// `reconfigEnabled`.
-    pub reconfig: bool,
-    /// `standaloneEnabled`.
-    pub standalone: bool,
-    /// Settings that only an ensemble uses.
-    pub quorum: QuorumConfig,
-    /// `dynamicConfigFile`: the file from which `members` is read; see [`Config::merge_dynamic`].
-    pub dynamic_file: Option<PathBuf>,
-    /// `server.N`, `group.G`, `weight.N`.
-    pub members: DynamicConfig,
-    /// Members that a reconfiguration has proposed, and that this server does not know to be committed; see
-    /// [`Config::merge_proposed`].
-    pub proposed: Option<DynamicConfig>,
-    /// The id of this server from the file `myid`; see [`Config::set_my_id`].
-    pub my_id: Option<Sid>,
-    /// This server's own `server.N` entry, if it is not in `members`; see [`Config::find_own_server_entry`].
-    pub own_server_entry: Option<ServerSpec>,
-    /// The configuration file, if the server may replace its `server.N` entries after a reconfiguration.
-    pub file: Option<PathBuf>,
-    /// Messages for the log. Parsing happens before logging is set up.
-    pub notes: Vec<ConfigNote>,
-    /// The text of the configuration file; empty for the embedded defaults.
-    pub text: String,
-    /// The same text without secrets, for the admin server.
-    pub shown_text: String,
-    /// The settings that are Java system properties in Apache ZooKeeper, by property name, without secrets.
-    pub properties: BTreeMap<String, String>,
-    /// All settings as they were written, which a reload compares.
-    pub written: WrittenSettings,
 }
 
 /// The log level of a [`ConfigNote`].
@@ -297,6 +121,8 @@ pub enum SettingSource {
     Variable(String),
     /// The [`SharedSettings`].
     Ensemble,
+    /// zkd itself.
+    Default,
 }
 
 impl fmt::Display for SettingSource {
@@ -306,6 +132,7 @@ impl fmt::Display for SettingSource {
             Self::CommandLine => f.write_str("command line"),
             Self::Variable(name) => f.write_str(name),
             Self::Ensemble => f.write_str("shared settings"),
+            Self::Default => f.write_str("embedded defaults"),
         }
     }
 }
@@ -352,6 +179,10 @@ struct Setting {
 }
 
 impl Setting {
+    fn new(place: SettingSource, key: &str, value: &str) -> Self {
+        Self { place, key: key.to_owned(), value: value.to_owned() }
+    }
+
     /// The key without the optional prefix `zookeeper.`, which system properties have.
     fn name(&self) -> &str {
         self.key.strip_prefix("zookeeper.").unwrap_or(&self.key)
@@ -359,7 +190,7 @@ impl Setting {
 
     /// The error for an invalid value.
     fn refuse(&self, expected: String) -> ConfigError {
-        let value = if self.is_secret() { "(hidden)".to_owned() } else { self.value.clone() };
+        let value = if self.is_secret() { HIDDEN.to_owned() } else { self.value.clone() };
         let expected = match self.quote_or_comment() {
             Some(reason) => format!("{expected}; {reason}"),
             None => expected,
@@ -381,7 +212,7 @@ impl Setting {
     }
 
     fn is_secret(&self) -> bool {
-        is_secret(&self.key)
+        has_secret(&self.key, &self.value)
     }
 }
 
@@ -391,12 +222,6 @@ fn is_toml(file: &str) -> bool {
 }
 
 impl Config {
-    /// The defaults for a server that is started without a configuration file: port 2181, `./zkd-data`.
-    #[must_use]
-    pub fn embedded() -> Self {
-        Self { tick_ms: 2000, client_port: Some(2181), data_dir: "zkd-data".into(), ..Self::bare() }
-    }
-
     /// Parses `text`, the content of `file`: as TOML if the name ends in `.toml`, otherwise as zoo.cfg. Then applies
     /// `overrides`, pairs of key and value from the command line.
     ///
@@ -406,19 +231,21 @@ impl Config {
         let settings = setting_effects::settings(file, text)?;
         let shown_text =
             if is_toml(file) { redaction::redacted_lines(&settings) } else { properties::without_comments(text) };
-        let mut config = Self { text: text.to_owned(), shown_text, data_dir: PathBuf::new(), ..Self::bare() };
+        let mut config = Self { shown_text, ..Self::default() };
         config.apply(settings)?;
         config.override_with(overrides)?;
         config.check(file)?;
         Ok(config)
     }
 
-    /// The embedded defaults, changed by `overrides` from the command line.
+    /// The defaults for a server without a configuration file, changed by `overrides` from the command line.
     ///
     /// # Errors
     /// See [`ConfigError`].
     pub fn parse_embedded(overrides: &[(String, String)]) -> Result<Self, ConfigError> {
-        let mut config = Self::embedded();
+        let mut config = Self::default();
+        let embedded = [("tickTime", "2000"), ("clientPort", "2181"), ("dataDir", "zkd-data")];
+        config.apply(embedded.map(|(key, value)| Setting::new(SettingSource::Default, key, value)).to_vec())?;
         config.override_with(overrides)?;
         config.check("embedded defaults")?;
         Ok(config)
@@ -486,102 +313,20 @@ impl Config {
         )
     }
 
-    fn bare() -> Self {
-        Self {
-            data_dir: PathBuf::new(),
-            data_log_dir: None,
-            client_port: None,
-            client_host: None,
-            listen_backlog: -1,
-            client_threads: None,
-            tick_ms: 3000,
-            session_timeout_min_ms: None,
-            session_timeout_max_ms: None,
-            connections_per_address_max: 60,
-            connections_max: 0,
-            frame_bytes_max: 0xfffff,
-            frame_extra_bytes: None,
-            outstanding_max: 1000,
-            large_request_bytes_max: 100 << 20,
-            large_request_threshold: None,
-            memory: MemoryConfig::default(),
-            rate_limits: RateLimitConfig::default(),
-            applications: ApplicationConfig::default(),
-            self_repair: true,
-            scrub_interval_ms: 3_600_000,
-            sessionless_ms: 10_000,
-            handshakes_max: None,
-            client_keep_alive: false,
-            throttle: ThrottleConfig::default(),
-            flush_delay_ms: 0,
-            flush_poll_ms: None,
-            flush_txns_max: Some(1000),
-            close_session_txn: true,
-            eager_acl_check: false,
-            snapshot_txns: None,
-            snapshot_bytes: None,
-            log_bytes_max: None,
-            log_preallocation_bytes: 64 << 20,
-            force_sync: true,
-            fsync_warning_ms: 1000,
-            snapshot_compression: SnapshotCompression::None,
-            trust_empty_snapshot: false,
-            data_dir_autocreate: true,
-            database_autocreate: true,
-            digest: true,
-            snapshot_last_zxid: true,
-            purge_keep: 3,
-            purge_interval_ms: 0,
-            extended_types: false,
-            emulate_353: false,
-            enforce_quota: false,
-            watches_catch_up: true,
-            skip_acl: false,
-            container_check_ms: 60_000,
-            container_per_minute_max: 10_000,
-            container_never_used_ms: 0,
-            digest_auth: true,
-            digest_algorithm: DigestAlgorithm::default(),
-            misspelt_data_dir: None,
-            super_digest: None,
-            enforce_auth: false,
-            enforce_auth_schemes: Vec::new(),
-            ensemble_names: None,
-            ensemble_auth: false,
-            key_auth: false,
-            tls: TlsConfig::default(),
-            sasl: SaslConfig::default(),
-            kerberos: KerberosConfig::default(),
-            words: vec!["srvr".to_owned()],
-            has_keeper_format: false,
-            log_level: None,
-            audit: false,
-            sharing: SharingConfig::default(),
-            admin: AdminConfig::default(),
-            prometheus: PrometheusConfig::default(),
-            reconfig: false,
-            standalone: true,
-            quorum: QuorumConfig::default(),
-            dynamic_file: None,
-            members: DynamicConfig::default(),
-            proposed: None,
-            my_id: None,
-            own_server_entry: None,
-            file: None,
-            notes: Vec::new(),
-            text: String::new(),
-            shown_text: String::new(),
-            properties: BTreeMap::new(),
-            written: WrittenSettings::default(),
-        }
+    /// The directory of the transaction log.
+    #[must_use]
+    pub fn log_dir(&self) -> &Path {
+        self.data_log_dir.as_ref().unwrap_or(&self.data_dir)
+    }
+
+    /// The longest field of a record in the log and between servers, bytes.
+    #[must_use]
+    pub fn record_bytes_max(&self) -> usize {
+        self.frame_bytes_max.saturating_add(self.frame_extra_bytes.unwrap_or(self.frame_bytes_max).max(1024))
     }
 
     fn override_with(&mut self, overrides: &[(String, String)]) -> Result<(), ConfigError> {
-        let setting = |(key, value): &(String, String)| Setting {
-            place: SettingSource::CommandLine,
-            key: key.clone(),
-            value: value.clone(),
-        };
+        let setting = |(key, value): &(String, String)| Setting::new(SettingSource::CommandLine, key, value);
         self.apply(overrides.iter().map(setting).collect())
     }
 
@@ -596,9 +341,9 @@ impl Config {
             if settings[at + 1..].iter().any(|later| later.key == setting.key) {
                 continue;
             }
-            keys::apply(self, setting)?;
+            let normal = keys::apply(self, setting)?;
             self.add_property(setting);
-            self.written.add(setting);
+            self.written.add(setting, normal);
             if let Some(reason) = setting.quote_or_comment() {
                 self.note(NoteLevel::Warning, format!("{}: {}: {reason}", setting.place, setting.key));
             }

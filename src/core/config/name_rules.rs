@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use regex_lite::{Captures, Regex};
 
-use super::keys::Expected;
+use super::values::Expected;
 
 /// The parsed rules.
 #[derive(Clone, Debug)]

@@ -1,5 +1,7 @@
 //! Settings that come from a command line: `--set KEY=VALUE`, and flags for a JVM.
 
+use super::{InApache, Key};
+
 /// Parses `KEY=VALUE`.
 ///
 /// # Errors
@@ -30,9 +32,8 @@ pub fn all_jvm_properties(flags: &str) -> Vec<(String, String)> {
 /// Whether a system property is a setting of ZooKeeper.
 #[must_use]
 pub fn is_zookeeper_property(key: &str) -> bool {
-    const BARE: [&str; 5] =
-        ["jute.", "znode.container.", "readonlymode.", "java.security.auth.login.config", "java.security.krb5."];
-    key.strip_prefix("zookeeper.").is_some_and(|own| !own.is_empty()) || BARE.iter().any(|bare| key.starts_with(bare))
+    let is_bare = |known: &Key| known.in_apache == InApache::BareProperty && key.starts_with(known.name());
+    key.strip_prefix("zookeeper.").map_or_else(|| Key::all().any(is_bare), |own| !own.is_empty())
 }
 
 #[cfg(test)]

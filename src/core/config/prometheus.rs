@@ -1,46 +1,8 @@
 //! Settings of the Prometheus metrics endpoint.
 
-use super::{ClientAuth, TlsSettings};
+use super::values::{ValueResult, ValueText, expected};
+use super::{ClientAuth, PrometheusConfig, TlsSettings};
 
-/// `metricsProvider.*`: the HTTP server from which Prometheus reads metrics (CF-23).
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct PrometheusConfig {
-    /// Whether `metricsProvider.className` is the provider for Prometheus.
-    pub enabled: bool,
-    /// `metricsProvider.httpHost`, a name or an address; `None` is all addresses.
-    pub host: Option<String>,
-    /// `metricsProvider.httpPort`: `None` if the key is missing, a negative number for no port, 0 for any free port.
-    pub http_port: Option<i32>,
-    /// `metricsProvider.httpsPort`: a negative number for no port, 0 for any free port. If it is the same as `httpPort`, this
-    /// one port accepts both HTTP and HTTPS.
-    pub https_port: i32,
-    /// `metricsProvider.ssl.*` without the two settings below.
-    pub tls: TlsSettings,
-    /// `metricsProvider.ssl.need.client.auth`: an HTTPS client must present a certificate.
-    pub need_client_auth: bool,
-    /// `metricsProvider.ssl.want.client.auth`: an HTTPS client is asked for a certificate.
-    pub want_client_auth: bool,
-    /// `metricsProvider.exportJvmInfo`: the metrics `process_*`.
-    pub process: bool,
-}
-
-impl Default for PrometheusConfig {
-    fn default() -> Self {
-        Self {
-            enabled: false,
-            host: None,
-            http_port: None,
-            https_port: NO_PORT,
-            tls: TlsSettings::default(),
-            need_client_auth: true,
-            want_client_auth: true,
-            process: true,
-        }
-    }
-}
-
-/// The value of `metricsProvider.httpPort` and `metricsProvider.httpsPort` that opens no port.
-const NO_PORT: i32 = -1;
 /// Apache's default up to 3.9. From 3.10 on, Apache has none and demands one of the two ports.
 const DEFAULT_HTTP_PORT: u16 = 7000;
 
@@ -84,14 +46,20 @@ impl PrometheusConfig {
     }
 }
 
-/// Whether a value of `metricsProvider.className` is the provider for Prometheus. `None` for a class that Apache does not have.
-pub(super) fn is_prometheus(class: &str) -> Option<bool> {
-    match class {
-        "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider" => Some(true),
-        "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider"
-        | "org.apache.zookeeper.metrics.impl.NullMetricsProvider" => Some(false),
-        _ => None,
+/// Parses `metricsProvider.className`.
+pub(super) fn is_prometheus(value: &mut ValueText<'_>) -> ValueResult<bool> {
+    match value.text.strip_prefix("org.apache.zookeeper.metrics.") {
+        Some("prometheus.PrometheusMetricsProvider") => Ok(true),
+        Some("impl.DefaultMetricsProvider" | "impl.NullMetricsProvider") => Ok(false),
+        _ => expected(
+            "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider or one of Apache's other providers",
+        ),
     }
+}
+
+/// Whether a key after `ssl.` also exists after `metricsProvider.ssl.`.
+pub(super) fn has_tls_key(name: &str) -> bool {
+    name.contains("Store.") && !name.ends_with("passwordPath") || ["enabledProtocols", "ciphersuites"].contains(&name)
 }
 
 #[cfg(test)]

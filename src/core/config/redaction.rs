@@ -2,48 +2,8 @@
 
 use super::{Config, Setting, SettingSource, is_toml, keys};
 
-/// Keys that are not Java system properties in Apache, because its configuration parser handles them. All others are.
-const NOT_PROPERTIES: [&str; 33] = [
-    "autopurge.purgeInterval",
-    "autopurge.snapRetainCount",
-    "clientPort",
-    "clientPortAddress",
-    "clientPortListenBacklog",
-    "connectToLearnerMasterLimit",
-    "dataDir",
-    "dataLogDir",
-    "dynamicConfigFile",
-    "electionAlg",
-    "initLimit",
-    "localSessionsEnabled",
-    "localSessionsUpgradingEnabled",
-    "maxClientCnxns",
-    "maxSessionTimeout",
-    "minSessionTimeout",
-    "multiAddress.enabled",
-    "multiAddress.reachabilityCheckEnabled",
-    "multiAddress.reachabilityCheckTimeoutMs",
-    "observerMasterPort",
-    "oraclePath",
-    "peerType",
-    "portUnification",
-    "quorumListenOnAllIPs",
-    "reconfigEnabled",
-    "secureClientPort",
-    "secureClientPortAddress",
-    "sslQuorum",
-    "sslQuorumReloadCertFiles",
-    "standaloneEnabled",
-    "syncEnabled",
-    "syncLimit",
-    "tickTime",
-];
-/// Prefixes of more such keys.
-const NOT_PROPERTY_PREFIXES: [&str; 7] =
-    ["jvm.pause.", "metricsProvider.", "quorum.auth.", "quorum.cnxn.", "server.", "group", "weight"];
-
 /// The replacement for a secret.
-pub(super) const HIDDEN: &str = "(hidden)";
+pub const HIDDEN: &str = "(hidden)";
 
 /// Prints settings of a TOML file as lines of zoo.cfg, without secrets. The TOML text itself is not shown: a secret may be on
 /// several lines there, or on one line with other settings.
@@ -53,12 +13,12 @@ pub(super) fn redacted_lines(settings: &[Setting]) -> String {
 
 /// Whether a value must be hidden: it is a secret, or its key is unknown and may be the misspelt key of a secret.
 fn is_hidden(setting: &Setting) -> bool {
-    setting.is_secret() || !keys::is_known(setting)
+    setting.is_secret() || !keys::is_known(setting.name())
 }
 
 /// Whether an unknown key without a value may be a part of a password.
 fn may_be_part_of_secret(setting: &Setting) -> bool {
-    setting.value.is_empty() && !keys::is_known(setting)
+    setting.value.is_empty() && !keys::is_known(setting.name())
 }
 
 /// A setting as reports show it, without its secret.
@@ -76,10 +36,7 @@ impl Config {
     /// Adds a setting to `properties` if it is a Java system property in Apache.
     pub(super) fn add_property(&mut self, setting: &Setting) {
         let name = setting.name();
-        if NOT_PROPERTIES.contains(&name) || NOT_PROPERTY_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-            return;
-        }
-        if may_be_part_of_secret(setting) {
+        if !keys::sets_property(name) || may_be_part_of_secret(setting) {
             return;
         }
         let value = if is_hidden(setting) { HIDDEN } else { &setting.value };
@@ -107,12 +64,15 @@ impl Config {
     }
 }
 
-/// Whether the value of this key is a secret, which logs and reports must hide.
+/// Whether logs and reports must hide a value: its key is secret, or it names a digest user with a hash or a password.
 #[must_use]
-pub fn is_secret(key: &str) -> bool {
-    let key = key.to_ascii_lowercase();
-    ["password", "superdigest", "admin.operators", "sessionsecret"].iter().any(|end| key.ends_with(end))
-        || key.contains("apprule.")
+pub fn has_secret(key: &str, value: &str) -> bool {
+    keys::is_secret(key)
+        || value
+            .to_ascii_lowercase()
+            .split("digest:")
+            .skip(1)
+            .any(|id| id.split(',').next().unwrap_or(id).contains(':'))
 }
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 //! SASL settings, and the credentials from the JAAS configuration (CF-22, CF-71, CF-73, CF-75, CF-76).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use super::jaas::JaasFile;
-use super::kerberos::{self, KerberosClient, KerberosService};
-use super::keys::{Expected, flag};
-use super::{Config, ConfigError, JavaProperties, NoteLevel, Secret, Setting};
+use super::kerberos::{KerberosClient, KerberosService};
+use super::values::{ValueResult, ValueText, expected};
+use super::{Config, ConfigError, JavaProperties, NoteLevel, QuorumSaslConfig, Secret};
 
 /// Passwords by user name.
 pub type UserPasswords = BTreeMap<String, Secret>;
@@ -49,143 +49,35 @@ pub enum OwnLogin {
     Kerberos(KerberosClient),
 }
 
-/// SASL settings.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SaslConfig {
-    /// `java.security.auth.login.config`: the JAAS file with passwords or keytabs; see [`Config::merge_jaas`].
-    pub file: Option<PathBuf>,
-    /// `sasl.serverconfig`: the section of the JAAS configuration that authenticates clients.
-    pub section: String,
-    /// The credentials that clients may use; `None` if that section is missing.
-    pub logins: Option<AcceptedLogins>,
-    /// `SASLAuthenticationProvider.superPassword`: replaces the password that the file has for the user `super`.
-    pub super_password: Option<Secret>,
-    /// `superUser`, `superUser.N`, by key: users with the rights of the super user.
-    pub super_users: BTreeMap<String, String>,
-    /// Whether `authProvider.N` names the SASL provider. Only then do ACLs with the scheme `sasl` take effect.
-    pub provider: bool,
-    /// `letAnySaslUserDoX`.
-    pub any_user_id: Option<String>,
-    /// `sessionRequireClientSASLAuth`: the same as `enforce.auth.schemes=sasl`.
-    pub required: bool,
-    /// `allowSaslFailedClients`.
-    pub allow_failed: bool,
-    /// SASL between servers.
-    pub quorum: QuorumSaslConfig,
-}
-
-/// `quorum.auth.*`: authentication between servers.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct QuorumSaslConfig {
-    /// `enableSasl`: this server authenticates incoming connections from other servers.
-    pub enabled: bool,
-    /// `learnerRequireSasl`: this server authenticates itself when it connects to another server.
-    pub learner_required: bool,
-    /// `serverRequireSasl`: this server refuses servers that do not authenticate.
-    pub server_required: bool,
-    /// `learner.saslLoginContext`: the section of the JAAS file with this server's own password or keytab.
-    pub learner_section: String,
-    /// The login from that section.
-    pub own: Option<OwnLogin>,
-    /// `server.saslLoginContext`: the section with the logins that this server accepts.
-    pub server_section: String,
-    /// The logins from that section.
-    pub accepted: Option<AcceptedLogins>,
-}
-
-impl Default for QuorumSaslConfig {
-    fn default() -> Self {
-        Self {
-            enabled: false,
-            learner_required: false,
-            server_required: false,
-            learner_section: "QuorumLearner".to_owned(),
-            own: None,
-            server_section: "QuorumServer".to_owned(),
-            accepted: None,
-        }
-    }
-}
-
-impl Default for SaslConfig {
-    fn default() -> Self {
-        Self {
-            file: None,
-            section: "Server".to_owned(),
-            logins: None,
-            super_password: None,
-            super_users: BTreeMap::new(),
-            provider: false,
-            any_user_id: None,
-            required: false,
-            allow_failed: false,
-            quorum: QuorumSaslConfig::default(),
-        }
-    }
-}
-
 /// The authentication scheme.
 const SCHEME: &str = "sasl";
 /// The name of the super user, who has all rights on every znode.
 const SUPER: &str = "super";
 /// The key that names the JAAS file.
-const FILE: &str = "java.security.auth.login.config";
+pub(super) const JAAS_FILE: &str = "java.security.auth.login.config";
 
-/// The keys that [`apply`] handles, except `superUser.N`.
-pub(super) const KEYS: [&str; 12] = [
-    FILE,
-    "sasl.serverconfig",
-    "SASLAuthenticationProvider.superPassword",
-    "sessionRequireClientSASLAuth",
-    "allowSaslFailedClients",
-    "letAnySaslUserDoX",
-    "quorum.auth.enableSasl",
-    "quorum.auth.learnerRequireSasl",
-    "quorum.auth.serverRequireSasl",
-    "quorum.auth.learner.saslLoginContext",
-    "quorum.auth.server.saslLoginContext",
-    "superUser",
-];
-
-/// Applies a setting about SASL. Returns `None` for all other settings.
-pub(super) fn apply(config: &mut Config, setting: &Setting) -> Option<Result<(), ConfigError>> {
-    let (key, value) = (setting.name(), setting.value.as_str());
-    let sasl = &mut config.sasl;
-    let applied: Result<(), Expected> = match key {
-        FILE => file(value).map(|v| sasl.file = Some(v)),
-        "sasl.serverconfig" => name(value).map(|v| sasl.section = v),
-        "SASLAuthenticationProvider.superPassword" => {
-            sasl.super_password = Some(Secret(value.to_owned()));
-            Ok(())
-        }
-        "sessionRequireClientSASLAuth" => flag(value).map(|v| sasl.required = v),
-        "allowSaslFailedClients" => flag(value).map(|v| sasl.allow_failed = v),
-        "letAnySaslUserDoX" => {
-            sasl.any_user_id = Some(value.to_owned());
-            Ok(())
-        }
-        "quorum.auth.enableSasl" => flag(value).map(|v| sasl.quorum.enabled = v),
-        "quorum.auth.learnerRequireSasl" => flag(value).map(|v| sasl.quorum.learner_required = v),
-        "quorum.auth.serverRequireSasl" => flag(value).map(|v| sasl.quorum.server_required = v),
-        "quorum.auth.learner.saslLoginContext" => name(value).map(|v| sasl.quorum.learner_section = v),
-        "quorum.auth.server.saslLoginContext" => name(value).map(|v| sasl.quorum.server_section = v),
-        _ if key.strip_prefix("superUser").is_some_and(|more| more.is_empty() || more.starts_with('.')) => {
-            sasl.super_users.insert(key.to_owned(), value.to_owned());
-            Ok(())
-        }
-        _ => kerberos::apply(&mut config.kerberos, key, value)?,
-    };
-    Some(applied.map_err(|Expected(expected)| setting.refuse(expected)))
+/// Parses `authProvider.N`. zkd has counterparts of Apache's own classes.
+pub(super) fn add_provider(schemes: &mut BTreeSet<&'static str>, value: &mut ValueText<'_>) -> ValueResult<()> {
+    let class = value.text.strip_prefix("org.apache.zookeeper.server.auth.");
+    schemes.extend(match class.and_then(|class| class.strip_suffix("AuthenticationProvider")) {
+        Some("Digest" | "IP") => None,
+        Some("X509") => Some("x509"),
+        Some("SASL") => Some(SCHEME),
+        Some("Ensemble") => Some("ensemble"),
+        Some("Key") => Some("key"),
+        _ => return expected("one of Apache's providers for digest, ip, x509, sasl, ensemble or key; zkd cannot run other Java classes"),
+    });
+    Ok(())
 }
 
 /// Parses a file name as Java does: it may be a `file:` URL, and `=` may come first. In Java, `=` means that no other login
 /// configuration is read.
-pub(super) fn file(text: &str) -> Result<PathBuf, Expected> {
-    let text = text.strip_prefix('=').unwrap_or(text);
+pub(super) fn java_file(value: &mut ValueText<'_>) -> ValueResult<PathBuf> {
+    let text = value.text.strip_prefix('=').unwrap_or(value.text);
     if ["http://", "https://", "ftp://", "jar:"].iter().any(|scheme| without_prefix(text, scheme).is_some()) {
-        return super::keys::expected("a file on this machine: zkd reads only file: URLs");
+        return expected("a file on this machine: zkd reads only file: URLs");
     }
-    super::keys::file(path_of_url(text))
+    if path_of_url(text).is_empty() { expected("a file") } else { Ok(path_of_url(text).into()) }
 }
 
 /// The path in a `file:` URL, still with its `%20`. Any other text is returned as it is.
@@ -201,8 +93,12 @@ pub(super) fn without_prefix<'a>(text: &'a str, prefix: &str) -> Option<&'a str>
     text.split_at_checked(prefix.len()).filter(|(start, _)| start.eq_ignore_ascii_case(prefix)).map(|(_, rest)| rest)
 }
 
-fn name(text: &str) -> Result<String, Expected> {
-    if text.is_empty() { super::keys::expected("the name of a section in the JAAS file") } else { Ok(text.to_owned()) }
+pub(super) fn section_name(value: &mut ValueText<'_>) -> ValueResult<String> {
+    if value.text.is_empty() {
+        expected("the name of a section in the JAAS configuration")
+    } else {
+        Ok(value.text.to_owned())
+    }
 }
 
 impl Config {
@@ -283,7 +179,7 @@ impl Config {
         }
         if self.sasl.file.is_none() && schemes.iter().any(|scheme| scheme == SCHEME) {
             let text = format!(
-                "{file}: clients must log in with SASL, but no passwords are configured, so all clients are refused; set {FILE}"
+                "{file}: clients must log in with SASL, but no passwords are configured, so all clients are refused; set {JAAS_FILE}"
             );
             self.note(NoteLevel::Warning, text);
         }
@@ -308,15 +204,13 @@ impl Config {
         }
     }
 
-    fn has_provider(&self, scheme: &str) -> bool {
+    /// Whether clients can authenticate with a scheme, and ACLs with it take effect (SC-07).
+    #[must_use]
+    pub fn has_provider(&self, scheme: &str) -> bool {
         match scheme {
             "ip" => true,
             "digest" => self.digest_auth,
-            "x509" => self.tls.knows_x509(),
-            SCHEME => self.sasl.provider,
-            "ensemble" => self.ensemble_auth,
-            "key" => self.key_auth,
-            _ => false,
+            _ => self.provided_schemes.contains(scheme) || scheme == "x509" && self.tls.serves_clients(),
         }
     }
 }
@@ -359,10 +253,10 @@ mod tests {
     #[test]
     fn the_jaas_file_is_named_as_in_java() {
         for name in ["/etc/jaas", "=/etc/jaas", "file:/etc/jaas", "=file:///etc/jaas", "FILE://localhost/etc/jaas"] {
-            assert_eq!(cfg(&format!("{FILE}={name}")).unwrap().sasl.file, Some("/etc/jaas".into()), "{name}");
+            assert_eq!(cfg(&format!("{JAAS_FILE}={name}")).unwrap().sasl.file, Some("/etc/jaas".into()), "{name}");
         }
-        assert!(cfg(&format!("{FILE}=")).unwrap_err().ends_with("expected a file"));
-        assert!(cfg(&format!("{FILE}=https://example.com/jaas")).unwrap_err().ends_with("only file: URLs"));
+        assert!(cfg(&format!("{JAAS_FILE}=")).unwrap_err().ends_with("expected a file"));
+        assert!(cfg(&format!("{JAAS_FILE}=https://example.com/jaas")).unwrap_err().ends_with("only file: URLs"));
     }
 
     #[test]
@@ -395,7 +289,7 @@ mod tests {
     fn passwords_of_servers_have_their_own_sections() {
         let both = "QuorumServer { MODULE user_test=pw; }; QuorumLearner { MODULE username=test password=pw; };";
         let both = both.replace("MODULE", "org.apache.zookeeper.server.auth.DigestLoginModule required");
-        let two = format!("{FILE}=jaas\ninitLimit=5\nsyncLimit=2\nserver.1=a:1:2\nserver.2=b:1:2\n");
+        let two = format!("{JAAS_FILE}=jaas\ninitLimit=5\nsyncLimit=2\nserver.1=a:1:2\nserver.2=b:1:2\n");
         let quorum = |text: &str, jaas: &str| {
             let mut config = cfg(&format!("{two}{text}"))?;
             config.merge_jaas("jaas", jaas).map_err(|error| error.to_string())?;
@@ -419,14 +313,14 @@ mod tests {
         );
         assert!(quorum(on, &both.replace("QuorumL", "L")).unwrap_err().contains("no section QuorumLearner"));
         assert!(quorum(on, &both.replace("username", "name")).unwrap_err().contains("expected username="));
-        let alone = merged(&format!("{FILE}=jaas\n{on}"), "");
+        let alone = merged(&format!("{JAAS_FILE}=jaas\n{on}"), "");
         assert_eq!(alone.sasl.quorum.accepted, None, "a standalone server asks no other server for a password");
         let error = |text: &str| cfg(text).unwrap_err();
         assert!(error("quorum.auth.serverRequireSasl=true").ends_with("needs quorum.auth.enableSasl=true"));
         assert!(error("quorum.auth.learnerRequireSasl=true").ends_with("needs quorum.auth.enableSasl=true"));
         let server = format!("{on}quorum.auth.serverRequireSasl=true");
         assert!(error(&server).ends_with("needs quorum.auth.learnerRequireSasl=true"));
-        let without_file = two.replace(FILE, "ssl.keyStore.location");
+        let without_file = two.replace(JAAS_FILE, "ssl.keyStore.location");
         assert!(
             error(&format!("{without_file}{on}")).contains("enableSasl=true needs java.security.auth.login.config")
         );

@@ -1,7 +1,5 @@
 //! Classifies each setting of a configuration file by its effect in zkd, for `zkd migrate check`.
 
-use std::path::PathBuf;
-
 use super::{Config, ConfigError, Setting, is_toml, keys, properties, tomlfile};
 
 /// What a setting does in zkd.
@@ -34,7 +32,7 @@ impl Config {
     /// No server may start with the result.
     #[must_use]
     pub fn valid_part(file: &str, text: &str, overrides: &[(String, String)]) -> Self {
-        let mut config = Self::bare();
+        let mut config = Self::default();
         for setting in settings(file, text).unwrap_or_default() {
             let _may_be_invalid = config.apply(vec![setting]);
         }
@@ -51,10 +49,10 @@ pub(super) fn settings(file: &str, text: &str) -> Result<Vec<Setting>, ConfigErr
 }
 
 fn effect_of(setting: &Setting) -> SettingEffect {
-    let mut config = Config { data_dir: PathBuf::new(), ..Config::bare() };
+    let mut config = Config::default();
     match keys::apply(&mut config, setting) {
         Err(error) => SettingEffect::Refused(error.to_string()),
-        Ok(()) => config.notes.pop().map_or(SettingEffect::Full, |note| SettingEffect::Limited(note.text)),
+        Ok(_) => config.notes.pop().map_or(SettingEffect::Full, |note| SettingEffect::Limited(note.text)),
     }
 }
 

@@ -2,50 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use super::{Config, ConfigError, Secret, Setting, SettingSource, keys};
+use super::values::{ValueResult, ValueText, most_similar, names};
+use super::{CheckedValue, Config, Key, Secret, Setting, SettingSource, SharingConfig, keys};
 
-/// The keys that can be shared. A `*` matches every ending. A running server must be able to change each of them.
-const SHARED_KEYS: [&str; 31] = [
-    "4lw.commands.whitelist",
-    SharedSettings::SUPER_DIGEST,
-    "X509AuthenticationProvider.superUser",
-    "X509AuthenticationProvider.superUserPattern",
-    "admin.operators",
-    "appRule.*",
-    "audit.enable",
-    "connection_throttle_*",
-    "dataMaxBytes",
-    "enforceQuota",
-    "globalOutstandingLimit",
-    "largeRequestMaxBytes",
-    "largeRequestThreshold",
-    "limitErrorCode",
-    "maxClientCnxns",
-    "maxCnxns",
-    "maxEphemeralsPerSession",
-    "maxWatchesPerSession",
-    "netty.server.outstandingHandshake.limit",
-    "persistentWatchCatchUp",
-    "protectQuotasAndRoot",
-    "rateLimit.*",
-    "rateLimitMode",
-    "request_stale_*",
-    "request_throttle_*",
-    "revokedClient.*",
-    "sessionSecret",
-    "superUser",
-    "superUser.*",
-    "throttled_op_wait_time",
-    "unreadAnswersMaxBytes",
-];
-
-/// Which shared settings a server applies.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct SharingConfig {
-    /// `sharedSettings`.
-    pub is_enabled: bool,
-    /// `sharedSettings.ignore`: the keys for which this server's own value applies.
-    pub ignored: Vec<String>,
+/// Parses `sharedSettings.ignore`.
+pub(super) fn ignored_keys(value: &mut ValueText<'_>) -> ValueResult<Vec<String>> {
+    let (patterns, shared) = (names(value, str::to_owned), Key::names_of(|key| key.is_shared));
+    for pattern in patterns.iter().map(|pattern| SharedSettings::key(pattern)) {
+        if !SharedSettings::can_have(pattern) && !shared.iter().any(|name| keys::matches(pattern, name)) {
+            let hint = most_similar(pattern, shared.iter().copied().chain(["superDigest"]))
+                .map(|name| format!("; did you mean {name}?"));
+            value.unusable(format!("{pattern} is not a key that can be shared{}", hint.unwrap_or_default()));
+        }
+    }
+    Ok(patterns)
 }
 
 impl SharingConfig {
@@ -82,10 +52,16 @@ impl SharedSettings {
         self.0.iter().map(|(key, value)| (key.as_str(), value.0.as_str()))
     }
 
+    /// The value of a key.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key).map(|value| &*value.0)
+    }
+
     /// A key as it is stored.
     #[must_use]
     pub fn key(typed: &str) -> &str {
-        match typed.trim().trim_start_matches("zookeeper.") {
+        match typed.trim().trim_start_matches("-D").trim_start_matches("zookeeper.") {
             "superDigest" => Self::SUPER_DIGEST,
             key => key,
         }
@@ -94,17 +70,25 @@ impl SharedSettings {
     /// Whether this key can be shared.
     #[must_use]
     pub fn can_have(key: &str) -> bool {
-        SHARED_KEYS.iter().any(|pattern| keys::matches(pattern, key))
+        Key::find(key).is_some_and(|key| key.is_shared)
+    }
+
+    /// Checks a setting that an operator wants to share. `context` has the settings in effect, if they are known.
+    ///
+    /// # Errors
+    /// Why the key cannot be shared, or the value is invalid or cannot work.
+    pub fn check(key: &str, value: &str, context: Option<&Config>) -> Result<CheckedValue, String> {
+        check_key(key)?;
+        let checked = CheckedValue::new(key, value, context)?;
+        match checked.text.contains(char::is_control) {
+            true => Err(format!("the value of {key} has a control character")),
+            false => Ok(checked),
+        }
     }
 
     /// Adds or replaces a setting.
-    ///
-    /// # Errors
-    /// Why the key cannot be shared, or the value is invalid.
-    pub fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
-        checked(key, value)?;
-        self.0.insert(key.to_owned(), Secret(value.to_owned()));
-        Ok(())
+    pub fn set(&mut self, key: &str, value: &CheckedValue) {
+        self.0.insert(key.to_owned(), Secret(value.text.clone()));
     }
 
     /// Only the superuser's password.
@@ -119,25 +103,14 @@ impl SharedSettings {
     }
 }
 
-/// Stricter than zoo.cfg, where a doubtful line is only a warning: a mistake here reaches all members at once.
-fn checked(key: &str, value: &str) -> Result<Setting, String> {
+fn check_key(key: &str) -> Result<(), String> {
     if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) {
         return Err("expected a key of zoo.cfg, which consists of letters, digits and the characters . _ -".to_owned());
     }
-    let setting = Setting { place: SettingSource::Ensemble, key: key.to_owned(), value: value.to_owned() };
-    let mut config = Config::bare();
-    let applied = keys::apply(&mut config, &setting);
-    let is_hash = |(user, hash): (&str, &str)| !user.is_empty() && hash.len() >= 24 && hash.len() % 4 == 0;
-    let refuse = |expected: &str| Err(setting.refuse(expected.to_owned()).to_string());
-    match config.notes.pop() {
-        Some(note) if !keys::is_known(&setting) => Err(note.text),
-        _ if !SharedSettings::can_have(key) => Err(format!("{key} cannot be shared; set it in each member's zoo.cfg")),
-        _ if value.contains(char::is_control) => Err(format!("the value of {key} has a control character")),
-        _ if setting.quote_or_comment().is_some() => refuse("the bare value"),
-        _ if key == SharedSettings::SUPER_DIGEST && !value.split_once(':').is_some_and(is_hash) => {
-            refuse("USER:HASH; `zkd config password` computes it from a password")
-        }
-        _ => applied.map(|()| setting).map_err(|error| error.to_string()),
+    if Key::typed(key)?.is_shared {
+        Ok(())
+    } else {
+        Err(format!("{key} cannot be shared; set it in each member's zoo.cfg"))
     }
 }
 
@@ -147,9 +120,18 @@ impl Config {
     pub fn with_shared(&self, shared: &SharedSettings) -> (Self, Vec<String>) {
         let mut config = self.clone();
         let accepted = shared.iter().filter(|(key, _)| self.sharing.accepts(key));
-        let apply = |(key, value)| config.apply(vec![checked(key, value)?]).map_err(|e: ConfigError| e.to_string());
+        let apply = |(key, value)| {
+            check_key(key)?;
+            config.apply(vec![Setting::new(SettingSource::Ensemble, key, value)]).map_err(|error| error.to_string())
+        };
         let skipped = accepted.map(apply).filter_map(Result::err).collect();
         (config, skipped)
+    }
+
+    /// Warnings about the shared values in effect. An earlier release may have stored some that a command now refuses.
+    #[must_use]
+    pub fn shared_doubts(&self) -> Vec<String> {
+        self.doubts(|place| *place == SettingSource::Ensemble)
     }
 }
 
@@ -167,7 +149,7 @@ mod tests {
         let outcome = |lines| {
             let (config, skipped) = config(lines).with_shared(&shared);
             assert!(!config.skip_acl);
-            (config.connections_max, config.connections_per_address_max, skipped.len())
+            (config.connections_max.unwrap(), config.connections_per_address_max.unwrap(), skipped.len())
         };
         assert_eq!(outcome(""), (1, 1, 0));
         assert_eq!(outcome("sharedSettings=true"), (2, 2, 2));
@@ -186,31 +168,10 @@ mod tests {
             ("superUser", "\"ann\"", "quotes"),
             ("superUser", "ann\nmaxCnxns=1", "control character"),
             ("rateLimit.a=b", "", "expected a key"),
-            (SharedSettings::SUPER_DIGEST, "super:secret", "(hidden): expected USER:HASH"),
+            (SharedSettings::SUPER_DIGEST, "super:secret", "expected USER:HASH"),
         ] {
-            let error = SharedSettings::default().set(key, value).unwrap_err();
+            let error = SharedSettings::check(key, value, None).unwrap_err();
             assert!(error.contains(cause), "{key}: {error}");
         }
-    }
-
-    #[test]
-    fn a_running_server_can_change_every_shared_key() {
-        let before = config("sharedSettings=true");
-        let values =
-            ["true", "report", "QuotaExceeded", "7000000", "CN=*", "ip:10.0.0.1", "super:xQJmxLMiHGwaqBvst5y6rkB6HQs="];
-        let mut shared = SharedSettings::default();
-        for key in SHARED_KEYS.into_iter().filter(|key| !key.ends_with('*')) {
-            assert!(values.iter().any(|value| shared.set(key, value).is_ok()), "{key}");
-        }
-        assert_eq!(before.reloaded(&before.with_shared(&shared).0, None).1.needs_restart, []);
-    }
-
-    #[test]
-    fn the_manual_lists_the_same_keys() {
-        let manual = include_str!("../../../docs/configuration.md");
-        let list = manual.split("\n\n").find(|part| part.starts_with("These keys can be shared")).unwrap();
-        let mut keys: Vec<_> = list.split('`').skip(1).step_by(2).collect();
-        keys.sort_unstable();
-        assert_eq!(keys, SHARED_KEYS);
     }
 }

@@ -7,11 +7,8 @@ use std::path::PathBuf;
 
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
-use super::keys::{Expected, expected, file, flag, list, number};
-use super::{Config, ConfigError, NoteLevel, Setting, SettingSource};
-
-/// How long a server waits for the first byte of a connection that may be TLS or plaintext, ms (SC-12).
-const DETECTION_MS: u64 = 5000;
+use super::values::{ValueResult, ValueText, choice, expected, file, flag, list, names};
+use super::{SettingSource, StoreConfig, TlsConfig, TlsSettings};
 
 /// All supported cipher suites by their Java names: first those of TLS 1.3, then those of TLS 1.2.
 pub const CIPHER_SUITES: [&str; 9] = [
@@ -71,21 +68,6 @@ impl StoreType {
             _ => None,
         }
     }
-}
-
-/// `keyStore.*` or `trustStore.*`.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct StoreConfig {
-    /// `location`.
-    pub location: Option<ConfiguredFile>,
-    /// `password`; empty means none.
-    pub password: Secret,
-    /// `passwordPath`: a file with the password.
-    pub password_file: Option<ConfiguredFile>,
-    /// `type`; `None` means that the format is inferred from the file extension.
-    pub kind: Option<StoreType>,
-    /// The tools' option `--key`: a PEM file with the private key.
-    pub key_file: Option<ConfiguredFile>,
 }
 
 impl StoreConfig {
@@ -148,13 +130,8 @@ impl ClientIdentity {
         }
     }
 
-    fn parse(text: &str) -> Result<Self, Expected> {
-        match text.to_ascii_lowercase().as_str() {
-            "" | "subject" => Ok(Self::Subject),
-            "uri" => Ok(Self::Uri),
-            "dns" => Ok(Self::Dns),
-            _ => expected("subject, uri or dns"),
-        }
+    pub(super) fn parse(value: &mut ValueText<'_>) -> ValueResult<Self> {
+        choice(value, &[("subject", Self::Subject), ("", Self::Subject), ("uri", Self::Uri), ("dns", Self::Dns)])
     }
 }
 
@@ -165,105 +142,6 @@ pub enum TlsVersion {
     V1_2,
     /// TLS 1.3.
     V1_3,
-}
-
-/// The settings with the prefix `ssl.`, `ssl.quorum.` or `metricsProvider.ssl.`.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct TlsSettings {
-    /// `keyStore.*`: this server's key and certificates.
-    pub key_store: StoreConfig,
-    /// `trustStore.*`: the certificates of the CAs that this server trusts.
-    pub trust_store: StoreConfig,
-    /// `protocol`.
-    pub protocol: Option<TlsVersion>,
-    /// `enabledProtocols`; `None` means that `protocol` decides.
-    pub enabled_protocols: Option<Vec<TlsVersion>>,
-    /// `ciphersuites`, names from [`CIPHER_SUITES`]; `None` is all of them.
-    pub cipher_suites: Option<Vec<String>>,
-    /// `clientAuth`.
-    pub client_auth: ClientAuth,
-    /// `ssl.clientIdentity`. The other prefixes do not have this setting.
-    pub client_identity: ClientIdentity,
-    /// `hostnameVerification`.
-    pub verify_hosts: bool,
-    /// `clientHostnameVerification`; `None` means false for clients, and true for other servers.
-    pub verify_client_hosts: Option<bool>,
-    /// `handshakeDetectionTimeoutMillis`.
-    pub detection_ms: u64,
-    /// `crl`: refuse certificates that are in the revocation lists of their authorities (SC-09).
-    pub crl: bool,
-    /// `ocsp`: the same, and ask the authorities' OCSP responders first.
-    pub ocsp: bool,
-}
-
-impl Default for TlsSettings {
-    fn default() -> Self {
-        Self {
-            key_store: StoreConfig::default(),
-            trust_store: StoreConfig::default(),
-            protocol: None,
-            enabled_protocols: None,
-            cipher_suites: None,
-            client_auth: ClientAuth::Need,
-            client_identity: ClientIdentity::Subject,
-            verify_hosts: true,
-            verify_client_hosts: None,
-            detection_ms: DETECTION_MS,
-            crl: false,
-            ocsp: false,
-        }
-    }
-}
-
-/// All TLS settings except those for metrics.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct TlsConfig {
-    /// `secureClientPort`.
-    pub client_port: Option<u16>,
-    /// `secureClientPortAddress`; `None` is all addresses.
-    pub client_host: Option<String>,
-    /// Whether those two come from this server's `server.N` entry.
-    pub is_port_from_entry: bool,
-    /// `client.portUnification`: the client port accepts both TLS and plaintext.
-    pub client_unification: bool,
-    /// `client.certReload`.
-    pub client_reload: bool,
-    /// `ssl.*`.
-    pub client: TlsSettings,
-    /// `sslQuorum`: this server uses TLS when it connects to other servers.
-    pub quorum: bool,
-    /// `portUnification`: the ports for other servers accept both TLS and plaintext.
-    pub quorum_unification: bool,
-    /// `sslQuorumReloadCertFiles`.
-    pub quorum_reload: bool,
-    /// `ssl.quorum.*`.
-    pub quorum_settings: TlsSettings,
-    /// `fips-mode`: as in Apache, if it is true, host names in certificates are not checked (SC-13).
-    pub fips: bool,
-    /// Whether `authProvider.N` names the x509 provider.
-    pub x509_provider: bool,
-    /// `X509AuthenticationProvider.superUser`.
-    pub x509_super: Option<String>,
-}
-
-impl Default for TlsConfig {
-    fn default() -> Self {
-        Self {
-            client_port: None,
-            client_host: None,
-            is_port_from_entry: false,
-            client_unification: false,
-            client_reload: false,
-            client: TlsSettings::default(),
-            quorum: false,
-            quorum_unification: false,
-            quorum_reload: false,
-            quorum_settings: TlsSettings::default(),
-            fips: true,
-            x509_provider: false,
-            x509_super: None,
-        }
-    }
 }
 
 impl TlsConfig {
@@ -277,13 +155,6 @@ impl TlsConfig {
     #[must_use]
     pub const fn serves_servers(&self) -> bool {
         self.quorum || self.quorum_unification
-    }
-
-    /// Whether ACLs with the scheme `x509` take effect: if clients can connect with TLS, or if `authProvider.N` names the
-    /// provider (SC-07).
-    #[must_use]
-    pub const fn knows_x509(&self) -> bool {
-        self.serves_clients() || self.x509_provider
     }
 
     /// Checks for missing or conflicting settings.
@@ -356,202 +227,54 @@ impl TlsSettings {
     }
 }
 
-/// The keys that [`apply`] handles, except those that exist with several prefixes.
-const KEYS: [&str; 10] = [
-    "secureClientPort",
-    "secureClientPortAddress",
-    "client.portUnification",
-    "client.certReload",
-    "sslQuorum",
-    "portUnification",
-    "sslQuorumReloadCertFiles",
-    "fips-mode",
-    "X509AuthenticationProvider.superUser",
-    "ssl.clientIdentity",
-];
-/// The keys after the prefixes `ssl.` and `ssl.quorum.`.
-const PREFIXED_KEYS: [&str; 20] = [
-    "keyStore.location",
-    "keyStore.password",
-    "keyStore.passwordPath",
-    "keyStore.type",
-    "trustStore.location",
-    "trustStore.password",
-    "trustStore.passwordPath",
-    "trustStore.type",
-    "protocol",
-    "enabledProtocols",
-    "ciphersuites",
-    "clientAuth",
-    "hostnameVerification",
-    "clientHostnameVerification",
-    "allowReverseDnsLookup",
-    "handshakeDetectionTimeoutMillis",
-    "crl",
-    "ocsp",
-    "authProvider",
-    "context.supplier.class",
-];
-
-/// The keys after the prefix `metricsProvider.ssl.` that mean the same as those after `ssl.`.
-const METRICS_KEYS: [&str; 8] = [
-    "keyStore.location",
-    "keyStore.password",
-    "keyStore.type",
-    "trustStore.location",
-    "trustStore.password",
-    "trustStore.type",
-    "enabledProtocols",
-    "ciphersuites",
-];
-
-/// All keys about TLS.
-pub(super) fn keys() -> impl Iterator<Item = String> {
-    let prefixed = ["ssl.", "ssl.quorum."].into_iter();
-    let prefixed = prefixed.flat_map(|prefix| PREFIXED_KEYS.map(|name| format!("{prefix}{name}")));
-    let metrics = METRICS_KEYS.map(|name| format!("metricsProvider.ssl.{name}"));
-    KEYS.map(str::to_owned).into_iter().chain(prefixed).chain(metrics)
+pub(super) fn configured_file(value: &mut ValueText<'_>) -> ValueResult<ConfiguredFile> {
+    Ok(ConfiguredFile { path: file(value)?, key: value.setting.key.clone(), place: value.setting.place.clone() })
 }
 
-/// Applies a setting about TLS. Returns `None` for all other settings.
-pub(super) fn apply(config: &mut Config, setting: &Setting) -> Option<Result<(), ConfigError>> {
-    let (key, value) = (setting.name(), setting.value.as_str());
-    let tls = &mut config.tls;
-    let mut note = None;
-    let applied = match key {
-        "secureClientPort" => number(value, 0..=65_535).map(|v| tls.client_port = Some(v)),
-        "secureClientPortAddress" => {
-            super::keys::host(value).map(|v| tls.client_host = Some(v.unwrap_or_else(|| "0.0.0.0".to_owned())))
-        }
-        "client.portUnification" => flag(value).map(|v| tls.client_unification = v),
-        "client.certReload" => flag(value).map(|v| tls.client_reload = v),
-        "sslQuorum" => flag(value).map(|v| tls.quorum = v),
-        "portUnification" => flag(value).map(|v| tls.quorum_unification = v),
-        "sslQuorumReloadCertFiles" => flag(value).map(|v| tls.quorum_reload = v),
-        "fips-mode" => flag(value).map(|v| tls.fips = v),
-        "X509AuthenticationProvider.superUser" => {
-            // An empty value would match every certificate without a subject.
-            tls.x509_super = (!value.is_empty()).then(|| value.to_owned());
-            Ok(())
-        }
-        "ssl.clientIdentity" => ClientIdentity::parse(value).map(|v| tls.client.client_identity = v),
-        _ => {
-            let of_metrics = key.strip_prefix("metricsProvider.ssl.").filter(|name| METRICS_KEYS.contains(name));
-            let (settings, name) = match (of_metrics, key.strip_prefix("ssl.quorum.")) {
-                (Some(name), _) => (&mut config.prometheus.tls, name),
-                (None, Some(name)) => (&mut tls.quorum_settings, name),
-                (None, None) => (&mut tls.client, key.strip_prefix("ssl.")?),
-            };
-            settings.set(name, setting, &mut note)?
-        }
-    };
-    if let Some(text) = note {
-        config.note(NoteLevel::Warning, format!("{}: {}: {text}", setting.place, setting.key));
-    }
-    Some(applied.map_err(|Expected(expected)| setting.refuse(expected)))
+const NO_BCFKS: &str = "JKS, PEM or PKCS12; zkd cannot read BCFKS. Convert the store with keytool -importkeystore";
+
+pub(super) fn store_file(value: &mut ValueText<'_>) -> ValueResult<ConfiguredFile> {
+    if value.text.ends_with(".bcfks") { expected(NO_BCFKS) } else { configured_file(value) }
 }
 
-impl TlsSettings {
-    fn set(&mut self, name: &str, setting: &Setting, note: &mut Option<String>) -> Option<Result<(), Expected>> {
-        if let Some(name) = name.strip_prefix("keyStore.") {
-            return self.key_store.set(name, setting);
-        }
-        if let Some(name) = name.strip_prefix("trustStore.") {
-            return self.trust_store.set(name, setting);
-        }
-        let value = setting.value.as_str();
-        let done = match name {
-            "protocol" => versions(&[value.to_owned()], note).map(|v| self.protocol = v.into_iter().max()),
-            "enabledProtocols" => versions(&list(value), note).map(|v| self.enabled_protocols = Some(v)),
-            "ciphersuites" => cipher_suites(&list(value), note).map(|v| self.cipher_suites = Some(v)),
-            "clientAuth" => client_auth(value).map(|v| self.client_auth = v),
-            "hostnameVerification" => flag(value).map(|v| self.verify_hosts = v),
-            "clientHostnameVerification" => flag(value).map(|v| self.verify_client_hosts = Some(v)),
-            "allowReverseDnsLookup" => flag(value).map(|v| {
-                if v {
-                    *note = Some("has no effect: zkd does no reverse DNS lookups".to_owned());
-                }
-            }),
-            "handshakeDetectionTimeoutMillis" => {
-                number(value, i64::from(i32::MIN)..=i64::from(i32::MAX)).map(|v: i64| {
-                    // As in Apache, 0 and negative numbers mean the default.
-                    self.detection_ms = u64::try_from(v).ok().filter(|ms| *ms > 0).unwrap_or(DETECTION_MS);
-                })
-            }
-            "crl" => flag(value).map(|v| self.crl = v),
-            "ocsp" => flag(value).map(|v| self.ocsp = v),
-            "authProvider" if value == "x509" => Ok(()),
-            "authProvider" => expected("x509; zkd cannot run Java classes"),
-            "context.supplier.class" | "sslProvider" => {
-                *note = Some("has no effect in zkd: it configures Java".to_owned());
-                Ok(())
-            }
-            _ => return None,
-        };
-        Some(done)
-    }
-}
-
-impl StoreConfig {
-    fn set(&mut self, name: &str, setting: &Setting) -> Option<Result<(), Expected>> {
-        let value = setting.value.as_str();
-        let named = || {
-            let (key, place) = (setting.key.clone(), setting.place.clone());
-            file(value).map(|path| Some(ConfiguredFile { path, key, place }))
-        };
-        let done = match name {
-            "location" => named().and_then(|location| {
-                self.location = location;
-                refuse_bcfks(value.ends_with(".bcfks"))
-            }),
-            "password" => {
-                self.password = Secret(value.to_owned());
-                Ok(())
-            }
-            "passwordPath" => named().map(|path| self.password_file = path),
-            "type" => store_type(value).map(|kind| self.kind = kind),
-            _ => return None,
-        };
-        Some(done)
-    }
-}
-
-fn store_type(text: &str) -> Result<Option<StoreType>, Expected> {
-    match text.to_ascii_uppercase().as_str() {
+pub(super) fn store_type(value: &mut ValueText<'_>) -> ValueResult<Option<StoreType>> {
+    use StoreType::{Jks, Pem, Pkcs12};
+    match value.text {
         "" => Ok(None),
-        "JKS" => Ok(Some(StoreType::Jks)),
-        "PEM" => Ok(Some(StoreType::Pem)),
-        "PKCS12" => Ok(Some(StoreType::Pkcs12)),
-        other => refuse_bcfks(other == "BCFKS").and_then(|()| expected("JKS, PEM or PKCS12")),
+        text if text.eq_ignore_ascii_case("BCFKS") => expected(NO_BCFKS),
+        _ => choice(value, &[("JKS", Jks), ("PEM", Pem), ("PKCS12", Pkcs12)]).map(Some),
     }
 }
 
-fn refuse_bcfks(is_bcfks: bool) -> Result<(), Expected> {
-    if is_bcfks {
-        return expected("JKS, PEM or PKCS12; zkd cannot read BCFKS. Convert the store with keytool -importkeystore");
+pub(super) fn client_auth(value: &mut ValueText<'_>) -> ValueResult<ClientAuth> {
+    choice(
+        value,
+        &[("none", ClientAuth::None), ("want", ClientAuth::Want), ("need", ClientAuth::Need), ("", ClientAuth::Need)],
+    )
+}
+
+pub(super) fn reverse_lookups(value: &mut ValueText<'_>) -> ValueResult<()> {
+    if flag(value)? {
+        value.ignored("has no effect: zkd does no reverse DNS lookups");
     }
     Ok(())
 }
 
-fn client_auth(text: &str) -> Result<ClientAuth, Expected> {
-    match text.to_ascii_lowercase().as_str() {
-        "" | "need" => Ok(ClientAuth::Need),
-        "want" => Ok(ClientAuth::Want),
-        "none" => Ok(ClientAuth::None),
-        _ => expected("none, want or need"),
-    }
+pub(super) fn for_java((): &mut (), value: &mut ValueText<'_>) -> ValueResult<()> {
+    value.ignored("has no effect in zkd: it configures Java");
+    Ok(())
 }
 
-/// Parses TLS versions by their Java names. Insecure old versions are left out, and `note` says so.
-fn versions(names: &[String], note: &mut Option<String>) -> Result<Vec<TlsVersion>, Expected> {
+/// Parses TLS versions by their Java names. Insecure old versions are left out.
+pub(super) fn versions(value: &mut ValueText<'_>) -> ValueResult<Vec<TlsVersion>> {
     let mut versions = Vec::new();
-    for name in names {
+    for name in names(value, str::to_owned) {
         match name.as_str() {
             "TLSv1.3" => versions.push(TlsVersion::V1_3),
             "TLSv1.2" => versions.push(TlsVersion::V1_2),
             "TLS" | "Default" => versions.extend([TlsVersion::V1_3, TlsVersion::V1_2]),
             "SSL" | "SSLv2" | "SSLv2Hello" | "SSLv3" | "TLSv1" | "TLSv1.1" => {
-                *note = Some(format!("{name} is ignored, because it is insecure"));
+                value.ignored(&format!("{name} is ignored, because it is insecure"));
             }
             _ => return expected("TLSv1.3 or TLSv1.2"),
         }
@@ -559,18 +282,25 @@ fn versions(names: &[String], note: &mut Option<String>) -> Result<Vec<TlsVersio
     if versions.is_empty() { expected("at least one of TLSv1.3 and TLSv1.2") } else { Ok(versions) }
 }
 
-/// Parses cipher suites by their Java names. Unsupported suites are left out, and `note` says so.
-fn cipher_suites(names: &[String], note: &mut Option<String>) -> Result<Vec<String>, Expected> {
+/// Parses `protocol`. In Java, it names one version.
+pub(super) fn protocol(value: &mut ValueText<'_>) -> ValueResult<TlsVersion> {
+    let highest = versions(value)?.into_iter().max().filter(|_| !value.normal.0.contains(','));
+    highest.map_or_else(|| expected("TLSv1.3 or TLSv1.2; a list belongs into enabledProtocols"), Ok)
+}
+
+/// Parses cipher suites by their Java names. Unsupported suites are left out.
+pub(super) fn cipher_suites(value: &mut ValueText<'_>) -> ValueResult<Vec<String>> {
     let (known, others): (Vec<_>, Vec<_>) =
-        names.iter().cloned().partition(|name| CIPHER_SUITES.contains(&name.as_str()));
-    if let Some(nonsense) = others.iter().find(|name| !name.starts_with("TLS_") && !name.starts_with("SSL_")) {
+        names(value, str::to_owned).into_iter().partition(|name| CIPHER_SUITES.contains(&name.as_str()));
+    if let Some(nonsense) = list(value.text).iter().find(|name| !name.starts_with("TLS_") && !name.starts_with("SSL_"))
+    {
         return expected(&format!("names of cipher suites; {nonsense} is not a cipher suite"));
     }
     if known.is_empty() {
         return expected(&format!("at least one of {}", CIPHER_SUITES.join(", ")));
     }
     if !others.is_empty() {
-        *note = Some(format!(
+        value.ignored(&format!(
             "ignored: {}; zkd has only suites with GCM or ChaCha20 and forward secrecy",
             others.join(", ")
         ));
@@ -581,6 +311,7 @@ fn cipher_suites(names: &[String], note: &mut Option<String>) -> Result<Vec<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
 
     fn parse(lines: &str) -> Result<Config, String> {
         let text = format!("dataDir=/d\n{lines}");
@@ -611,7 +342,7 @@ mod tests {
         assert_eq!(identity(""), Ok(ClientIdentity::Subject));
         assert_eq!(identity("zookeeper.ssl.clientIdentity=URI"), Ok(ClientIdentity::Uri));
         assert!(identity("ssl.clientIdentity=san").unwrap_err().contains("expected subject, uri or dns"));
-        assert_eq!(parse("X509AuthenticationProvider.superUser=").unwrap().tls.x509_super, None);
+        assert_eq!(parse("X509AuthenticationProvider.superUser=").unwrap().x509_super, None);
     }
 
     #[test]
@@ -640,15 +371,12 @@ mod tests {
 
     #[test]
     fn cipher_suites_and_versions_have_their_java_names() {
-        let mut note = None;
-        let names = ["TLS_AES_128_GCM_SHA256", "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256"].map(str::to_owned);
-        assert_eq!(cipher_suites(&names, &mut note).ok(), Some(vec!["TLS_AES_128_GCM_SHA256".to_owned()]));
-        assert!(note.take().unwrap().contains("_CBC_"));
-        assert!(cipher_suites(&names[1..], &mut note).is_err());
-        assert!(cipher_suites(&["AES".to_owned()], &mut note).is_err());
-        let two = versions(&["TLSv1.2".to_owned(), "TLSv1.1".to_owned()], &mut note);
-        assert_eq!(two.ok(), Some(vec![TlsVersion::V1_2]));
-        assert!(note.unwrap().contains("TLSv1.1"));
+        let (gcm, cbc) = ("TLS_AES_128_GCM_SHA256", "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256");
+        let config = parse(&format!("ssl.ciphersuites={gcm},{cbc}\nssl.enabledProtocols=TLSv1.2, TLSv1.1")).unwrap();
+        assert_eq!(config.tls.client.cipher_suites, Some(vec![gcm.to_owned()]));
+        assert_eq!(config.tls.client.enabled_protocols, Some(vec![TlsVersion::V1_2]));
+        assert!(config.notes[0].text.contains("_CBC_") && config.notes[1].text.contains("TLSv1.1"));
+        assert!(parse(&format!("ssl.ciphersuites={cbc}")).is_err() && parse("ssl.ciphersuites=AES").is_err());
         let settings = TlsSettings::default();
         assert_eq!((settings.versions(false).len(), settings.versions(true).len()), (2, 2));
         let settings = TlsSettings { protocol: Some(TlsVersion::V1_3), ..settings };

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 
-use crate::config::{LimitedClients, RateLimitConfig, RateLimitRule};
+use crate::config::{Config, LimitedClients, RateLimitRule};
 use crate::database::auth::{AuthConfig, Identity};
 
 const SECOND_NS: u64 = 1_000_000_000;
@@ -28,9 +28,10 @@ struct RateBuckets {
 }
 
 impl RateLimits {
-    pub(super) fn new(config: RateLimitConfig) -> Self {
-        let rules = config.rules.into_iter().map(|(name, rule)| (name, rule, Mutex::default())).collect();
-        Self { rules, only_reports: config.only_reports }
+    pub(super) fn new(config: &Config) -> Self {
+        let rules =
+            config.rate_limits.iter().map(|(name, rule)| (name.clone(), rule.clone(), Mutex::default())).collect();
+        Self { rules, only_reports: config.only_reports_rates }
     }
 
     pub(in crate::net) const fn is_empty(&self) -> bool {
@@ -102,12 +103,11 @@ impl RateBuckets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
     use crate::database::auth::{Confinement, digest_id};
 
     fn limits(rule: &str) -> RateLimits {
         let config = Config::parse_embedded(&[("rateLimit.a".to_owned(), rule.to_owned())]).expect("a rule");
-        RateLimits::new(config.rate_limits)
+        RateLimits::new(&config)
     }
 
     fn wait_ms(limits: &RateLimits, address: &str, write_bytes: Option<usize>, now_ms: u64) -> u64 {

@@ -11,34 +11,6 @@ use tokio::time::{Sleep, sleep};
 use super::Throttles;
 use crate::metrics::{AdvancedSummary, Counter};
 
-/// How many requests may be in flight.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct RequestThrottleConfig {
-    /// `zookeeper.request_throttle_max_requests`; 0 is no limit.
-    pub requests_max: i64,
-    /// `zookeeper.request_throttle_stall_time`: how long a stalled request waits before it checks the limit again.
-    pub stall: Duration,
-    /// `zookeeper.request_throttle_drop_stale`: close the connection of a stale request instead of answering it.
-    pub drop_stale: bool,
-    /// `zookeeper.request_stale_connection_check`: a request is stale if its client has disconnected.
-    pub stale_connection: bool,
-    /// `zookeeper.request_stale_latency_check`: a request is stale if it has waited for longer than its session's timeout.
-    pub stale_latency: bool,
-}
-
-impl Default for RequestThrottleConfig {
-    /// No limit.
-    fn default() -> Self {
-        Self {
-            requests_max: 0,
-            stall: Duration::from_millis(100),
-            drop_stale: true,
-            stale_connection: true,
-            stale_latency: false,
-        }
-    }
-}
-
 impl Throttles {
     /// Whether one more request may be processed.
     pub(in crate::net) fn has_room(&self) -> bool {
@@ -107,7 +79,7 @@ impl Stall {
         throttles.metrics.count(Counter::request_throttle_wait_count, 1);
         Box::new(Self {
             place: throttles.next_place.fetch_add(1, Relaxed),
-            sleep: Box::pin(sleep(throttles.requests.get().stall)),
+            sleep: Box::pin(sleep(Duration::from_millis(throttles.requests.get().stall_ms))),
             throttles: Arc::clone(throttles),
             since_ms: now_ms,
             client_is_gone: false,
@@ -126,7 +98,7 @@ impl Stall {
             }
             ready!(self.sleep.as_mut().poll(cx));
             self.throttles.metrics.count(Counter::request_throttle_wait_count, 1);
-            self.sleep = Box::pin(sleep(self.throttles.requests.get().stall));
+            self.sleep = Box::pin(sleep(Duration::from_millis(self.throttles.requests.get().stall_ms)));
         }
     }
 }

@@ -15,7 +15,7 @@ const RULES: ConnectionThrottleConfig = ConnectionThrottleConfig {
 };
 
 fn throttles(connections: ConnectionThrottleConfig) -> Throttles {
-    let requests = RequestThrottleConfig { requests_max: 2, ..RequestThrottleConfig::default() };
+    let requests = &ThrottleConfig { requests_max: 2, ..ThrottleConfig::default() };
     Throttles::new(connections, requests, Arc::default(), Arc::default())
 }
 

@@ -6,22 +6,9 @@ use x509_parser::asn1_rs::{Any, Oid, Tag, ToDer};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate, X509Name};
 
-use crate::config::ClientIdentity;
+use crate::config::{ClientIdentity, java_attribute};
 use crate::wire::text::is_harmful;
 
-/// The attributes that have a keyword in RFC 2253. Others are printed as object identifiers.
-const KEYWORDS: [(&str, &str); 9] = [
-    ("2.5.4.3", "CN"),
-    ("2.5.4.6", "C"),
-    ("2.5.4.7", "L"),
-    ("2.5.4.8", "ST"),
-    ("2.5.4.10", "O"),
-    ("2.5.4.11", "OU"),
-    ("2.5.4.9", "STREET"),
-    ("0.9.2342.19200300.100.1.25", "DC"),
-    ("0.9.2342.19200300.100.1.1", "UID"),
-];
-const ESCAPED: &str = ",=+<>#;\"\\";
 /// The kinds of attribute values that are text.
 const TEXTS: [Tag; 7] = [
     Tag::PrintableString,
@@ -151,34 +138,7 @@ fn java_notation(name: &X509Name<'_>) -> Option<String> {
 }
 
 fn attribute(oid: &str, value: &Any<'_>) -> Option<String> {
-    match KEYWORDS.iter().find(|(number, _)| *number == oid) {
-        Some((_, keyword)) if TEXTS.contains(&value.tag()) => Some(format!("{keyword}={}", escape(value.as_bytes()))),
-        keyword => {
-            let name = keyword.map_or(oid, |(_, keyword)| keyword);
-            Some(format!("{name}=#{}", hex::encode(value.to_der_vec().ok()?)))
-        }
-    }
-}
-
-/// As in Java, every kind of string is read as UTF-8, whatever its encoding is.
-fn escape(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for letter in String::from_utf8_lossy(bytes).chars() {
-        match letter {
-            '\0' => text.push_str("\\00"),
-            letter => {
-                if ESCAPED.contains(letter) {
-                    text.push('\\');
-                }
-                text.push(letter);
-            }
-        }
-    }
-    let is_blank = |letter: char| letter == ' ' || letter == '\r';
-    let inner = text.trim_matches(is_blank);
-    let lead = text.len() - text.trim_start_matches(is_blank).len();
-    let blanks = |blanks: &str| blanks.chars().flat_map(|blank| ['\\', blank]).collect::<String>();
-    format!("{}{inner}{}", blanks(&text[..lead]), blanks(&text[lead + inner.len()..]))
+    java_attribute(oid, TEXTS.contains(&value.tag()).then(|| value.as_bytes()), || value.to_der_vec().ok())
 }
 
 /// Whether the certificate is valid for `host`, a name or an address. The subject alternative names decide. The common name is

@@ -73,7 +73,7 @@ fn object(view: &ServerView, info: &ConnectionInfo, details: bool) -> Json {
     ];
     if details {
         let timeout_ms =
-            if info.session.is_some() { i64::from(info.timeout_ms) } else { view.info.sessionless_ms as i64 };
+            if info.session.is_some() { i64::from(info.timeout_ms) } else { view.settings.get().sessionless_ms as i64 };
         fields.extend([
             field("session_id", info.session.map_or(0, |session| session.0)),
             field("last_operation", counts.last_op.map_or(Json::Null, |op| op.abbreviation().into())),

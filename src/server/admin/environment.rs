@@ -1,6 +1,5 @@
 //! `envi`, `environment`, `system_properties`: Apache's keys, with values where zkd has a counterpart.
 
-use std::collections::BTreeMap;
 use std::fs;
 
 use super::VERSION;
@@ -28,7 +27,7 @@ pub(super) fn system_properties(view: &ServerView) -> Fields {
     };
     let environment = environment().into_iter().filter(|(name, _)| same(name));
     let fixed = [("file.separator", "/"), ("line.separator", "\n"), ("path.separator", ":")];
-    let mut properties: BTreeMap<String, String> = view.settings.get().properties.iter().cloned().collect();
+    let mut properties = view.settings.get().properties.clone();
     properties.extend(environment.map(|(name, value)| (name.to_owned(), value)));
     properties.extend(fixed.map(|(name, value)| (name.to_owned(), value.to_owned())));
     properties.into_iter().map(|(name, value)| (name, value.into())).collect()

@@ -10,6 +10,7 @@ use super::path_reader::PathReader;
 use super::sliced::{ReportForm, ReportWriter, SlicedReport};
 use super::view::ServerView;
 use super::{connections, environment, keeper_words, member_info, monitor, sessions, status, watches};
+use crate::config::FOUR_LETTER_WORDS;
 use crate::database::pipeline::ClientPortKind;
 use crate::net::{FourLetterWords, WordResponse};
 use crate::replication::peer::Mode;
@@ -21,7 +22,7 @@ enum WordHandler {
     Sliced(for<'a> fn(&'a ServerView, ClientPortKind, &'a mut ReportWriter) -> BoxFuture<'a, ()>),
 }
 
-/// All words except `stmk`, which has an argument.
+/// The handlers of all [`FOUR_LETTER_WORDS`] except `stmk`, which has an argument.
 const WORDS: [(&[u8; 4], WordHandler); 19] = [
     (b"conf", Whole(|view, _| status::conf(view))),
     (b"cons", Sliced(|view, port, out| Box::pin(connections::cons(view, port, out)))),
@@ -81,10 +82,12 @@ impl FourLetterCommands {
     }
 
     /// Whether `4lw.commands.whitelist` has a word; `srvr` is always allowed (FL-01), and so is `info`, which reveals little
-    /// more.
+    /// more. Clients of a read-only server use `isro` to find a better one (CF-27).
     fn is_allowed(&self, word: &str) -> bool {
+        let config = self.view.settings.get();
         ["srvr", "info"].contains(&word)
-            || self.view.settings.get().words.iter().any(|allowed| allowed == "*" || allowed == word)
+            || word == "isro" && config.quorum.read_only_mode
+            || config.words.iter().any(|allowed| allowed == "*" || allowed == word)
     }
 }
 
@@ -94,11 +97,10 @@ impl FourLetterWords for FourLetterCommands {
             return WordResponse::Text(String::new());
         }
         let known = WORDS.iter().find(|(name, _)| **name == word);
-        if known.is_none() && &word != b"stmk" {
+        let Some(name) = FOUR_LETTER_WORDS.into_iter().find(|name| name.as_bytes() == word) else {
             return WordResponse::NotAWord;
-        }
-        let name = String::from_utf8_lossy(&word);
-        if !self.is_allowed(&name) {
+        };
+        if !self.is_allowed(name) {
             let refusal = format!("{name} is not executed because it is not in the whitelist.\n");
             return WordResponse::Text(refusal);
         }

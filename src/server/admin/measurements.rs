@@ -78,7 +78,7 @@ fn put_quorum(view: &ServerView, role_status: &RoleStatus, report: &PeerCounters
         role_status.learners.iter().filter(|learner| learner.synced && wanted(learner)).count()
     };
     if role_status.mode == Mode::Follower {
-        let has_observers = view.info.ensemble.as_ref().is_some_and(|ensemble| ensemble.observer_masters);
+        let has_observers = view.info.my_id.and(view.settings.get().quorum.observer_master_port).is_some();
         let observers = synced(|learner| learner.observer);
         gauges.push(("synced_observers", has_observers.then(|| observers.into())));
     }

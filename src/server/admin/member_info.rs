@@ -18,7 +18,7 @@ use crate::wire::ids::{Now, Sid};
 pub(super) fn info(view: &ServerView, reader: PathReader<'_>) -> String {
     let mut info = member_info(view, reader);
     if matches!(reader, PathReader::Operator) {
-        info.secrets = owned(&view.settings.get().secrets_to_match);
+        info.secrets = owned(&view.settings.get().secrets_to_match());
     }
     // Serialising cannot fail: all keys are strings.
     serde_json::to_string(&InfoResponse { id: info.id, info }).unwrap_or_default() + "\n"
@@ -38,7 +38,7 @@ struct InfoResponse {
 
 pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberInfo {
     let role_status = Arc::clone(&view.role_status.read());
-    let me = view.info.ensemble.as_ref().map(|ensemble| ensemble.me);
+    let me = view.info.my_id;
     let ensemble = role_status.membership.as_ref().map(Membership::committed);
     let (state, warnings) = (own_state(view), view.metrics.warnings());
     let texts = |reader: PathReader<'_>| -> Vec<_> {
@@ -58,9 +58,9 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
     MemberInfo {
         ensemble_id: role_status.ensemble_id.map(|id| id.to_string()),
         shared_settings: applied
-            .map(|zxid| SharingState { zxid: zxid.to_string(), ignored: view.settings.get().ignored_shared.clone() }),
+            .map(|zxid| SharingState { zxid: zxid.to_string(), ignored: view.settings.get().sharing.ignored.clone() }),
         notices: notices.map(|notice| notice.text(|_| false)).collect::<BTreeSet<_>>(),
-        settings: owned(&view.settings.get().to_match),
+        settings: owned(&view.settings.get().settings_to_match()),
         secrets: BTreeMap::new(),
         id: me.map(|me| me.0),
         role: role_status.mode,
@@ -82,7 +82,7 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         no_service: role_status.no_service.clone(),
         draining: state.draining,
         drain_paused: state.drain_paused,
-        leader_priority: view.leader_priority.load(Relaxed),
+        leader_priority: view.settings.get().quorum.leader_priority,
         backup,
         ports: Some(own_ports(view)),
         has_groups: ensemble.is_some_and(|ensemble| !ensemble.is_majority()),
@@ -100,7 +100,7 @@ pub fn announce(view: &ServerView) {
         client_address: client,
         secure_client_address: secure_client,
         admin_url: admin,
-        leader_priority: view.leader_priority.load(Relaxed),
+        leader_priority: view.settings.get().quorum.leader_priority,
         draining: view.connections.is_draining(),
     })));
 }
@@ -110,14 +110,15 @@ pub(super) fn client_ports(view: &ServerView) -> [Option<HostPort>; 2] {
     let info = &view.info;
     // A reconfiguration can move the client port.
     let role_status = Arc::clone(&view.role_status.read());
-    let entry = info.ensemble.as_ref().zip(role_status.membership.as_ref());
-    let entry = entry.and_then(|(ensemble, membership)| membership.committed().server(ensemble.me)?.client.as_ref());
+    let entry = info.my_id.zip(role_status.membership.as_ref());
+    let entry = entry.and_then(|(me, membership)| membership.committed().server(me)?.client.as_ref());
     let host = entry.or(info.client_address.as_ref()).map(|client| &*client.host);
     let port = u16::try_from(view.client_port.load(Relaxed)).ok().filter(|port| *port > 0);
     let client = port.map(|port| HostPort::new(host, port));
     [
         client.clone(),
-        Option::clone(&view.secure_address.get()).or_else(|| client.filter(|_| info.client_port_unification)),
+        Option::clone(&view.secure_address.get())
+            .or_else(|| client.filter(|_| view.settings.get().tls.client_unification)),
     ]
 }
 

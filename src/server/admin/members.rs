@@ -51,19 +51,19 @@ fn voter(view: &ServerView, server: &ServerSpec) -> Fields {
 
 pub(super) fn zabstate(view: &ServerView) -> Fields {
     let role_status = Arc::clone(&view.role_status.read());
-    let (Some(ensemble), Some(members)) = (&view.info.ensemble, members(&role_status)) else {
+    let (Some(me), Some(members)) = (view.info.my_id, members(&role_status)) else {
         return vec![field("voting", false), field("zabstate", "")];
     };
-    let own = members.server(ensemble.me);
+    let own = members.server(me);
     let addresses = |port| own.map_or(Json::Null, |own| addresses(own, port).into());
     let zxid = view.database.read().last_zxid();
     vec![
-        field("myid", i64::from(ensemble.me.0)),
+        field("myid", i64::from(me.0)),
         field("is_leader", role_status.mode == Mode::Leader),
         field("quorum_address", addresses(|address| address.quorum_port)),
         field("election_address", addresses(|address| address.election_port)),
         field("client_address", own.and_then(|own| client_address(view, own)).map_or(Json::Null, Json::from)),
-        field("voting", members.voters().any(|voter| voter == ensemble.me)),
+        field("voting", members.voters().any(|voter| voter == me)),
         field("last_zxid", format!("{zxid}")),
         field("zab_epoch", i64::from(zxid.epoch())),
         field("zab_counter", i64::from(zxid.counter())),
@@ -99,7 +99,7 @@ fn members(role_status: &RoleStatus) -> Option<&Ensemble> {
 
 /// The address for clients of a server: from its `server.N` entry, or for this server from `clientPort`.
 pub(super) fn client_address(view: &ServerView, server: &ServerSpec) -> Option<String> {
-    let is_own = view.info.ensemble.as_ref().is_some_and(|ensemble| ensemble.me == Sid(server.id));
+    let is_own = view.info.my_id == Some(Sid(server.id));
     let own = || view.info.client_address.as_ref().filter(|_| is_own);
     server.client.as_ref().or_else(own).map(|address| host_port(&address.host, address.port))
 }

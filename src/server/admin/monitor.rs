@@ -30,7 +30,7 @@ pub(super) fn mntr(view: &ServerView) -> String {
 pub(super) fn monitor(view: &ServerView) -> Fields {
     let values = MeasuredValues::measure(view);
     let mut fields = values.head;
-    if view.info.prometheus.is_some() {
+    if view.settings.get().prometheus.enabled {
         fields.extend(prometheus::samples(view, &values.gauges, &values.sets));
         return fields;
     }
@@ -68,7 +68,7 @@ pub(super) fn srst(view: &ServerView) -> String {
 /// Sets all counts to 0 except those of proposals.
 pub(super) fn reset(view: &ServerView) {
     // Counters for Prometheus must never decrease.
-    let forgets = view.info.prometheus.is_none();
+    let forgets = !view.settings.get().prometheus.enabled;
     if forgets {
         view.metrics.reset();
     }

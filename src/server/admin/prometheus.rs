@@ -114,7 +114,7 @@ fn families(view: &ServerView, gauges: &[Gauge], sets: &[SetGauge]) -> Vec<Metri
     for &advanced in AdvancedSummary::ALL {
         families.push(summary(advanced.name(), view.metrics.advanced(advanced), [0.5, 0.9, 0.99]));
     }
-    if view.info.prometheus.is_some_and(|prometheus| prometheus.process) {
+    if view.settings.get().prometheus.process {
         families.extend(process(view));
     }
     families

@@ -30,7 +30,7 @@ pub fn start_history(view: ServerView) -> io::Result<()> {
                     view.metrics.observe(AdvancedSummary::jvm_pause_time_ms, late.as_millis() as u64);
                 }
             }
-            if view.info.prometheus.is_some() {
+            if view.settings.get().prometheus.enabled {
                 view.metrics.begin_period();
             }
         }

@@ -114,7 +114,7 @@ async fn put_ephemerals(
 /// `nio.sessionlessCnxnTimeout`. As in Apache, times are rounded up to a multiple of `nio.sessionlessCnxnTimeout`.
 async fn put_connections(view: &ServerView, out: &mut ReportWriter) {
     let now = view.clock.now();
-    let sessionless_ms = view.info.sessionless_ms.max(1);
+    let sessionless_ms = view.settings.get().sessionless_ms.max(1);
     let mut sets: BTreeMap<u64, Vec<_>> = BTreeMap::new();
     for connection in view.connections.all() {
         let info = connection.info();

@@ -11,13 +11,14 @@ use super::json::{Fields, Json, field};
 use super::measurements::proposal_bytes;
 use super::sliced::ReportWriter;
 use super::system::directory_bytes;
-use super::view::{EnsembleInfo, ServerView};
-use crate::config::ServerAddress;
+use super::view::ServerView;
+use crate::config::{QuorumConfig, ServerAddress};
 use crate::database::pipeline::ClientPortKind;
 use crate::database::storage::snapshot_files::SnapshotFile;
 use crate::metrics::{format_java_rounded, round_to_4_decimals};
 use crate::replication::peer::Mode;
 use crate::replication::zab::Ensemble;
+use crate::wire::ids::Sid;
 use crate::wire::ids::Zxid;
 use crate::wire::txn::TxnDigest;
 
@@ -124,26 +125,26 @@ fn buffer_sizes([last, min, max]: [i64; 3]) -> Fields {
 
 /// `configuration`. Unlike `conf`, it does not show the ensemble.
 pub(super) fn configuration(view: &ServerView) -> Fields {
-    let info = &view.info;
-    let (min_ms, max_ms) = info.session_timeouts_ms;
+    let (info, config) = (&view.info, view.settings.get());
+    let (min_ms, max_ms) = config.session_timeouts_ms();
     vec![
         field("client_port", view.client_port.load(Relaxed)),
         field("data_dir", info.snapshot_dir.display().to_string()),
         field("data_log_dir", info.log_dir.display().to_string()),
-        field("tick_time", info.tick_ms),
-        field("max_client_cnxns", view.settings.get().connections_per_address_max),
+        field("tick_time", config.tick_ms),
+        field("max_client_cnxns", config.connections_per_address_max.unwrap_or(0)),
         field("min_session_timeout", min_ms),
         field("max_session_timeout", max_ms),
-        field("server_id", i64::from(info.ensemble.as_ref().map_or(0, |ensemble| ensemble.me.0))),
-        field("client_port_listen_backlog", info.backlog),
+        field("server_id", i64::from(info.my_id.map_or(0, |me| me.0))),
+        field("client_port_listen_backlog", config.listen_backlog),
     ]
 }
 
 pub(super) fn conf(view: &ServerView) -> String {
-    let info = &view.info;
-    let (min_ms, max_ms) = info.session_timeouts_ms;
+    let (info, config) = (&view.info, view.settings.get());
+    let (min_ms, max_ms) = config.session_timeouts_ms();
     let (snapshots, logs) = (directory_bytes(&info.snapshot_dir), directory_bytes(&info.log_dir));
-    let me = info.ensemble.as_ref().map_or(0, |ensemble| ensemble.me.0);
+    let me = info.my_id.map_or(0, |me| me.0);
     let mut out = format!(
         "clientPort={}\nsecureClientPort={}\ndataDir={}\ndataDirSize={snapshots}\ndataLogDir={}\ndataLogSize={logs}\n\
          tickTime={}\nmaxClientCnxns={}\nminSessionTimeout={min_ms}\nmaxSessionTimeout={max_ms}\n\
@@ -152,13 +153,13 @@ pub(super) fn conf(view: &ServerView) -> String {
         Option::as_ref(&view.secure_address.get()).map_or(-1, |secure| i32::from(secure.port)),
         info.snapshot_dir.display(),
         info.log_dir.display(),
-        info.tick_ms,
-        view.settings.get().connections_per_address_max,
-        info.backlog,
+        config.tick_ms,
+        config.connections_per_address_max.unwrap_or(0),
+        config.listen_backlog,
     );
     let role_status = view.role_status.read();
-    if let (Some(ensemble), Some(membership)) = (&info.ensemble, &role_status.membership) {
-        put_ensemble(ensemble, membership.committed(), &mut out);
+    if let (Some(me), Some(membership)) = (info.my_id, &role_status.membership) {
+        put_ensemble(me, &config.quorum, membership.committed(), &mut out);
         if role_status.mode != Mode::ReadOnly {
             let _ = write!(out, "membership: \n{}", membership.committed());
         }
@@ -167,18 +168,18 @@ pub(super) fn conf(view: &ServerView) -> String {
 }
 
 /// Adds the lines that only members of an ensemble have.
-fn put_ensemble(info: &EnsembleInfo, members: &Ensemble, out: &mut String) {
-    let own = members.server(info.me);
+fn put_ensemble(me: Sid, config: &QuorumConfig, members: &Ensemble, out: &mut String) {
+    let own = members.server(me);
     let ports = |port: fn(&ServerAddress) -> u16| {
         let ports = own.iter().flat_map(|own| &own.addresses).map(|address| port(address).to_string());
         ports.collect::<Vec<_>>().join("|")
     };
-    let observes = u8::from(members.is_observer(info.me));
+    let observes = u8::from(members.is_observer(me));
     let _ = write!(
         out,
         "initLimit={}\nsyncLimit={}\nelectionAlg=3\nelectionPort={}\nquorumPort={}\npeerType={observes}\n",
-        info.init_limit,
-        info.sync_limit,
+        config.init_limit,
+        config.sync_limit,
         ports(|own| own.election_port),
         ports(|own| own.quorum_port),
     );

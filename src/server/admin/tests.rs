@@ -67,26 +67,25 @@ pub(super) fn member_view(mode: Mode, sets: Option<ExpirySets>) -> ServerView {
                 server.3=127.0.0.1:3:7:participant\nserver.4=127.0.0.1:4:8:observer\nversion=0";
     let membership = Some(Membership::settled(Ensemble::parse(text).unwrap()));
     let me = Sid(if mode == Mode::Observer { 4 } else { 1 });
-    let info = EnsembleInfo { me, init_limit: 10, sync_limit: 5, ..EnsembleInfo::default() };
     let serves = mode != Mode::Looking;
     let role_status = RoleStatus { mode, serves, leader: Some(Sid(3)), membership, ..RoleStatus::default() };
-    view_of("*", role_status, Some(info), sets)
+    view_of("*", role_status, Some(me), sets)
 }
 
 fn words_of(
     allowed: &str,
     role_status: RoleStatus,
-    ensemble: Option<EnsembleInfo>,
+    my_id: Option<Sid>,
     sets: Option<ExpirySets>,
 ) -> FourLetterCommands {
-    FourLetterCommands::new(view_of(allowed, role_status, ensemble, sets))
+    FourLetterCommands::new(view_of(allowed, role_status, my_id, sets))
 }
 
 /// The data of a server that has not answered any request yet.
 pub(super) fn view_of(
     allowed: &str,
     role_status: RoleStatus,
-    ensemble: Option<EnsembleInfo>,
+    my_id: Option<Sid>,
     sets: Option<ExpirySets>,
 ) -> ServerView {
     let tree = Tree::new(TreeOptions::default());
@@ -94,30 +93,15 @@ pub(super) fn view_of(
     let database = Database::new(tree, sessions, Zxid(0x1f), Arc::new(AuthConfig::default()));
     let info = ServerInfo {
         client_address: None,
-        backlog: -1,
-        client_port_unification: false,
         admin_url: None,
         snapshot_dir: "/nowhere/version-2".into(),
         log_dir: "/nowhere/version-2".into(),
-        tick_ms: 2000,
-        session_timeouts_ms: (4000, 40_000),
         started_ms: 0,
-        prometheus: None,
-        sessionless_ms: 10_000,
-        configuration: String::new(),
-        ensemble,
+        my_id,
     };
     let metrics = Arc::<Metrics>::default();
-    let words = allowed.split(',').map(str::to_owned).collect();
-    let settings = ReportedSettings {
-        connections_per_address_max: 60,
-        words,
-        has_keeper_format: false,
-        properties: Vec::new(),
-        ignored_shared: Vec::new(),
-        to_match: [].into(),
-        secrets_to_match: [].into(),
-    };
+    let lines = format!("dataDir=/nowhere\ntickTime=2000\ninitLimit=10\nsyncLimit=5\n4lw.commands.whitelist={allowed}");
+    let settings = Arc::new(crate::config::Config::parse("zoo.cfg", &lines, &[]).unwrap());
     ServerView {
         info,
         settings: Arc::new(crate::config::Reloadable::new(settings)),
@@ -128,14 +112,13 @@ pub(super) fn view_of(
         database: Arc::new(RwLock::new(database)),
         connections: Arc::new(Connections::default()),
         statistics: Arc::new(ServerStatistics::new(Arc::clone(&metrics))),
-        throttles: Arc::new(Throttles::new(Default::default(), Default::default(), Arc::default(), Arc::default())),
+        throttles: Arc::new(Throttles::new(Default::default(), &Default::default(), Arc::default(), Arc::default())),
         trace_mask: Arc::new(TRACE_MASK.into()),
         metrics,
         top: Arc::default(),
         history: Arc::default(),
         backup: Arc::default(),
         peers: Arc::new(Peers::new(Default::default())),
-        leader_priority: Arc::default(),
         certificates: Vec::new(),
         clock: Arc::new(StoppedClock),
         event_loop: Arc::new(FixedExpirySets(sets)),

@@ -1,7 +1,7 @@
 //! The state of a running server that four-letter words, admin commands and metrics report.
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI32, AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
@@ -12,7 +12,7 @@ use super::history::MetricHistory;
 use super::peers::Peers;
 use super::top_cache::TopCache;
 use crate::client::admin::AdminUrl;
-use crate::config::{HostPort, Reloadable};
+use crate::config::{Config, HostPort, Reloadable};
 use crate::database::pipeline::{ServerStatistics, SharedDatabase};
 use crate::metrics::Metrics;
 use crate::net::{Clock, Connections, Throttles};
@@ -20,84 +20,22 @@ use crate::replication::peer::{ExpirySets, Input, Mode, PeerCounters, RoleStatus
 use crate::replication::zab::Ensemble;
 use crate::security::Tls;
 use crate::wire::ids::Sid;
-use std::collections::BTreeMap;
 
-/// Configuration and start time, which do not change while the server runs.
+/// What does not change while the server runs.
 #[derive(Clone, Debug)]
 pub struct ServerInfo {
     /// `clientPort` and `clientPortAddress`, if the configuration has them.
     pub client_address: Option<HostPort>,
-    /// `clientPortListenBacklog`.
-    pub backlog: i32,
-    /// `client.portUnification`.
-    pub client_port_unification: bool,
     /// Where the admin server listens.
     pub admin_url: Option<AdminUrl>,
     /// `dataDir/version-2`.
     pub snapshot_dir: PathBuf,
     /// `dataLogDir/version-2`.
     pub log_dir: PathBuf,
-    /// `tickTime`, ms.
-    pub tick_ms: u64,
-    /// Shortest and longest session timeout, ms.
-    pub session_timeouts_ms: (i32, i32),
     /// When the server started, steady clock, ms.
     pub started_ms: u64,
-    /// `metricsProvider.*`, if Prometheus is the provider.
-    pub prometheus: Option<PrometheusInfo>,
-    /// `nio.sessionlessCnxnTimeout`, ms.
-    pub sessionless_ms: u64,
-    /// The text of the configuration file at the start, without secrets.
-    pub configuration: String,
-    /// The settings of an ensemble; `None` for a standalone server.
-    pub ensemble: Option<EnsembleInfo>,
-}
-
-/// The settings in reports that a reload can change.
-#[derive(Clone, Debug)]
-pub struct ReportedSettings {
-    /// `maxClientCnxns`.
-    pub connections_per_address_max: usize,
-    /// `4lw.commands.whitelist`.
-    pub words: Vec<String>,
-    /// `4lw.keeperFormat`.
-    pub has_keeper_format: bool,
-    /// The settings that are Java system properties in Apache, without secrets.
-    pub properties: Vec<(String, String)>,
-    /// `sharedSettings.ignore`.
-    pub ignored_shared: Vec<String>,
-    /// The settings that must be the same on all members.
-    pub to_match: BTreeMap<&'static str, String>,
-    /// The fingerprints of the secret ones.
-    pub secrets_to_match: BTreeMap<&'static str, String>,
-}
-
-/// Settings of the metrics for Prometheus.
-#[derive(Clone, Copy, Debug)]
-pub struct PrometheusInfo {
-    /// `metricsProvider.exportJvmInfo`: whether there are metrics of the process.
-    pub process: bool,
-}
-
-/// The settings of an ensemble that do not change while the server runs. The members may change.
-#[derive(Clone, Debug, Default)]
-pub struct EnsembleInfo {
-    /// `myid`.
-    pub me: Sid,
-    /// `initLimit`, ticks.
-    pub init_limit: u32,
-    /// `syncLimit`, ticks.
-    pub sync_limit: u32,
-    /// Whether observers can connect to followers.
-    pub observer_masters: bool,
-    /// `reconfigEnabled`.
-    pub reconfig_enabled: bool,
-    /// `standaloneEnabled`.
-    pub standalone_enabled: bool,
-    /// `multiAddress.enabled`.
-    pub several_addresses: bool,
-    /// Whether `oraclePath` is set.
-    pub has_oracle: bool,
+    /// `myid`; `None` for a standalone server.
+    pub my_id: Option<Sid>,
 }
 
 /// The latest role of the server. The event loop replaces it after each change.
@@ -120,10 +58,10 @@ pub trait EventLoopQueries: Send + Sync {
 /// Access to everything that reports show of a running server.
 #[derive(Clone)]
 pub struct ServerView {
-    /// Configuration and start time.
+    /// What does not change.
     pub info: ServerInfo,
-    /// The part of the configuration that can change.
-    pub settings: Arc<Reloadable<ReportedSettings>>,
+    /// The settings in effect.
+    pub settings: Arc<Reloadable<Arc<Config>>>,
     /// Reloads the configuration. It is set at the end of the start.
     pub reloader: Arc<OnceLock<Arc<dyn ConfigReloader>>>,
     /// `clientPort`, which a reconfiguration can change; -1 if there is none.
@@ -152,8 +90,6 @@ pub struct ServerView {
     pub backup: Arc<BackupRecord>,
     /// The other members.
     pub peers: Arc<Peers>,
-    /// `leaderPriority`.
-    pub leader_priority: Arc<AtomicU32>,
     /// The certificates that the server presents.
     pub certificates: Vec<Arc<Tls>>,
     /// The clock of the server.

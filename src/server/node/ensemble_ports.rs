@@ -41,11 +41,12 @@ impl EnsemblePorts {
         event_loop: &EventLoopHandle,
         threads: &Threads,
     ) -> Result<Option<Self>, ServerError> {
-        let quorum_tls = tls_keys.quorum_tls(&settings.tls);
-        let Some(settings) = &settings.ensemble else { return Ok(None) };
+        let quorum_tls = tls_keys.quorum_tls(&settings.config.tls);
+        let (Some(settings), own) = (&settings.ensemble, &settings.config) else { return Ok(None) };
         let membership = settings.config.membership.clone();
-        let addresses = EnsembleAddresses::new(settings.me, settings.listen_on_all, settings.master_port, membership);
-        let addresses = Arc::new(addresses.with_own_server(settings.own_server_entry.clone()));
+        let addresses =
+            EnsembleAddresses::new(settings.me, own.quorum.listen_on_all, own.quorum.observer_master_port, membership);
+        let addresses = Arc::new(addresses.with_own_server(own.own_server_entry.clone()));
         let inputs: Arc<dyn PeerInputSink> = Arc::new(event_loop.clone());
         let config = ElectionPortConfig { quorum_tls: quorum_tls.clone(), ..settings.election.clone() };
         let open = ElectionPort::open(config, Arc::clone(&addresses), Arc::clone(&inputs));
@@ -76,7 +77,7 @@ impl EnsemblePorts {
             number: Arc::clone(&view.client_port),
             address,
             secure: Arc::clone(&view.secure_address),
-            secure_can_move: settings.tls.is_port_from_entry,
+            secure_can_move: settings.config.tls.is_port_from_entry,
         };
         EnsembleOutputs { me, election, quorum, client_port }
     }

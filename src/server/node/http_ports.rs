@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use super::backups::ServerBackups;
 use super::server_error::ServerError;
-use super::settings::{MetricsSettings, ServerSettings};
+use super::settings::ServerSettings;
 use super::tls_keys::TlsKeys;
 use crate::client::admin::AdminUrl;
-use crate::config::AdminConfig;
+use crate::config::{AdminConfig, HostPort, PrometheusConfig};
 use crate::security::TlsMode;
 use crate::server::admin::{AdminServer, HttpError, MetricsServer, ServerView};
 
@@ -24,7 +24,10 @@ impl HttpPorts {
     /// Opens the ports that the configuration asks for. If `admin.serverPort` is in use, a member of an ensemble starts
     /// without an admin server; a standalone server does not start, as with Apache.
     pub(super) fn open(settings: &ServerSettings, tls_keys: &TlsKeys) -> Result<Self, ServerError> {
-        let metrics = settings.metrics.as_ref().map(|metrics| open_metrics(metrics, tls_keys)).transpose();
+        let metrics = Some(&settings.config.prometheus)
+            .filter(|it| it.enabled)
+            .map(|metrics| open_metrics(metrics, tls_keys))
+            .transpose();
         let metrics = metrics.map_err(ServerError::Metrics)?.unwrap_or_default();
         let open = |config: AdminConfig| {
             let tls_mode = match &tls_keys.admin {
@@ -32,9 +35,9 @@ impl HttpPorts {
                 Some(tls) if config.force_https => TlsMode::Secure(Arc::clone(tls)),
                 Some(tls) => TlsMode::Either(Arc::clone(tls)),
             };
-            AdminServer::open(config, settings.snapshot_last_zxid, tls_mode, tls_keys.clients.clone())
+            AdminServer::open(config, settings.config.snapshot_last_zxid, tls_mode, tls_keys.clients.clone())
         };
-        let admin = match settings.admin.clone().map(open).transpose() {
+        let admin = match Some(settings.config.admin.clone()).filter(|it| it.enabled).map(open).transpose() {
             Err(error) if settings.ensemble.is_some() => {
                 tracing::warn!(
                     "no admin server: {error}; the server continues without it; set admin.serverPort to a free port"
@@ -69,10 +72,11 @@ impl HttpPorts {
 }
 
 /// Opens one port for HTTP and one for HTTPS, or a single port for both if their addresses are equal.
-fn open_metrics(settings: &MetricsSettings, tls_keys: &TlsKeys) -> Result<Vec<MetricsServer>, HttpError> {
-    let is_shared = settings.http_address == settings.https_address;
-    let http = settings.http_address.clone().filter(|_| !is_shared).map(|address| (address, TlsMode::Plain));
-    let https = settings.https_address.clone().zip(tls_keys.metrics.clone());
+fn open_metrics(config: &PrometheusConfig, tls_keys: &TlsKeys) -> Result<Vec<MetricsServer>, HttpError> {
+    let address = |port| HostPort::new(config.host.as_deref(), port).listen();
+    let is_shared = config.plain_port() == config.secure_port();
+    let http = config.plain_port().map(address).filter(|_| !is_shared).map(|address| (address, TlsMode::Plain));
+    let https = config.secure_port().map(address).zip(tls_keys.metrics.clone());
     let https =
         https.map(|(address, tls)| (address, if is_shared { TlsMode::Either(tls) } else { TlsMode::Secure(tls) }));
     http.into_iter().chain(https).map(|(address, tls_mode)| MetricsServer::open(address, tls_mode)).collect()

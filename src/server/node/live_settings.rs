@@ -1,16 +1,15 @@
 //! Gives new settings to the parts of a running server. `Config::reloaded` decides which settings can differ.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use super::event_loop::EventLoopHandle;
 use super::peer_config::peer_limits;
-use super::server_view::{client_limits, reported_settings};
-use super::settings::{ServerSettings, SettingsError};
+use super::settings::{ServerSettings, SettingsError, connection_throttle};
 use crate::config::{AcceptedLogins, Config, DynamicConfig, QuorumSaslConfig, SharedSettings};
+use crate::database::auth::SettingsZnode;
 use crate::database::auth::sasl::{SaslLogins, SaslMechanism};
-use crate::database::auth::{AuthConfig, SettingsZnode};
 use crate::net::ClientContext;
+use crate::replication::peer::{Input, ReloadedSettings};
 use crate::server::admin::{ServerView, announce};
 use crate::wire::ids::Zxid;
 
@@ -50,49 +49,41 @@ impl LiveSettings {
     /// # Errors
     /// See [`SettingsError`].
     pub fn translate(&self, config: &Config) -> Result<ServerSettings, SettingsError> {
-        let mut config = config.clone();
+        let (in_effect, mut config) = (Arc::new(config.clone()), config.clone());
         // The limit of the cgroup may have changed, but the queues keep their shares.
         config.memory.memory_bytes_max = Some(self.memory_bytes);
         // These cannot change, and an unreadable keytab must not keep a new password from applying.
         config.sasl.quorum = QuorumSaslConfig::default();
         config.sasl.logins.take_if(|logins| matches!(logins, AcceptedLogins::Kerberos(_)));
-        ServerSettings::from_config(&config)
+        Ok(ServerSettings { config: in_effect, ..ServerSettings::from_config(&config)? })
     }
 
     /// Applies the settings. It waits for the event loop, so it must not be called on the event loop's thread.
     pub fn apply(&self, settings: &ServerSettings) {
-        let view = &self.view;
-        view.settings.set(reported_settings(settings));
-        self.clients.limits.set(client_limits(settings));
-        view.throttles.configure(settings.connection_throttle, settings.request_throttle);
-        let old = Arc::clone(view.database.read().auth());
-        let auth = Arc::new(with_passwords(&old, &settings.auth));
-        {
-            let mut database = view.database.write();
-            database.set_limits(settings.database_limits());
-            view.statistics.unread.limit(database.unread_bytes_max());
-            database.set_auth(Arc::clone(&auth));
-            database.audit_as(settings.audit.as_deref());
+        let (view, config) = (&self.view, &settings.config);
+        let (old, old_auth) = (view.settings.get(), Arc::clone(view.database.read().auth()));
+        // What has come from the Kerberos files stays, with the keytab and the replay cache.
+        let mut auth = settings.auth.clone();
+        auth.sasl.names.clone_from(&old_auth.sasl.names);
+        if matches!(old_auth.sasl.logins, Some(SaslLogins { mechanism: SaslMechanism::Gssapi(_), .. })) {
+            auth.sasl.logins.clone_from(&old_auth.sasl.logins);
         }
-        view.connections.cut_if(auth.evicts(&old));
-        let (limits, enforce_quota) = (peer_limits(settings), settings.enforce_quota);
-        self.event_loop.inspect(move |peer| peer.set_limits(limits, enforce_quota));
-        let priority = settings.ensemble.as_ref().map_or(0, |ensemble| ensemble.leader_priority);
-        if view.leader_priority.swap(priority, Relaxed) != priority {
+        let auth = Arc::new(auth);
+        self.event_loop.send(Input::NewSettings(Box::new(ReloadedSettings {
+            settings: Arc::clone(config),
+            auth: Arc::clone(&auth),
+            limits: peer_limits(settings),
+            database_limits: settings.database_limits(),
+        })));
+        view.settings.set(Arc::clone(config));
+        self.clients.limits.set(settings.client_limits());
+        view.throttles.configure(connection_throttle(config), &config.throttle);
+        // A query runs after the inputs that were sent before it.
+        self.event_loop.inspect(|_| ());
+        view.statistics.unread.limit(view.database.read().unread_bytes_max());
+        view.connections.cut_if(auth.evicts(&old_auth));
+        if old.quorum.leader_priority != config.quorum.leader_priority {
             announce(view);
         }
     }
-}
-
-/// `old` with the passwords, super users and applications of `new`. A Kerberos service stays, with its keytab and its replay cache.
-fn with_passwords(old: &AuthConfig, new: &AuthConfig) -> AuthConfig {
-    let mut auth =
-        AuthConfig { super_digest: new.super_digest.clone(), x509_super: new.x509_super.clone(), ..old.clone() };
-    auth.confinement.clone_from(&new.confinement);
-    auth.operators.clone_from(&new.operators);
-    auth.sasl.super_users.clone_from(&new.sasl.super_users);
-    if !matches!(old.sasl.logins, Some(SaslLogins { mechanism: SaslMechanism::Gssapi(_), .. })) {
-        auth.sasl.logins.clone_from(&new.sasl.logins);
-    }
-    auth
 }

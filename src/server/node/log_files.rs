@@ -77,7 +77,7 @@ impl LogFiles {
             recovery: settings.recovery,
             tree: data.tree,
             history_txns: settings.history_txns(),
-            sync_factor: settings.ensemble.as_ref().map_or(0.0, |ensemble| ensemble.log_sync_factor),
+            sync_factor: settings.ensemble.as_ref().and(settings.config.quorum.log_sync_factor).unwrap_or(0.0),
             budget: settings.budget,
             reports,
             scrub,

@@ -52,4 +52,4 @@ pub use restart_files::read_committed_zxid;
 pub use server::Server;
 pub use server_error::ServerError;
 pub use service_manager::ServiceManager;
-pub use settings::{MetricsSettings, ServerSettings, SettingsError};
+pub use settings::{ServerSettings, SettingsError};

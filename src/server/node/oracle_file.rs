@@ -24,7 +24,9 @@ pub(super) fn watch_oracle(
     clock: &Arc<dyn Clock>,
     event_loop: &EventLoopHandle,
 ) -> io::Result<()> {
-    let Some(file) = settings.ensemble.as_ref().and_then(|ensemble| ensemble.oracle.clone()) else { return Ok(()) };
+    let Some(file) = settings.ensemble.as_ref().and_then(|_| settings.config.quorum.oracle.clone()) else {
+        return Ok(());
+    };
     let (clock, event_loop) = (Arc::clone(clock), event_loop.clone());
     // Even while the file hangs, this server follows a leader that serves alone.
     event_loop.send(Input::Oracle(OracleAnswer::No));

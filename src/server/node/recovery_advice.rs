@@ -11,7 +11,7 @@ use crate::database::storage::txn_log::{LogError, LogFault};
 #[must_use]
 pub fn recovery_advice(error: &RecoveryError, settings: &ServerSettings) -> String {
     let absolute = |dir: &Path| std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-    let dirs = Dirs { data: absolute(&settings.data_dir), logs: absolute(&settings.data_log_dir) };
+    let dirs = Dirs { data: absolute(&settings.config.data_dir), logs: absolute(settings.config.log_dir()) };
     let is_member = settings.ensemble.is_some();
     match error {
         RecoveryError::Io(_) => "check that the server has permission to read and write there".to_owned(),

@@ -42,7 +42,7 @@ pub(super) fn start_scrubbing(
     event_loop: &EventLoopHandle,
 ) -> io::Result<ScrubTrigger> {
     let (trigger, triggered) = sync_channel(1);
-    if let Some(interval) = settings.scrub_interval {
+    if let Some(interval) = settings.config.scrub_interval {
         let body_bytes_max = settings.recovery.body_bytes_max;
         let scrubber = Scrubber { snapshots: snapshots.clone(), event_loop: event_loop.clone(), body_bytes_max };
         thread::Builder::new().name("scrub".to_owned()).spawn(move || scrubber.run(interval, &triggered))?;

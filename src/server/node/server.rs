@@ -33,7 +33,7 @@ use super::settings::ServerSettings;
 use super::threads::Threads;
 use super::tls_keys::TlsKeys;
 use crate::database::pipeline::audit_server;
-use crate::disk::{Directories, OpenError, RealDisk};
+use crate::disk::{OpenError, RealDisk};
 use crate::events::Event;
 use crate::metrics::Metrics;
 use crate::net::{ClientContext, ClientPort, ClientPortConfig, Clock, ListenError, check_port_free, listen};
@@ -73,7 +73,7 @@ impl Server {
         let tls_keys = TlsKeys::load(settings)?;
         let http_ports = HttpPorts::open(settings, &tls_keys)?;
         let disk = lock_data_directories(settings)?;
-        let threads = Threads::start(settings.client_threads)?;
+        let threads = Threads::start(settings.config.client_threads)?;
         check_client_ports_free(settings, &threads)?;
         let (data, recovered, repair) =
             ServerData::recover(settings, disk, &metrics, random_seed(&*clock), clock.now())?;
@@ -177,12 +177,7 @@ impl Server {
 }
 
 fn lock_data_directories(settings: &ServerSettings) -> Result<Arc<RealDisk>, OpenError> {
-    let directories = Directories {
-        data_dir: settings.data_dir.clone(),
-        data_log_dir: settings.data_log_dir.clone(),
-        autocreate: settings.autocreate,
-    };
-    RealDisk::lock(&directories).map(Arc::new)
+    RealDisk::lock(&settings.directories()).map(Arc::new)
 }
 
 /// Fails if another process listens on a client port. Apache's servers do not lock their directories: if one runs here, its
@@ -214,8 +209,9 @@ fn start_file_queue(
     failures: &mpsc::Sender<String>,
 ) -> std::io::Result<FileQueue> {
     let members = settings.ensemble.as_ref().and_then(|ensemble| {
-        let (file, membership) = (ensemble.member_file.clone()?, ensemble.config.membership.clone());
-        Some(MemberFiles::new(file, ensemble.me, membership, ensemble.has_static_members))
+        let (file, membership) =
+            (settings.config.file.clone().filter(|_| settings.config.reconfig)?, ensemble.config.membership.clone());
+        Some(MemberFiles::new(file, ensemble.me, membership, settings.config.dynamic_file.is_none()))
     });
     FileQueue::start(FileExecutor {
         log,
@@ -239,9 +235,9 @@ fn listen_for_clients(
         plain: settings.client_listen_address(),
         secure: settings.secure_listen_address(),
         tls: tls_keys.clients.clone(),
-        port_unification: settings.tls.client_unification,
+        port_unification: settings.config.tls.client_unification,
     };
-    listen(clients, ports, settings.backlog, &threads.accepting, &threads.clients)
+    listen(clients, ports, settings.config.listen_backlog, &threads.accepting, &threads.clients)
 }
 
 fn log_started([address, secure]: [Option<SocketAddr>; 2], took: Duration) {

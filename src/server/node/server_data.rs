@@ -30,6 +30,7 @@ use crate::events::Event;
 use crate::metrics::{BasicSummary, Metrics};
 use crate::replication::peer::{DatabaseLoader, RecoveredState, RepairState, can_be_repaired};
 use crate::replication::zab::{EnsembleRecord, LoggedTxn};
+use crate::server::admin::user_name;
 use crate::wire::ids::{Now, Zxid};
 
 /// How many files with a wrong name are logged at most.
@@ -59,22 +60,22 @@ impl ServerData {
     ) -> Result<(Self, RecoveredState, RepairState), ServerError> {
         disk.remove_unfinished_files()?;
         warn_of_misnamed_files(&disk);
-        let tree = TreeOptions { hash_seed, ttl_encoding: settings.ttl_encoding, digest: settings.digest };
+        let tree = settings.tree_options(hash_seed);
         forget_unused_database(settings, &*disk).map_err(ServerError::Snapshot)?;
         let repairs = RepairHistory::load(&*disk).map_err(ServerError::Snapshot)?;
         let may_repair = may_repair(settings, &repairs, now);
         let (mut database, history, recovered, damage) = load(settings, &disk, tree, metrics, may_repair)?;
         database.set_metrics(metrics);
         database.set_limits(settings.database_limits());
-        database.audit_as(settings.audit.as_deref());
+        database.audit_as(&user_name());
         let database = Arc::new(RwLock::new(database));
         let last_logged =
-            LastLoggedFile::new(Arc::clone(&disk), &absolute(&settings.data_log_dir), settings.log.force_sync);
+            LastLoggedFile::new(Arc::clone(&disk), &absolute(settings.config.log_dir()), settings.log.force_sync);
         let snapshots = SnapshotTask {
             disk: Arc::clone(&disk),
             database: Arc::clone(&database),
-            compression: settings.compression,
-            last_zxid: settings.snapshot_last_zxid,
+            compression: settings.config.snapshot_compression,
+            last_zxid: settings.config.snapshot_last_zxid,
             metrics: Arc::clone(metrics),
             last_logged: Arc::clone(&last_logged),
         };
@@ -117,7 +118,7 @@ impl ServerData {
             disk.snapshot_dir().to_owned(),
             committed.min(recovered.last_zxid).max(Zxid::ZERO),
         )?;
-        let repair = RepairState { is_enabled: settings.self_repair, history: repairs, damage, committed };
+        let repair = RepairState { is_enabled: settings.config.self_repair, history: repairs, damage, committed };
         Ok((
             Self { disk, tree, database, snapshots, last_logged, log_index: Arc::default(), committed_zxid },
             state,
@@ -128,7 +129,7 @@ impl ServerData {
 
 /// Whether a server with damaged files may wait for a leader's database: only if the others can elect a leader without it.
 fn may_repair(settings: &ServerSettings, repairs: &RepairHistory, now: Now) -> bool {
-    let Some(ensemble) = settings.ensemble.as_ref().filter(|_| settings.self_repair) else { return false };
+    let Some(ensemble) = settings.ensemble.as_ref().filter(|_| settings.config.self_repair) else { return false };
     if !repairs.allows(RepairCause::Files, now.wall_ms) {
         tracing::warn!(
             in_last_day = repairs.in_last_day(now.wall_ms),
@@ -137,7 +138,7 @@ fn may_repair(settings: &ServerSettings, repairs: &RepairHistory, now: Now) -> b
         );
         return false;
     }
-    can_be_repaired(ensemble.me, ensemble.config.membership.committed(), ensemble.oracle.is_some())
+    can_be_repaired(ensemble.me, ensemble.config.membership.committed(), settings.config.quorum.oracle.is_some())
 }
 
 /// Warns if a standalone server starts on data that a member of an ensemble has used last. That may be intended, with a copy.

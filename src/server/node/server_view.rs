@@ -6,17 +6,16 @@ use std::sync::atomic::{AtomicBool, AtomicI32};
 use parking_lot::RwLock;
 
 use super::event_loop::EventLoopHandle;
-use super::settings::{ServerSettings, absolute};
+use super::settings::{ServerSettings, absolute, connection_throttle};
 use crate::config::Reloadable;
 use crate::database::pipeline::{ServerStatistics, SharedDatabase};
 use crate::disk::VERSION_DIR;
 use crate::metrics::Metrics;
-use crate::net::{AdmissionControl, ClientContext, ClientLimits, Clock, Connections, Throttles};
+use crate::net::{AdmissionControl, ClientContext, Clock, Connections, Throttles};
 use crate::replication::peer::{Mode, RoleStatus};
 use crate::security::Tls;
 use crate::server::admin::{
-    BackupRecord, EnsembleInfo, FourLetterCommands, Peers, PrometheusInfo, ReportedSettings, ServerInfo, ServerView,
-    SharedRoleStatus, TRACE_MASK,
+    BackupRecord, FourLetterCommands, Peers, ServerInfo, ServerView, SharedRoleStatus, TRACE_MASK,
 };
 use crate::wire::ids::Zxid;
 
@@ -38,17 +37,17 @@ pub(super) fn server_view(
         statistics.activity.set_ensemble();
     }
     let throttles = Arc::new(Throttles::new(
-        settings.connection_throttle,
-        settings.request_throttle,
+        connection_throttle(&settings.config),
+        &settings.config.throttle,
         Arc::clone(&statistics),
         Arc::clone(&metrics),
     ));
     let client_port = settings.client_address.as_ref().map_or(NO_PORT, |client| client.port.into());
     let connections = Arc::new(Connections::default());
-    *connections.shared_settings.lock() = settings.sharing.is_enabled.then_some(Zxid::ZERO);
+    *connections.shared_settings.lock() = settings.config.sharing.is_enabled.then_some(Zxid::ZERO);
     ServerView {
         info: server_info(settings, started_ms),
-        settings: Arc::new(Reloadable::new(reported_settings(settings))),
+        settings: Arc::new(Reloadable::new(Arc::clone(&settings.config))),
         reloader: Arc::default(),
         client_port: Arc::new(AtomicI32::new(client_port)),
         secure_address: Arc::new(Reloadable::new(settings.secure_address.clone())),
@@ -61,9 +60,8 @@ pub(super) fn server_view(
         metrics,
         top: Arc::default(),
         history: Arc::default(),
-        backup: Arc::new(BackupRecord::load(&settings.data_dir.join(VERSION_DIR))),
-        peers: Arc::new(Peers::new(settings.tls.clone())),
-        leader_priority: Arc::new(settings.ensemble.as_ref().map_or(0, |ensemble| ensemble.leader_priority).into()),
+        backup: Arc::new(BackupRecord::load(&settings.config.data_dir.join(VERSION_DIR))),
+        peers: Arc::new(Peers::new(settings.config.tls.clone())),
         certificates,
         clock,
         event_loop: Arc::new(event_loop.clone()),
@@ -82,27 +80,11 @@ pub(super) fn client_context(
         clock: Arc::clone(&view.clock),
         connections: Arc::clone(&view.connections),
         statistics: Arc::clone(&view.statistics),
-        limits: Reloadable::new(client_limits(settings)),
+        limits: Reloadable::new(settings.client_limits()),
         throttles: Arc::clone(&view.throttles),
         admission: AdmissionControl::new(&settings.budget),
         serving: AtomicBool::new(view.role_status.read().serves),
     })
-}
-
-pub(super) fn client_limits(settings: &ServerSettings) -> ClientLimits {
-    ClientLimits::new(settings.limits, settings.rate_limits.clone())
-}
-
-pub(super) fn reported_settings(settings: &ServerSettings) -> ReportedSettings {
-    ReportedSettings {
-        connections_per_address_max: settings.limits.per_address_max,
-        words: settings.words.clone(),
-        has_keeper_format: settings.has_keeper_format,
-        ignored_shared: settings.sharing.ignored.clone(),
-        to_match: settings.to_match.clone(),
-        secrets_to_match: settings.secrets_to_match.clone(),
-        properties: settings.properties.clone(),
-    }
 }
 
 /// The role until the peer reports one. A standalone server serves clients from the start.
@@ -116,26 +98,10 @@ fn first_role_status(settings: &ServerSettings) -> SharedRoleStatus {
 fn server_info(settings: &ServerSettings, started_ms: u64) -> ServerInfo {
     ServerInfo {
         client_address: settings.client_address.clone(),
-        backlog: settings.backlog,
-        client_port_unification: settings.tls.client_unification,
         admin_url: None,
-        snapshot_dir: absolute(&settings.data_dir).join(VERSION_DIR),
-        log_dir: absolute(&settings.data_log_dir).join(VERSION_DIR),
-        tick_ms: settings.tick_ms,
-        session_timeouts_ms: (settings.session_timeouts.min_ms, settings.session_timeouts.max_ms),
+        snapshot_dir: absolute(&settings.config.data_dir).join(VERSION_DIR),
+        log_dir: absolute(settings.config.log_dir()).join(VERSION_DIR),
         started_ms,
-        prometheus: settings.metrics.as_ref().map(|metrics| PrometheusInfo { process: metrics.process }),
-        sessionless_ms: settings.limits.sessionless_ms,
-        configuration: settings.configuration.clone(),
-        ensemble: settings.ensemble.as_ref().map(|ensemble| EnsembleInfo {
-            me: ensemble.me,
-            init_limit: ensemble.config.init_limit,
-            sync_limit: ensemble.config.sync_limit,
-            observer_masters: ensemble.config.observer_masters,
-            reconfig_enabled: settings.reconfig_enabled,
-            standalone_enabled: ensemble.config.standalone_enabled,
-            several_addresses: ensemble.config.several_addresses,
-            has_oracle: ensemble.oracle.is_some(),
-        }),
+        my_id: settings.ensemble.as_ref().map(|ensemble| ensemble.me),
     }
 }

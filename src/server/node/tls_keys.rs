@@ -25,13 +25,12 @@ pub(super) struct TlsKeys {
 
 impl TlsKeys {
     pub(super) fn load(settings: &ServerSettings) -> Result<Self, TlsError> {
-        let config = &settings.tls;
+        let config = &settings.config.tls;
         let clients = config.serves_clients().then(|| Tls::for_clients(&config.client)).transpose()?;
         let servers = config.serves_servers().then(|| Tls::for_servers(&config.quorum_settings)).transpose()?;
-        let admin = settings.admin.as_ref().filter(|admin| admin.port_unification || admin.force_https);
+        let admin = Some(&settings.config.admin).filter(|admin| admin.has_tls());
         let admin = admin.map(|admin| Tls::for_admin(&config.quorum_settings, admin.needs_certificates)).transpose()?;
-        let metrics = settings.metrics.as_ref().and_then(|metrics| metrics.tls.as_ref());
-        let metrics = metrics.map(Tls::for_metrics).transpose()?;
+        let metrics = settings.config.prometheus.https().as_ref().map(Tls::for_metrics).transpose()?;
         Ok(Self {
             clients: clients.map(Arc::new),
             servers: servers.map(Arc::new),
@@ -54,7 +53,7 @@ impl TlsKeys {
     /// Starts the thread that warns of an expiry and reloads changed files. For clients and servers a setting enables the reload; the
     /// key store for metrics is always reloaded, as Apache does.
     pub(super) fn watch(self, settings: &ServerSettings) -> io::Result<()> {
-        let (config, all) = (&settings.tls, self.all());
+        let (config, all) = (&settings.config.tls, self.all());
         let own = settings.ensemble.iter().filter_map(|it| it.config.membership.committed().server(it.me));
         let peers = PeerDemands::new(config, own.flat_map(|own| &own.addresses).map(|at| at.host.clone()).collect());
         let clients = self.clients.filter(|_| config.client_reload);

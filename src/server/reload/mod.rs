@@ -14,7 +14,7 @@ use super::admin::ConfigReloader;
 use super::logging;
 use super::node::{LiveSettings, ServerSettings};
 use crate::client::api::ReloadReport;
-use crate::config::{Config, ConfigChanges, SettingChange, SharedSettings, WrittenSettings};
+use crate::config::{Config, ConfigChanges, SettingChange, SharedSettings};
 use crate::events::Event;
 use crate::wire::ids::Zxid;
 
@@ -81,6 +81,9 @@ impl ServerReloader {
             Err(error) => skipped.push(error.to_string()),
         }
         self.server.report_shared(&config, layers.shared.1);
+        for reason in config.shared_doubts() {
+            tracing::warn!(reason, "a shared setting may not do what was meant; set it again with zkd config");
+        }
         for reason in skipped {
             tracing::warn!(reason, "cannot apply a shared setting; correct it with zkd config, or upgrade this server");
         }
@@ -97,9 +100,9 @@ impl ServerReloader {
         let (own, mut changes) = layers.own.reloaded(&new, self.server.committed_members().as_ref());
         let reloaded = ConfigLayers { own, shared: layers.shared.clone() };
         let settings = self.server.translate(&reloaded.in_effect())?;
-        let has_changes = !changes.applied.is_empty();
+        let has_changes = !changes.applied.is_empty() || reloaded.own.written != layers.own.written;
         let is_overruled = |SettingChange { key, .. }: &mut SettingChange| {
-            reloaded.own.sharing.accepts(key) && reloaded.shared.0.iter().any(|(shared, _)| shared == key)
+            reloaded.own.sharing.accepts(key) && reloaded.shared.0.get(key).is_some()
         };
         changes.warnings.extend(changes.applied.extract_if(.., is_overruled).map(|SettingChange { key, .. }| {
             format!("{key} has changed in this server's configuration, but the shared setting takes precedence; use zkd config")
@@ -129,9 +132,8 @@ impl ConfigReloader for ServerReloader {
         report
     }
 
-    fn written(&self, own: bool) -> WrittenSettings {
-        let layers = self.layers.lock();
-        if own { layers.own.with_shared(&layers.shared.0.password()).0.written } else { layers.in_effect().written }
+    fn own(&self) -> Config {
+        self.layers.lock().own.clone()
     }
 }
 

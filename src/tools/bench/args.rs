@@ -80,7 +80,7 @@ pub struct BenchArgs {
     #[arg(long, default_value = "get=70,set=30")]
     pub ops: Mix,
     /// Bytes of data in each znode.
-    #[arg(long, default_value_t = 1024)]
+    #[arg(long, default_value_t = 1024, value_parser = values::size::<usize>)]
     pub size: usize,
     /// Number of connections, each with its own session.
     ///

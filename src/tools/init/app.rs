@@ -10,7 +10,7 @@ use super::app_list;
 use super::cert::{describe_last_client, new_client};
 use super::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, connect_as_operator};
 use crate::client::api::{AddApp, ListMembers, RemoveApp};
-use crate::config::{AppMode, AppRule, parse_size};
+use crate::config::{AppMode, AppRule};
 use crate::tools::connect_args::ConnectArgs;
 use crate::tools::remote::any_member;
 use crate::tools::values;
@@ -65,6 +65,8 @@ struct AppAddArgs {
     #[arg(long = "read-path", value_name = "PATH", value_parser = values::path)]
     read_paths: Vec<String>,
     /// Use this identity instead of a certificate from the directory: sasl:USER, digest:USER:HASH or x509:SUBJECT.
+    ///
+    /// A subject may be copied from the output of keytool or openssl.
     #[arg(long, value_name = "SCHEME:ID")]
     identity: Option<String>,
     /// Where the certificate will be on the application's host. The default is where it is written.
@@ -74,7 +76,7 @@ struct AppAddArgs {
     #[arg(long, value_name = "COUNT", requires = "paths")]
     max_znodes: Option<u64>,
     /// The quota of each reserved subtree, in bytes of data, such as 100M.
-    #[arg(long, value_name = "SIZE", requires = "paths", value_parser = size)]
+    #[arg(long, value_name = "SIZE", requires = "paths", value_parser = values::size::<u64>)]
     max_bytes: Option<u64>,
     /// Delay its requests above this many a second on one member.
     #[arg(long, value_name = "COUNT")]
@@ -90,10 +92,6 @@ struct AppAddArgs {
     dry_run: bool,
     #[command(flatten)]
     connect: ConnectArgs,
-}
-
-fn size(text: &str) -> anyhow::Result<u64> {
-    parse_size(text).or_else(|| text.parse().ok()).context("expected a size, for example 500K, 100M or 2G")
 }
 
 pub(crate) fn run(args: &AppArgs) -> anyhow::Result<ExitCode> {
@@ -118,6 +116,7 @@ fn add(directory: &Path, args: &AppAddArgs) -> anyhow::Result<ExitCode> {
     let mode = if args.report { AppMode::Report } else { AppMode::Enforce };
     let (paths, read_paths) = (args.paths.clone(), args.read_paths.clone());
     let rule = AppRule { scheme: scheme.to_owned(), id: id.to_owned(), paths, read_paths, mode }.to_string();
+    let rule = values::setting(&format!("appRule.{}", args.name.trim()), &rule)?;
     let remote = connect_as_operator(directory, &args.connect)?;
     let overview = remote.overview()?;
     ensure!(
@@ -136,7 +135,7 @@ fn add(directory: &Path, args: &AppAddArgs) -> anyhow::Result<ExitCode> {
         (inventory.connection_string(), describe_last_client(&inventory, &root, chroot)?)
     } else {
         let members = remote.act(member, &ListMembers {}).map(|(list, _)| list.members).unwrap_or_default();
-        let addresses = members.into_iter().filter_map(|one| match scheme {
+        let addresses = members.into_iter().filter_map(|one| match &*scheme.to_ascii_lowercase() {
             "x509" => one.secure_client_address.or(one.client_address),
             _ => one.client_address.or(one.secure_client_address),
         });

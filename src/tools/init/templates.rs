@@ -7,8 +7,9 @@ use anyhow::{bail, ensure};
 use super::inventory::{ClientRecord, Inventory, SUPER_PATTERN, ServerRecord};
 use super::names::join;
 use super::running::RunningEnsemble;
-use crate::config::{Config, key_value};
+use crate::config::{Key, key_value};
 use crate::security::secret_bytes;
+use crate::tools::values;
 
 /// A server's key and certificate. They are in one file, so that a rename replaces both at once.
 pub(super) const SERVER_PEM: &str = "server.pem";
@@ -42,7 +43,7 @@ pub(super) fn setting(text: &str) -> anyhow::Result<(String, String)> {
     let fixed = FIXED_KEYS.iter().find(|(fixed, _)| *fixed == key).map(|(_, option)| *option);
     match fixed.or_else(|| is_entry.then_some("the list of hosts")) {
         Some(option) => bail!("use {option} instead"),
-        None => Ok((key.to_owned(), value)),
+        None => Ok((key.to_owned(), values::setting(key, &value)?)),
     }
 }
 
@@ -156,7 +157,7 @@ pub(super) fn with_running_ensemble(text: &str, running: &RunningEnsemble, serve
             Some(Some(value)) => result += &line_of(key, value),
             None if is_entry
                 || key == "db.autocreate"
-                || running.settings.is_some() && Config::is_ensemble_key(key) => {}
+                || running.settings.is_some() && Key::find(key).is_some_and(Key::is_for_ensemble) => {}
             Some(None) | None => result += &line,
         }
     }

@@ -54,8 +54,7 @@ impl TargetArgs {
         let configured = self.config.iter().map(|file| {
             let config = load(Some(file), &[])?;
             let settings = ServerSettings::from_config(&config)?;
-            let directories =
-                Directories { data_dir: settings.data_dir, data_log_dir: settings.data_log_dir, autocreate: true };
+            let directories = Directories { autocreate: true, ..settings.directories() };
             let members = settings.ensemble.map(|ensemble| ensemble.config.membership.committed().clone());
             Ok(RestoreTarget {
                 directories,

@@ -1,4 +1,4 @@
-//! Parsers for the values that several tools accept (zxids, times, durations, paths, session ids, logins), and the format of times.
+//! Parsers for the values that several tools accept (zxids, times, durations, paths, sizes, session ids, logins, settings), and the format of times.
 //!
 //! No text is misread silently. A parser either refuses it and names the accepted forms, or returns a [`TypedValue`], whose warning
 //! shows both readings of an ambiguous text.
@@ -18,6 +18,7 @@ pub(super) use logins::{logins, read_logins};
 pub(super) use range_limit::{RangeLimit, TimeOrZxid, range_end, range_start};
 pub(super) use times::time;
 
+use crate::config::{CheckedValue, SIZES, parse_size, znode_path};
 use crate::terminal::print_error_line;
 use crate::terminal::safe_text::Safe;
 use crate::wire::ids::{SessionId, Zxid};
@@ -105,9 +106,19 @@ pub(super) fn show_time(time_ms: i64) -> String {
 
 /// Parses a path, with or without a slash at the end.
 pub(super) fn path(text: &str) -> anyhow::Result<String> {
-    let path = if text.len() > 1 { text.strip_suffix('/').unwrap_or(text) } else { text };
-    crate::wire::path::validate(path)?;
-    Ok(path.to_owned())
+    Ok(znode_path(text)?)
+}
+
+/// Parses a number of bytes, with or without a unit.
+pub(super) fn size<T: TryFrom<u64>>(text: &str) -> anyhow::Result<T> {
+    parse_size(unquoted(text)).and_then(|bytes| bytes.try_into().ok()).with_context(|| format!("expected {SIZES}"))
+}
+
+/// Brings the value of a setting into its normal form. The member that stores it may run an earlier release, which does not.
+pub(super) fn setting(key: &str, text: &str) -> anyhow::Result<String> {
+    let CheckedValue { text, warnings } = CheckedValue::new(key, text, None).map_err(anyhow::Error::msg)?;
+    warnings.iter().for_each(|warning| warn(warning));
+    Ok(text)
 }
 
 #[cfg(test)]

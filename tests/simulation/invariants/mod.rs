@@ -99,7 +99,7 @@ impl Invariants {
             txns: 0,
             observers_forget: !plan.observer_writes,
             begins_standalone: plan.begins_standalone,
-            limits_watches: plan.session_watches_max.is_some(),
+            limits_watches: plan.session_watches_max.is_some() || plan.reloads,
             observes: vec![false; plan.servers()],
             committed_on: vec![Zxid::ZERO; plan.servers()],
             writes_answered: 0,

@@ -5,15 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use zkd_core::config::ServerSpec;
+use zkd_core::config::{Config, QuorumConfig, ServerSpec};
 use zkd_core::database::auth::AuthConfig;
-use zkd_core::database::pipeline::PrepareConfig;
-use zkd_core::database::session::SessionTimeoutBounds;
 use zkd_core::database::storage::recovery::RecoveryOptions;
 use zkd_core::database::tree::{TreeOptions, TtlEncoding};
 use zkd_core::replication::peer::{
-    EnsembleConfig, Input, LearnerPort, Mode, OracleAnswer, Output, PeerConfig, PeerLimits, QuorumPeer, ReaperConfig,
-    RecoveredState, SnapshotConfig, StateMachine,
+    EnsembleConfig, Input, LearnerPort, Mode, OracleAnswer, Output, PeerConfig, PeerLimits, QuorumPeer, RecoveredState,
+    StateMachine,
 };
 use zkd_core::replication::zab::{ElectionConfig, Ensemble, Membership, Notification};
 use zkd_core::wire::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
@@ -26,7 +24,6 @@ use crate::support::environment::{ConnId, Environment, LEADER_END, LEARNER_END, 
 use crate::support::executor::OutputExecutor;
 use crate::support::log_writer::LogFiles;
 use crate::support::quorum_port::{QuorumPort, QuorumPortExecutor};
-use crate::support::standalone::prepare_config;
 use crate::support::storage::{OpenOptions, Storage, remove_logs};
 
 /// With more events than this, a run is in an endless loop.
@@ -480,42 +477,18 @@ impl Environment for World {
 /// The settings of the sample configuration.
 fn rules(id: u8, voters: &[u8], auth: Arc<AuthConfig>, seed: u64) -> PeerConfig {
     let servers = voters.iter().filter_map(|id| ServerSpec::parse(*id, "h:1:2"));
+    let quorum = QuorumConfig { init_limit: 10, sync_limit: 5, ack_latency_every: 0, ..QuorumConfig::default() };
     PeerConfig {
         sid: Sid(id),
-        tick_ms: 2000,
-        session_timeouts: SessionTimeoutBounds { min_ms: 4000, max_ms: 40_000 },
-        prepare: PrepareConfig { epoch_txns_max: Some(u32::MAX - 1), ..prepare_config(auth) },
+        settings: Arc::new(Config { tick_ms: 2000, standalone: false, quorum, ..Config::default() }),
+        auth,
+        epoch_txns_max: Some(u32::MAX - 1),
         metrics: Arc::default(),
-        snapshots: SnapshotConfig::default(),
-        reaper: ReaperConfig { interval_ms: 60_000, per_minute_max: 10_000, never_used_ms: 0 },
         limits: PeerLimits::NONE,
         seed,
         ensemble: Some(EnsembleConfig {
             membership: Membership::settled(Ensemble::new(0, servers)),
-            standalone_enabled: false,
-            several_addresses: false,
-            init_limit: 10,
-            sync_limit: 5,
-            connect_limit: 0,
             election: ElectionConfig::default(),
-            leader_serves: true,
-            history_txns: 500,
-            force_snapshot: false,
-            ack_latency_every: 0,
-            snap_syncs_max: 10,
-            diff_syncs_max: 100,
-            sync_from_log: true,
-            connect_retry_ms: 100,
-            observer_writes: true,
-            observer_reconnect_ms: 0,
-            observer_masters: false,
-            observer_delay_ms: 200,
-            peer_timeout_ms: 1500,
-            keeps_connections: true,
-            commits_early: false,
-            local_sessions: false,
-            local_sessions_upgrade: false,
-            read_only_mode: false,
         }),
     }
 }

@@ -101,7 +101,7 @@ fn isolate(config: &mut Config, serve: Option<SocketAddr>) {
     config.audit &= serve.is_some();
     config.force_sync = false;
     config.self_repair = false;
-    config.scrub_interval_ms = 0;
+    config.scrub_interval = None;
     config.data_dir_autocreate = true;
     config.database_autocreate = true;
     let quorum = &mut config.quorum;

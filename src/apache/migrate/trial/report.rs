@@ -69,7 +69,7 @@ impl TrialProgress {
             _ => TreeState::Unverified,
         };
         Self {
-            id: view.info.ensemble.as_ref().map(|ensemble| ensemble.me.0),
+            id: view.info.my_id.map(|me| me.0),
             leader: role.elected.filter(|_| role.serves).map(|sid| sid.0),
             waiting: (!role.serves).then(|| role.no_service.clone().unwrap_or_else(|| "it is connecting".to_owned())),
             ended_roles: role.ended_roles,

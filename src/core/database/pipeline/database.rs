@@ -13,6 +13,7 @@ pub use self::limits::DatabaseLimits;
 use super::audit::ephemeral_deleted;
 use super::client_connection::{ClientConnection, ConnectionState};
 use super::trace::Tracer;
+use crate::config::Config;
 use crate::database::auth::{AuthConfig, PathAccess};
 use crate::database::session::NO_LEASES;
 use crate::database::storage::snapshot::SnapshotDigest;
@@ -43,8 +44,9 @@ pub struct Database {
     /// Counts the changes of `auth`, from 1.
     pub(super) auth_version: u32,
     digests: DigestLog,
-    /// The user who runs this server, if there is an audit log.
-    audit: Option<Box<str>>,
+    settings: Arc<Config>,
+    /// The user who runs this server.
+    audit_user: Box<str>,
     metrics: Arc<Metrics>,
     tracer: Arc<Tracer>,
     /// The namespace of the last write.
@@ -127,7 +129,8 @@ impl Database {
             auth,
             auth_version: 1,
             digests: DigestLog::default(),
-            audit: None,
+            settings: Arc::default(),
+            audit_user: Box::default(),
             metrics: Arc::default(),
             tracer: Arc::default(),
             written: None,
@@ -257,21 +260,21 @@ impl Database {
         self.leader_knows_clickhouse = leader_knows_clickhouse;
     }
 
-    /// Switches the audit log on or off. What the server does by itself is logged in the name of `user`.
-    pub fn audit_as(&mut self, user: Option<&str>) {
-        self.audit = user.map(Into::into);
+    /// What the server does by itself is in the audit log under the name of `user`.
+    pub fn audit_as(&mut self, user: &str) {
+        self.audit_user = user.into();
     }
 
     /// Whether there is an audit log.
     #[must_use]
-    pub const fn audits(&self) -> bool {
-        self.audit.is_some()
+    pub fn audits(&self) -> bool {
+        self.settings.audit
     }
 
     /// Logs the ephemerals that are deleted with a session.
     fn audit_session_end(&self, entry: &LogEntry<'_>) {
-        let (Some(user), Txn::CloseSession(_)) = (&self.audit, &entry.txn) else { return };
-        let session = entry.header.session;
+        let (Txn::CloseSession(_), true) = (&entry.txn, self.audits()) else { return };
+        let (user, session) = (&self.audit_user, entry.header.session);
         self.tree.unsorted_ephemerals_of(session).for_each(|path| ephemeral_deleted(user, session, &path));
     }
 

@@ -17,11 +17,12 @@ use bytes::{Bytes, BytesMut};
 use self::limits::WriteLimits;
 use super::early_refusal::{CHECKS_LIMIT, are_too_many_checks};
 use super::outstanding_changes::{ChangeCounts, FutureAcl, FutureContents, FutureZnode, OutstandingChanges};
+use crate::config::Config;
 use crate::database::auth::{AuthConfig, Identity, PathAccess};
 use crate::database::tree::{
     ContentCrc, QuotaUsage, StoredStat, TTL_MAX_MS, Tree, ZnodeOwner, ZnodeRef, is_quota_of_root,
 };
-use crate::metrics::Namespaces;
+use crate::metrics::Metrics;
 use crate::wire::ids::{Now, SessionId, Zxid};
 use crate::wire::jute::{JuteError, JuteWrite};
 use crate::wire::path;
@@ -40,20 +41,10 @@ pub use unsafe_for_apache::refuse_unsafe_for_apache;
 pub struct PrepareConfig {
     /// How clients authenticate, and what ACLs allow.
     pub auth: Arc<AuthConfig>,
-    /// `zookeeper.extendedTypesEnabled`: clients may create TTL znodes.
-    pub extended_types: bool,
-    /// `zookeeper.enforceQuota`: writes that exceed a hard limit are refused.
-    pub enforce_quota: bool,
-    /// Counts writes that exceed a quota, by namespace.
-    pub namespaces: Arc<Namespaces>,
-    /// `reconfigEnabled`.
-    pub reconfig_enabled: bool,
-    /// `zookeeper.digest.enabled`: txns carry the tree digest.
-    pub digest: bool,
-    /// `zookeeper.closeSessionTxn.enabled`: the txn that closes a session names its ephemerals.
-    pub close_session_txn: bool,
-    /// The longest record that other servers accept, bytes: `jute.maxbuffer` and its extra size.
-    pub record_bytes_max: usize,
+    /// The settings in effect.
+    pub settings: Arc<Config>,
+    /// Where refusals are counted.
+    pub metrics: Arc<Metrics>,
     /// How many txns a leader's epoch can have. `None` on a standalone server, whose counter rolls over into the next epoch.
     pub epoch_txns_max: Option<u32>,
 }
@@ -199,7 +190,7 @@ impl TxnPreparer {
             return Prepared::Refused(ErrorCode::MARSHALLING);
         };
         self.txn(now, tree, requester, OpCode::RECONFIG, |this, context, out| {
-            if !this.config.reconfig_enabled {
+            if !this.config.settings.reconfig {
                 return Err(ErrorCode::RECONFIG_DISABLED);
             }
             this.check_path(context, path::CONFIG, PathAccess::Change)?;
@@ -276,7 +267,7 @@ impl TxnPreparer {
         let result_ops = match make(self, &context, &mut out) {
             Ok(result_ops) => {
                 self.charge_reserve(&context, pending_bytes);
-                if self.config.digest {
+                if self.config.settings.digest {
                     TxnDigest::new(self.outstanding.digest()).encode(&mut out);
                 }
                 result_ops
@@ -378,7 +369,7 @@ impl TxnPreparer {
     }
 
     fn check_ttl(&self, create: &Create<'_>, mode: CreateFlags) -> Result<(), ErrorCode> {
-        if mode.ttl && !self.config.extended_types {
+        if mode.ttl && !self.config.settings.extended_types {
             return Err(ErrorCode::UNIMPLEMENTED);
         }
         let fits = if mode.ttl { (1..=TTL_MAX_MS).contains(&create.ttl_ms) } else { create.ttl_ms < 0 };
@@ -550,7 +541,8 @@ impl TxnPreparer {
     /// not applied yet.
     fn close(&mut self, context: &TxnContext<'_>, out: &mut BytesMut) {
         // The record names as many ephemerals as fit. Servers that apply it look for the others themselves.
-        let (mut named, mut room) = (Vec::new(), self.config.record_bytes_max.checked_sub(out.len() + RECORD_BYTES));
+        let (mut named, mut room) =
+            (Vec::new(), self.config.settings.record_bytes_max().checked_sub(out.len() + RECORD_BYTES));
         // A session can have a million ephemerals: their paths are not kept, and each parent is changed only once.
         let mut parents: BTreeMap<String, i32> = BTreeMap::new();
         self.outstanding.close_session(context.header.zxid, context.tree, context.header.session, |path| {
@@ -560,7 +552,7 @@ impl TxnPreparer {
                 *parents.entry(parent.to_owned()).or_default() -= 1;
             }
         });
-        if self.config.close_session_txn {
+        if self.config.settings.close_session_txn {
             out.length(named.len());
             named.iter().for_each(|path| out.ustring(path));
         }
@@ -616,7 +608,7 @@ impl TxnPreparer {
     }
 
     fn contents(&self, path: &str, data: Option<&[u8]>) -> FutureContents {
-        FutureContents::New(if self.config.digest { ContentCrc::of(path, data) } else { ContentCrc::NONE })
+        FutureContents::New(if self.config.settings.digest { ContentCrc::of(path, data) } else { ContentCrc::NONE })
     }
 
     fn check_acl(&self, context: &TxnContext<'_>, znode: &FutureZnode, perms: Perms) -> Result<(), ErrorCode> {

@@ -9,17 +9,7 @@ use bytes::{Buf, BufMut};
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 
-/// How a snapshot file is compressed, as given by the suffix of its name.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub enum Compression {
-    /// No compression.
-    #[default]
-    Plain,
-    /// One gzip member.
-    Gz,
-    /// Snappy blocks in the framing of snappy-java.
-    Snappy,
-}
+pub use crate::config::Compression;
 
 impl Compression {
     /// The suffix of the file's name.

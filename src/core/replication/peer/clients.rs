@@ -122,10 +122,10 @@ impl Clients {
     /// Finds out whether an older leader has received everything so far: its own packets do not show that. It responds to a
     /// question about a session that does not exist.
     pub(super) fn probe(&mut self, core: &mut Core, now: Now) {
-        if self.known.is_empty() || !core.ensemble().keeps_connections {
+        if self.known.is_empty() || !core.quorum().keeps_connections {
             self.upstream = Upstream::Older { reached_ms: now.steady_ms };
         } else if now.steady_ms >= self.probe_at_ms {
-            self.probe_at_ms = now.steady_ms + core.config.tick_ms / 4;
+            self.probe_at_ms = now.steady_ms + core.config.settings.tick_ms / 4;
             self.ask(core, now, (SessionId::NONE, 0), ClientPlace::Nowhere);
         }
     }
@@ -160,7 +160,7 @@ impl Clients {
         request: &SessionRequest,
         wake: &mut Vec<Waker>,
     ) -> bool {
-        let timeout_ms = core.config.session_timeouts.negotiate(request.timeout_ms);
+        let timeout_ms = core.config.session_timeouts().negotiate(request.timeout_ms);
         let read_only = request.read_only.map(|_| false);
         if request.session == SessionId::NONE {
             match &mut self.local {
@@ -333,7 +333,7 @@ impl Clients {
             return Some(ErrorCode::OK);
         }
         // Without upgrading, the leader refuses the request.
-        if !core.ensemble().local_sessions_upgrade || !makes_ephemeral(op, body) {
+        if !core.quorum().local_sessions_upgrade || !makes_ephemeral(op, body) {
             return None;
         }
         let Session { timeout_ms, heartbeat, owner, .. } = local.remove(session)?;

@@ -225,7 +225,7 @@ impl Learner {
             self.speak_at_ms = now.steady_ms + core.heartbeat_ms();
             // With an oracle, commits wait for a follower that is synchronising.
             let limits = if core.oracle() == Oracle::Absent { SYNC_INIT_LIMITS } else { 0 };
-            self.speaks_until_ms = now.steady_ms + limits * core.ticks_ms(core.ensemble().init_limit);
+            self.speaks_until_ms = now.steady_ms + limits * core.ticks_ms(core.quorum().init_limit);
             let version = core.members().version();
             let info = LearnerInfo::of_zkd(core.me(), self.is_observer, core.epochs.accepted, version);
             core.outbox.send_to_leader(&Packet::LearnerInfo(info));
@@ -608,7 +608,7 @@ impl Learner {
 
     /// How long the leader may be silent. While this server connects, [`Dialling`] has a limit of its own.
     fn silence_until_ms(&self, core: &Core) -> u64 {
-        let config = core.ensemble();
+        let config = core.quorum();
         let ticks = match &self.phase {
             LearnerPhase::Connecting => return u64::MAX,
             LearnerPhase::Synchronising(synchronisation) if synchronisation.has_joined() => config.sync_limit,

@@ -165,7 +165,7 @@ impl Leader {
 
     /// Whether clients may connect.
     fn takes_clients(&self, core: &Core) -> bool {
-        self.takes_writes() && core.ensemble().leader_serves
+        self.takes_writes() && core.quorum().leader_serves
     }
 
     /// A client asks for a session.
@@ -231,7 +231,7 @@ impl Leader {
         if !takes_writes {
             return Ok(());
         }
-        if !core.ensemble().leader_serves {
+        if !core.quorum().leader_serves {
             core.cut_held_if(|_| true, wake);
             return Ok(());
         }
@@ -248,7 +248,7 @@ impl Leader {
     /// The followers that have this leader's history. A server that has become an observer, and has not heard of it yet, does
     /// not count: it will connect again as an observer.
     fn followers(&self, core: &Core, now: Now) -> BTreeSet<Sid> {
-        let timeout_ms = core.ticks_ms(core.ensemble().sync_limit);
+        let timeout_ms = core.ticks_ms(core.quorum().sync_limit);
         let is_alive = |learner: &&LearnerHandler| {
             learner.stage >= LearnerStage::Synced && now.steady_ms.saturating_sub(learner.heard_ms) <= timeout_ms
         };

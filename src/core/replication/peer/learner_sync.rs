@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use super::Output;
-use super::config::EnsembleConfig;
 use super::core::Core;
 use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage};
+use crate::config::QuorumConfig;
 use crate::metrics::{BasicSummary, Counter};
 use crate::replication::zab::{LearnerLog, LoggedTxn, Packet, SyncPlan, plan_sync};
 use crate::wire::ids::{LinkId, Zxid};
@@ -46,7 +46,7 @@ impl Concurrent {
         Self { snapshots, log_reads: learners.values().filter(reads_log).count() }
     }
 
-    const fn is_full_for(&self, plan: &SyncPlan, config: &EnsembleConfig) -> bool {
+    const fn is_full_for(&self, plan: &SyncPlan, config: &QuorumConfig) -> bool {
         match plan {
             SyncPlan::Snap => self.snapshots >= config.snap_syncs_max,
             SyncPlan::Log { .. } => self.log_reads >= config.diff_syncs_max,
@@ -120,9 +120,9 @@ fn synchronise(
         return None;
     }
     let learner_log = LearnerLog { zxid, is_zkd: learner.is_zkd() };
-    let config = core.ensemble();
-    let mut plan = plan_sync(&core.log.history, last, learner_log, config.force_snapshot);
-    if matches!(plan, SyncPlan::Log { .. }) && !config.sync_from_log {
+    let config = core.quorum();
+    let mut plan = plan_sync(&core.log.history, last, learner_log, config.force_snapshot_sync);
+    if matches!(plan, SyncPlan::Log { .. }) && config.log_sync_factor.is_none() {
         plan = SyncPlan::Snap;
     }
     // Followers are never throttled: without them there is no quorum.

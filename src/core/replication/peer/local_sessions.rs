@@ -20,7 +20,7 @@ pub(super) struct LocalSessions {
 impl LocalSessions {
     /// No sessions yet. `read_only` is what clients are told of the server's mode.
     pub(super) fn new(core: &Core, read_only: bool) -> Self {
-        Self { sessions: Sessions::new(core.config.tick_ms), read_only }
+        Self { sessions: Sessions::new(core.config.settings.tick_ms), read_only }
     }
 
     /// All local sessions.
@@ -86,7 +86,7 @@ impl LocalSessions {
         request: &SessionRequest,
         wake: &mut Vec<Waker>,
     ) {
-        let timeout_ms = core.config.session_timeouts.negotiate(request.timeout_ms);
+        let timeout_ms = core.config.session_timeouts().negotiate(request.timeout_ms);
         let tracked = self.sessions.track(now, session, timeout_ms);
         tracked.owner = Some(SessionOwner::Connection(connection.id));
         let read_only = request.read_only.map(|_| self.read_only);

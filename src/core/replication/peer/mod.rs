@@ -50,7 +50,7 @@ use crate::wire::ids::{ConnectionId, Epoch, LinkId, Now, SessionId, Sid, Zxid};
 pub use self::core::{OracleAnswer, RepairState, VoterTooSmall};
 pub use crate::replication::zab::MemberCard;
 pub use backups::HistoryExtent;
-pub use config::{EnsembleConfig, PeerConfig, PeerLimits, ReaperConfig, SnapshotConfig};
+pub use config::{EnsembleConfig, PeerConfig, PeerLimits, ReloadedSettings};
 pub use database_loader::DatabaseLoader;
 pub use repair::{ExpectedFiles, can_be_repaired};
 pub use role_status::{ExpirySets, LearnerStatus, Mode, MoveVerdict, PeerCounters, RoleStatus};
@@ -110,6 +110,8 @@ pub enum Input {
     Oracle(OracleAnswer),
     /// This server's own card, which it passes on to the other members: at the start, and whenever it changes.
     Announce(Box<MemberCard>),
+    /// The configuration was reloaded, or the shared settings have changed.
+    NewSettings(Box<ReloadedSettings>),
     /// An operator closes a global session, or a local session of this server. Nothing reports the result: a global session
     /// leaves the database. The request is lost if this server has no leader or the leader changes, and may be repeated.
     CloseSession(SessionId),

@@ -1,8 +1,9 @@
-//! What an operator asks of a server, in whichever role it is: a new card or limits, the end of a session, another leader.
+//! What an operator asks of a server, in whichever role it is: a new card or settings, the end of a session, another leader.
 
+use std::sync::Arc;
 use std::task::Waker;
 
-use super::config::PeerLimits;
+use super::config::ReloadedSettings;
 use super::core::VoterTooSmall;
 use super::leave::Outcome;
 use super::server::{QuorumPeer, Role};
@@ -25,11 +26,18 @@ impl QuorumPeer {
         }
     }
 
-    /// Changes the limits on writes, and tells the other members. Writes are checked by the database's `auth` from now on.
-    pub fn set_limits(&mut self, limits: PeerLimits, enforce_quota: bool) {
+    /// Applies new settings to reads and writes, and tells the other members the new data limit.
+    pub(super) fn change_settings(
+        &mut self,
+        ReloadedSettings { settings, auth, limits, database_limits }: ReloadedSettings,
+    ) {
         let core = &mut self.core;
-        (core.config.limits, core.config.prepare.enforce_quota) = (limits, enforce_quota);
-        core.config.prepare.auth.clone_from(core.database.read().auth());
+        let mut database = core.database.write();
+        database.configure(Arc::clone(&settings));
+        database.set_auth(Arc::clone(&auth));
+        database.set_limits(database_limits);
+        drop(database);
+        (core.config.settings, core.config.auth, core.config.limits) = (settings, auth, limits);
         match &mut self.role {
             Role::Standalone(standalone) => standalone.coordinator.update_limits(core),
             Role::Leading(leader) => leader.coordinator_mut().into_iter().for_each(|writes| writes.update_limits(core)),

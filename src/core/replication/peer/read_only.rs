@@ -48,7 +48,7 @@ impl ReadOnlyService {
         let is_new = session == SessionId::NONE;
         // With local sessions, an unknown session may have been a local one of another server. Then it is over. Without them, it
         // may be newer than this server's database.
-        let is_over = !is_new && !is_known && core.ensemble().local_sessions;
+        let is_over = !is_new && !is_known && core.quorum().local_sessions;
         if core.stopping || request.read_only != Some(true) || !(is_new || is_known || is_over) {
             wake.extend(connection.lock().cut());
         } else if is_new {

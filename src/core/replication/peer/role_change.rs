@@ -50,8 +50,8 @@ impl QuorumPeer {
                 upstream = learner.clients().map_or(upstream, Clients::upstream);
                 local = learner.clients_mut().and_then(Clients::take_local);
                 if self.core.observes() && hand_over.is_none() {
-                    let chance_ms = self.core.random.u64(0..self.core.ensemble().observer_delay_ms.max(1));
-                    not_before_ms += self.core.ensemble().observer_reconnect_ms + chance_ms;
+                    let chance_ms = self.core.random.u64(0..self.core.quorum().observer_election_ms.max(1));
+                    not_before_ms += self.core.quorum().observer_reconnect_ms + chance_ms;
                 }
             }
             Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
@@ -84,9 +84,9 @@ impl QuorumPeer {
     pub(super) fn look(&mut self, now: Now) {
         let Some(election) = &mut self.election else { return };
         assert!(self.core.is_settled(), "a server votes before its history is on disk");
-        let timeout_ms = self.core.config.tick_ms.max(READ_ONLY_AFTER_MS);
+        let timeout_ms = self.core.config.settings.tick_ms.max(READ_ONLY_AFTER_MS);
         // Without its data it would tell clients that their znodes do not exist.
-        let reads = self.core.ensemble().read_only_mode && self.core.provenance.state == HistoryState::Known;
+        let reads = self.core.quorum().read_only_mode && self.core.provenance.state == HistoryState::Known;
         let read_only_at_ms = reads.then_some(now.steady_ms + timeout_ms);
         self.role = Role::Looking { read_only_at_ms, read_only: None };
         self.core.outbox.after_log(Output::ElectionStarted);
@@ -126,7 +126,7 @@ impl QuorumPeer {
             debug!(leader = leader.0, round = election.round(), "the election is decided");
             self.core.outbox.after_log(Output::ElectionEnded);
             self.core.detector.search_ended(now);
-            let timeout_ms = self.core.ticks_ms(self.core.ensemble().init_limit);
+            let timeout_ms = self.core.ticks_ms(self.core.quorum().init_limit);
             self.take_role(now, leader, timeout_ms, wake);
         }
     }

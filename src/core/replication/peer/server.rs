@@ -284,6 +284,7 @@ impl QuorumPeer {
             Input::Restore(load) => self.restore(load)?,
             Input::Oracle(answer) => self.oracle_answered(now, answer, wake)?,
             Input::Announce(card) => self.announce(*card),
+            Input::NewSettings(new) => self.change_settings(*new),
             Input::CloseSession(session) => self.close_session(now, session, wake)?,
             Input::MoveLeader(wanted) => self.move_leader(now, wanted, false)?,
             Input::CheckLeaderMove(wanted) => self.move_leader(now, wanted, true)?,

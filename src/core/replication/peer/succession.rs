@@ -20,7 +20,7 @@ pub(super) fn pause_max_ms(core: &Core) -> u64 {
 
 /// How long a follower has to keep up before it gets the leadership for its priority, ms.
 fn steady_ms(core: &Core) -> u64 {
-    core.ticks_ms(core.ensemble().sync_limit)
+    core.ticks_ms(core.quorum().sync_limit)
 }
 
 fn is_heard(learner: &LearnerHandler, core: &Core, now: Now) -> bool {
@@ -203,7 +203,8 @@ impl<'a> Succession<'a> {
         let is_due = |sid, learner: &LearnerHandler| {
             let recent = Attempts::recent(core, now, sid);
             if core.is_draining(core.me()) {
-                return recent.is_none_or(|(count, at_ms)| now.steady_ms >= at_ms + (core.config.tick_ms << count));
+                return recent
+                    .is_none_or(|(count, at_ms)| now.steady_ms >= at_ms + (core.config.settings.tick_ms << count));
             }
             let (count, at_ms) = recent.unwrap_or_default();
             let has_waited = |since_ms: u64| now.steady_ms >= since_ms.max(at_ms) + (steady_ms(core) << count);

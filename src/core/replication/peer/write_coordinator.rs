@@ -36,9 +36,7 @@ pub(super) struct WriteCoordinator {
 }
 
 fn apply_limits(core: &Core, prepare: &mut TxnPreparer, tree: &Tree) {
-    let (limits, metrics) = (&core.config.limits, Arc::clone(&core.config.metrics.overload));
-    prepare.limit_sessions(limits.session_ephemerals_max, limits.error_code, metrics);
-    prepare.configure(core.config.prepare.clone());
+    prepare.configure(core.config.prepare());
     prepare.limit_data(core.data_bytes_max(), tree);
 }
 
@@ -47,17 +45,17 @@ impl WriteCoordinator {
     pub(super) fn begin(core: &mut Core, now: Now, last: Zxid) -> Result<Self, Leave> {
         core.database.write().follow(true);
         core.fit_data_limit_to_tree();
-        let mut sessions = Sessions::new(core.config.tick_ms);
+        let mut sessions = Sessions::new(core.config.settings.tick_ms);
         let prepare = {
             let database = core.database.read();
             for (&id, &timeout_ms) in database.sessions() {
                 sessions.track(now, id, timeout_ms);
             }
-            let mut prepare = TxnPreparer::new(core.config.prepare.clone(), database.tree(), last);
+            let mut prepare = TxnPreparer::new(core.config.prepare(), database.tree(), last);
             apply_limits(core, &mut prepare, database.tree());
             prepare
         };
-        let reap_at_ms = now.steady_ms + core.config.reaper.interval_ms;
+        let reap_at_ms = now.steady_ms + core.config.settings.container_check_ms;
         let mut serving = Self {
             prepare,
             sessions,
@@ -130,7 +128,7 @@ impl WriteCoordinator {
             wake.extend(connection.lock().cut());
             return Ok(());
         }
-        let timeout_ms = core.config.session_timeouts.negotiate(request.timeout_ms);
+        let timeout_ms = core.config.session_timeouts().negotiate(request.timeout_ms);
         let read_only = request.read_only.map(|_| false);
         if request.session == SessionId::NONE {
             if let Some(local) = &mut self.local {
@@ -286,7 +284,7 @@ impl WriteCoordinator {
                 self.local.as_mut().map(|local| local.remove(session));
                 return Some(Prepared::Refused(ErrorCode::OK));
             }
-            if !core.ensemble().local_sessions_upgrade || !makes_ephemeral(op, body) {
+            if !core.quorum().local_sessions_upgrade || !makes_ephemeral(op, body) {
                 let requester = Requester { is_local: true, ..requester };
                 return Some(self.prepare(core, now, tree, requester, (op, body), followers));
             }
@@ -412,10 +410,10 @@ impl WriteCoordinator {
             // A standalone server cannot be reconfigured (EN-27).
             let membership = core.members.membership.as_ref().ok_or(ErrorCode::UNIMPLEMENTED)?;
             let follows = |sid: Sid| sid == core.me() || followers.contains(&sid);
-            let config = core.ensemble();
+            let config = &core.config.settings;
             let limits = ReconfigLimits {
-                standalone_enabled: config.standalone_enabled,
-                several_addresses: config.several_addresses,
+                standalone_enabled: config.standalone,
+                several_addresses: config.quorum.multi_address,
             };
             let next = next_members(membership, request, zxid, limits, follows)?;
             let warn = |reason: &_| warn!(%reason, "refusing a reconfiguration: a new voter has too little memory");
@@ -482,7 +480,7 @@ impl WriteCoordinator {
             local.expire(core, now, wake);
         }
         if now.steady_ms >= self.reap_at_ms {
-            self.reap_at_ms = now.steady_ms + core.config.reaper.interval_ms.max(1);
+            self.reap_at_ms = now.steady_ms + core.config.settings.container_check_ms.max(1);
             self.reap(core, now)?;
         }
         Ok(())
@@ -525,11 +523,11 @@ impl WriteCoordinator {
     }
 
     fn reap(&mut self, core: &mut Core, now: Now) -> Outcome {
-        let config = core.config.reaper;
-        let most = (config.per_minute_max * config.interval_ms.max(1)).div_ceil(60_000);
+        let config = &core.config.settings;
+        let most = (config.container_per_minute_max * config.container_check_ms.max(1)).div_ceil(60_000);
         let database = Arc::clone(&core.database);
         let database = database.read();
-        let due = database.tree().reapable(now.wall_ms, config.never_used_ms);
+        let due = database.tree().reapable(now.wall_ms, config.container_never_used_ms);
         for path in due.iter().take(usize::try_from(most).unwrap_or(usize::MAX)) {
             let prepared = self.prepare.delete_container(now, database.tree(), path);
             propose(core, prepared, Origin::NoClientRecorded)?;
@@ -550,7 +548,7 @@ impl WriteCoordinator {
 
 /// The error for a request of a session that has ended.
 fn error_without_session(core: &Core, op: OpCode) -> ErrorCode {
-    let disabled = op == OpCode::RECONFIG && !core.config.prepare.reconfig_enabled;
+    let disabled = op == OpCode::RECONFIG && !core.config.settings.reconfig;
     if disabled { ErrorCode::RECONFIG_DISABLED } else { ErrorCode::SESSION_EXPIRED }
 }
 

@@ -6,12 +6,10 @@ use std::time::{Duration, Instant};
 
 use tokio::task::yield_now;
 
-use super::applications::rate_key;
+use super::applications::rate_name;
 use super::sessions::connected_here;
-use super::settings::written;
 use super::{ActionCall, ApiResult};
 use crate::client::api::{AppList, AppSubtree, ListApps, ListedApp};
-use crate::config::RateLimitRule;
 use crate::database::tree::{Tree, ZnodeRef};
 
 const RATE_INTERVAL: Duration = Duration::from_millis(500);
@@ -19,7 +17,7 @@ const RATE_INTERVAL: Duration = Duration::from_millis(500);
 const COUNTED_MAX: u64 = 100_000;
 
 pub(in super::super) async fn list(call: &ActionCall, _: ListApps) -> ApiResult<AppList> {
-    let (view, settings) = (&call.view, written(call, false).await?);
+    let (view, settings) = (&call.view, call.view.settings.get());
     let auth = Arc::clone(view.database.read().auth());
     let sessions = connected_here(view);
     let received = || sessions.iter().map(|(_, connection)| connection.info().statistics.received).collect::<Vec<_>>();
@@ -45,7 +43,7 @@ pub(in super::super) async fn list(call: &ActionCall, _: ListApps) -> ApiResult<
             read_paths: rule.read_paths.clone(),
             sessions,
             requests_per_second: requests * 1000 / elapsed_ms.max(1),
-            max_rate: settings.get(&rate_key(name)).and_then(RateLimitRule::read).and_then(|limit| limit.requests),
+            max_rate: settings.rate_limits.get(&rate_name(name)).and_then(|limit| limit.requests),
             violations: violations.unwrap_or(0),
             recent_violation,
         });

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use tokio::task::spawn_blocking;
 
-use super::settings::{failed, set, unset, written};
+use super::settings::{failed, set, set_checked, unset};
 use super::{ActionCall, ApiError, ApiResult};
 use crate::client::api::{AddApp, RemoveApp, SetSetting, SettingsChanged, UnsetSetting};
 use crate::client::{Client, ClientError, CreateMode, Watch};
-use crate::config::{AppMode, AppRule};
+use crate::config::{AppMode, AppRule, CheckedValue, SharedSettings};
 use crate::database::auth::Identity;
 use crate::database::tree::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits};
 use crate::net::OwnRights;
@@ -20,8 +20,8 @@ fn rule_key(name: &str) -> String {
     format!("appRule.{name}")
 }
 
-pub(super) fn rate_key(name: &str) -> String {
-    format!("rateLimit.app.{name}")
+pub(super) fn rate_name(name: &str) -> String {
+    format!("app.{name}")
 }
 
 pub(in super::super) async fn add(call: &ActionCall, request: AddApp) -> ApiResult<SettingsChanged> {
@@ -31,7 +31,9 @@ pub(in super::super) async fn add(call: &ActionCall, request: AddApp) -> ApiResu
             "the name of an application consists of letters, digits and the characters . _ -",
         ));
     }
-    let rule = AppRule::parse(&request.rule).map_err(|form| ApiError::invalid(format!("expected {form}")))?;
+    let settings = call.view.settings.get();
+    let checked = SharedSettings::check(&rule_key(&name), &request.rule, Some(&settings)).map_err(ApiError::invalid)?;
+    let rule = AppRule::parse(&checked.text).map_err(|form| ApiError::invalid(format!("expected {form}")))?;
     let auth = Arc::clone(call.view.database.read().auth());
     let is_super = match &*rule.scheme {
         "x509" => auth.has_operator(&auth.certificate_identities(&rule.id)),
@@ -50,9 +52,9 @@ pub(in super::super) async fn add(call: &ActionCall, request: AddApp) -> ApiResu
         )));
     }
     let mut result = set(call, SetSetting { key: rule_key(&name), value: rule.to_string(), force, dry_run }).await?;
-    let (settings, key) = (written(call, false).await?, rate_key(&name));
+    let key = format!("rateLimit.{}", rate_name(&name));
     // An earlier rate follows a new identity.
-    let earlier = || settings.get(&key)?.split_once(" for ").map(|(rates, _)| rates.to_owned());
+    let earlier = || settings.value(&key)?.0.split_once(" for ").map(|(rates, _)| rates.to_owned());
     match rate.map(|rate| format!("requests={rate}")).or_else(earlier) {
         Some(_) if rate == Some(0) => result.changed |= unset(call, UnsetSetting { key, dry_run }).await?.changed,
         Some(rates) => {
@@ -83,12 +85,11 @@ pub(in super::super) async fn add(call: &ActionCall, request: AddApp) -> ApiResu
         if dry_run { "Would set up" } else { "Set up" },
         rule.user()
     )];
+    lines.extend(checked.warnings.iter().map(|warning| format!("Warning: {warning}")));
     if rule.mode == AppMode::Report {
         lines.push("Nothing is refused yet; `zkd app list` and the servers' logs show what would be.".to_owned());
     }
-    if max_znodes.max(max_bytes) > Some(0)
-        && !settings.get("enforceQuota").is_some_and(|value| value.eq_ignore_ascii_case("true"))
-    {
+    if max_znodes.max(max_bytes) > Some(0) && !settings.enforce_quota {
         lines.push("Quotas are not enforced until you run `zkd config set enforceQuota=true`.".to_owned());
     }
     Ok(SettingsChanged { message: [lines, result.exceptions.clone()].concat().join("\n"), ..result })
@@ -156,6 +157,7 @@ pub(in super::super) async fn remove(
         "{} {user}. Its znodes stay, and stay reserved; `zkd config unset {key}` ends both the reservation and the lock-out.",
         if dry_run { "Would lock out" } else { "Locked out" }
     );
-    let result = set(call, SetSetting { key, value, force, dry_run }).await?;
+    // Also a rule that `app add` would refuse today can be locked out.
+    let result = set_checked(call, &key, CheckedValue { text: value, warnings: Vec::new() }, force, dry_run).await?;
     Ok(SettingsChanged { message: [vec![done], result.exceptions.clone()].concat().join("\n"), ..result })
 }

@@ -182,8 +182,8 @@ async fn wait(call: &ActionCall, number: u64, deadline: Option<Instant>) -> ApiR
 
 fn is_removed(view: &ServerView) -> bool {
     let role_status = view.role_status.read();
-    let own = view.info.ensemble.as_ref().zip(role_status.membership.as_ref());
-    own.is_some_and(|(ensemble, membership)| membership.committed().server(ensemble.me).is_none())
+    let own = view.info.my_id.zip(role_status.membership.as_ref());
+    own.is_some_and(|(me, membership)| membership.committed().server(me).is_none())
 }
 
 /// The result of a drain whose clients have settled. The other members are checked again, since time has passed. `None` if

@@ -82,7 +82,7 @@ async fn run(
     if wait > WAIT_SECONDS_MAX {
         return Err(ApiError::invalid(format!("wait={wait}: the limit is {WAIT_SECONDS_MAX} seconds")));
     }
-    let Some(settings) = &call.view.info.ensemble else {
+    let (Some(_), settings) = (call.view.info.my_id, call.view.settings.get()) else {
         return Err(ApiError::refused(
             "this is a standalone server; the manual describes how to turn it into an ensemble under \"Add, remove and \
              replace servers\"",
@@ -93,13 +93,13 @@ async fn run(
     version.map_or(Ok(()), |text| check_version(&text, &current))?;
     let change = read_change(&current)?;
     let limits = MemberLimits {
-        standalone_enabled: settings.standalone_enabled,
-        several_addresses: settings.several_addresses,
-        has_oracle: settings.has_oracle,
+        standalone_enabled: settings.standalone,
+        several_addresses: settings.quorum.multi_address,
+        has_oracle: settings.quorum.oracle.is_some(),
     };
     change.check_members(&current, limits).map_err(ApiError::refused)?;
     let target = change.applied_to(&current);
-    let waits = settings.reconfig_enabled && change.newcomer(&current).is_some();
+    let waits = settings.reconfig && change.newcomer(&current).is_some();
     if target == current && !waits {
         return Ok(result(
             ChangeOutcome::Unchanged,
@@ -108,7 +108,7 @@ async fn run(
             &[],
         ));
     }
-    if !settings.reconfig_enabled {
+    if !settings.reconfig {
         return Ok(manual(&change, &current, &live, force));
     }
     change.check_quorum(&current, &live, force).map_err(|why| ApiError::refused(why.to_string()))?;

@@ -16,6 +16,7 @@ pub(crate) mod settings;
 mod survey;
 pub(crate) mod trace;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -33,6 +34,7 @@ pub(super) struct ActionCall {
     pub(super) view: ServerView,
     /// The name of the caller, as in the audit log.
     pub(super) user: String,
+    pub(super) ip: IpAddr,
     /// The lines of the response.
     pub(super) lines: Sender<Bytes>,
 }

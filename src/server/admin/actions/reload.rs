@@ -6,7 +6,7 @@ use tokio::task::spawn_blocking;
 
 use super::{ActionCall, ApiError, ApiResult};
 use crate::client::api::{ConfigReloaded, ReloadConfig, ReloadReport};
-use crate::config::WrittenSettings;
+use crate::config::Config;
 
 /// Reloads the configuration of a running server.
 pub trait ConfigReloader: Send + Sync {
@@ -16,9 +16,8 @@ pub trait ConfigReloader: Send + Sync {
     /// Why the configuration is invalid. Nothing has changed then.
     fn reload(&self, dry_run: bool) -> Result<ReloadReport, String>;
 
-    /// The settings in effect or, with `own`, those for a new member's file: without the shared ones, but with no retired password.
-    /// It blocks during a reload.
-    fn written(&self, own: bool) -> WrittenSettings;
+    /// The server's own settings, without the shared ones. It blocks during a reload.
+    fn own(&self) -> Config;
 }
 
 pub(in super::super) async fn run(

@@ -1,4 +1,4 @@
-//! `config_list`, `config_set`, `config_unset` and `config_password`: the settings that the ensemble shares.
+//! `config_list`, `config_get`, `config_set`, `config_unset` and `config_password`: the settings that the ensemble shares.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,13 +8,16 @@ use tokio::time::sleep;
 
 use super::{ActionCall, ApiError, ApiResult};
 use crate::client::api::{
-    ListSettings, ListedSetting, SetPassword, SetSetting, SettingList, SettingsChanged, UnsetSetting,
+    GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, SettingList, SettingsChanged, ShownSetting,
+    UnsetSetting,
 };
 use crate::client::overview::Member;
 use crate::client::{Client, ClientError, CreateMode, Op};
-use crate::config::{Config, SharedSettings, WrittenSettings, is_secret};
+use crate::config::{CheckedValue, Config, HIDDEN, Key, SettingOrigin, SharedSettings, has_secret};
 use crate::database::auth::SettingsZnode;
+use crate::database::pipeline::audit_action;
 use crate::database::tree::Tree;
+use crate::events::Event;
 use crate::net::OwnRights;
 use crate::server::admin::own_client::own_client;
 use crate::server::admin::view::ServerView;
@@ -29,19 +32,41 @@ const TEXT_BYTES_MAX: usize = 256 << 10;
 /// How many znodes of applications are deleted to make room for the settings.
 const PLANTED_MAX: usize = 1000;
 
-pub(super) async fn written(call: &ActionCall, own: bool) -> ApiResult<WrittenSettings> {
+async fn own_config(call: &ActionCall) -> ApiResult<Config> {
     let reloader = Arc::clone(&call.view.reloader);
-    spawn_blocking(move || reloader.wait().written(own)).await.map_err(failed)
+    spawn_blocking(move || reloader.wait().own()).await.map_err(failed)
 }
 
+fn shown(config: &Config, key: &str) -> ShownSetting {
+    let (value, origin) = config.value(key).unzip();
+    let hidden = value.as_ref().is_some_and(|value| has_secret(key, value));
+    let (value, origin) = (value.filter(|_| !hidden), origin.unwrap_or(SettingOrigin::Default));
+    ShownSetting { setting: ListedSetting { key: key.to_owned(), value, origin }, hidden }
+}
+
+/// With `own`, it lists the lines for a new member's file: without the shared settings, but with no retired password.
 pub(in super::super) async fn list(call: &ActionCall, ListSettings { own }: ListSettings) -> ApiResult<SettingList> {
-    let written = written(call, own).await?;
-    let rows = written.with_origins().filter(|(key, ..)| Config::is_ensemble_key(key)).map(|(key, value, origin)| {
+    let password = stored(call.view.database.read().tree()).0.password();
+    let config = if own {
+        Arc::new(own_config(call).await?.with_shared(&password).0)
+    } else {
+        Arc::clone(&call.view.settings.get())
+    };
+    let rows = config.written.effective().filter_map(|(key, text)| {
+        let (row, setting) = (Key::find(key).filter(|row| row.is_for_ensemble())?, shown(&config, key).setting);
         // The secrets that can be shared are ones that an operator could replace anyway.
-        let is_shown = !is_secret(key) || own && SharedSettings::can_have(key);
-        ListedSetting { key: key.to_owned(), value: is_shown.then(|| value.to_owned()), origin }
+        let value = if own && (row.is_shared || !row.is_secret) { Some(text.to_owned()) } else { setting.value };
+        Some(ListedSetting { value, ..setting }).filter(|setting| setting.origin != SettingOrigin::Default)
     });
     Ok(SettingList { settings: rows.collect() })
+}
+
+pub(in super::super) async fn get(call: &ActionCall, GetSetting { key }: GetSetting) -> ApiResult<ShownSetting> {
+    let key = SharedSettings::key(&key);
+    if Key::typed(key).map_err(ApiError::invalid)?.is_membership() {
+        return Err(ApiError::invalid("a reconfiguration changes the members; `zkd member list` shows them"));
+    }
+    Ok(shown(&call.view.settings.get(), key))
 }
 
 pub(in super::super) async fn password(call: &ActionCall, request: SetPassword) -> ApiResult<SettingsChanged> {
@@ -54,31 +79,44 @@ pub(in super::super) async fn password(call: &ActionCall, request: SetPassword) 
 }
 
 pub(in super::super) async fn set(call: &ActionCall, request: SetSetting) -> ApiResult<SettingsChanged> {
-    let (key, value) = (SharedSettings::key(&request.key), request.value.trim());
-    SharedSettings::default().set(key, value).map_err(ApiError::invalid)?;
+    let key = SharedSettings::key(&request.key);
+    let value =
+        SharedSettings::check(key, &request.value, Some(&call.view.settings.get())).map_err(ApiError::invalid)?;
+    set_checked(call, key, value, request.force, request.dry_run).await
+}
+
+pub(super) async fn set_checked(
+    call: &ActionCall,
+    key: &str,
+    value: CheckedValue,
+    force: bool,
+    dry_run: bool,
+) -> ApiResult<SettingsChanged> {
     let objections = without_setting(call, key, Zxid::ZERO).await;
-    if !objections.is_empty() && !request.force {
+    if !objections.is_empty() && !force {
         return Err(ApiError::refused(format!(
             "nothing was changed, because not every member would apply {key}. {} To set it nevertheless, add --force",
             objections.join(" ")
         )));
     }
-    if !request.force {
-        keep_session_secrets(call, key, value).await?;
+    if !force {
+        keep_session_secrets(call, key, Some(&value.text))?;
     }
-    change(call, key, Some(value), request.dry_run).await
+    change(call, key, Some(value), dry_run).await
 }
 
 pub(in super::super) async fn unset(call: &ActionCall, request: UnsetSetting) -> ApiResult<SettingsChanged> {
     let key = SharedSettings::key(&request.key);
-    keep_session_secrets(call, key, written(call, true).await?.get(key).unwrap_or("none")).await?;
+    keep_session_secrets(call, key, own_config(call).await?.value(key).as_ref().map(|(value, _)| &**value))?;
     change(call, key, None, request.dry_run).await
 }
 
 /// The harm of a dropped secret would show only when clients reconnect.
-async fn keep_session_secrets(call: &ActionCall, key: &str, new: &str) -> ApiResult<()> {
-    let is_kept = |old: &str| new.split(',').any(|secret| secret.trim() == old.trim());
-    if key != "sessionSecret" || written(call, false).await?.get(key).unwrap_or("none").split(',').all(is_kept) {
+fn keep_session_secrets(call: &ActionCall, key: &str, new: Option<&str>) -> ApiResult<()> {
+    let is_kept = |old: &str| new.unwrap_or("none").split(',').any(|secret| secret.trim() == old.trim());
+    if key != "sessionSecret"
+        || call.view.settings.get().value(key).as_ref().map_or("none", |(old, _)| old).split(',').all(is_kept)
+    {
         return Ok(());
     }
     Err(ApiError::refused(
@@ -87,15 +125,46 @@ async fn keep_session_secrets(call: &ActionCall, key: &str, new: &str) -> ApiRes
     ))
 }
 
-async fn change(call: &ActionCall, key: &str, value: Option<&str>, dry_run: bool) -> ApiResult<SettingsChanged> {
+async fn change(
+    call: &ActionCall,
+    key: &str,
+    value: Option<CheckedValue>,
+    dry_run: bool,
+) -> ApiResult<SettingsChanged> {
+    let (own, audits) = (own_config(call).await?.value(key), call.view.database.read().audits());
     let client = own_client(&call.view, OwnRights::Super { user: call.user.clone() }).map_err(failed)?;
-    let (view, edit) = (call.view.clone(), (key.to_owned(), value.map(str::to_owned)));
+    let (view, edit) = (call.view.clone(), (key.to_owned(), value.clone()));
     let written = spawn_blocking(move || {
-        let changed = write(&view, &client, (&edit.0, edit.1.as_deref()), dry_run);
+        let changed = write(&view, &client, (&edit.0, edit.1.as_ref()), dry_run);
         client.close();
         changed
     });
-    let changed = written.await.map_err(failed)??;
+    let (changed, old) = written.await.map_err(failed)??;
+    let (warnings, value) = value.map_or_else(Default::default, |value| (value.warnings, Some(value.text)));
+    let [old, new] = [&old, &value].map(|shared| {
+        let (text, origin) = shared.clone().map(|text| (text, SettingOrigin::Shared)).or_else(|| own.clone())?;
+        Some((if has_secret(key, &text) { HIDDEN.to_owned() } else { text }, origin))
+    });
+    let values = format!("{key}: {} -> {}", describe(call, old.as_ref()), describe(call, new.as_ref()));
+    let [old, new] = [old, new].map(|value| value.map(|(text, _)| text));
+    if changed && !dry_run {
+        // The timeline needs no login, and the name of a rule is that of a client.
+        let public_key = Key::find(key).and_then(Key::family).filter(|start| key.starts_with(start));
+        let public_key = &public_key.map_or_else(|| key.to_owned(), |start| format!("{start}*"));
+        Event::SettingChanged {
+            user: &call.user,
+            key,
+            public_key,
+            verb: if value.is_some() { "changed" } else { "removed" },
+        }
+        .report();
+        if audits {
+            let fields = [("key", Some(key)), ("old", old.as_deref()), ("new", new.as_deref())];
+            let fields: Vec<_> =
+                fields.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?.to_owned()))).collect();
+            audit_action(&call.user, call.ip, "setting_changed", &fields, "success");
+        }
+    }
     let done = match (value, changed, dry_run) {
         (Some(_), false, _) => format!("The shared setting {key} already has this value."),
         (Some(_), true, true) => format!("Would set {key} for the ensemble."),
@@ -114,7 +183,18 @@ async fn change(call: &ActionCall, key: &str, value: Option<&str>, dry_run: bool
         sleep(POLL_INTERVAL).await;
     }
     let exceptions = without_setting(call, key, zxid).await;
-    Ok(SettingsChanged { message: [vec![done], exceptions.clone()].concat().join("\n"), changed, exceptions })
+    let warnings = warnings.iter().map(|warning| format!("Warning: {warning}"));
+    let lines: Vec<_> =
+        [done].into_iter().chain(changed.then_some(values)).chain(warnings).chain(exceptions.clone()).collect();
+    Ok(SettingsChanged { message: lines.join("\n"), changed, exceptions, old, new })
+}
+
+/// A value and where it comes from. Other members may have other values of their own.
+fn describe(call: &ActionCall, value: Option<&(String, SettingOrigin)>) -> String {
+    let Some((text, origin)) = value else { return "(not set)".to_owned() };
+    let server = call.view.info.my_id.map(|me| format!(" on server {}", me.0)).unwrap_or_default();
+    let text = if text.is_empty() { "(empty)" } else { text };
+    if *origin == SettingOrigin::Shared { text.to_owned() } else { format!("{text} ({}{server})", origin.name()) }
 }
 
 /// A sentence for each member on which the shared value of `key`, as of `zxid`, is not known to apply.
@@ -133,29 +213,41 @@ async fn without_setting(call: &ActionCall, key: &str, zxid: Zxid) -> Vec<String
     call.overview().await.members.iter().filter_map(sentence).collect()
 }
 
-/// Edits the stored settings, and begins again if somebody else was faster. Returns whether that changes them.
-fn write(view: &ServerView, client: &Client, (key, value): (&str, Option<&str>), dry_run: bool) -> ApiResult<bool> {
-    let (began, mut has_sent) = (Instant::now(), false);
+/// Edits the stored settings, and begins again if somebody else was faster. Returns whether that changes them, and the value that
+/// it replaces.
+fn write(
+    view: &ServerView,
+    client: &Client,
+    (key, value): (&str, Option<&CheckedValue>),
+    dry_run: bool,
+) -> ApiResult<(bool, Option<String>)> {
+    let (began, mut has_sent, mut replaced) = (Instant::now(), false, None);
     loop {
         let mut result = client.sync("/").wait();
         if result.is_ok() {
             let (old, place) = stored(view.database.read().tree());
             let mut new = old.clone();
             match value {
-                Some(value) => new.set(key, value).map_err(ApiError::invalid)?,
+                Some(value) => new.set(key, value),
                 None if new.unset(key) || has_sent || SharedSettings::can_have(key) => {}
-                None => return Err(ApiError::invalid(format!("there is no shared setting {key:?}"))),
+                None => {
+                    let why = Key::typed(key).err().map(|why| format!(" ({why})")).unwrap_or_default();
+                    return Err(ApiError::invalid(format!("there is no shared setting {key:?}{why}")));
+                }
             }
             let text = new.text();
             if value.is_some() && text.len() > TEXT_BYTES_MAX {
                 return Err(ApiError::refused(format!("the shared settings may have {TEXT_BYTES_MAX} bytes in all")));
             }
+            if new != old || !has_sent {
+                replaced = old.get(key).map(str::to_owned);
+            }
             if new == old || dry_run {
-                return Ok(new != old || has_sent);
+                return Ok((new != old || has_sent, replaced));
             }
             (result, has_sent) = (store(client, &place, &text), true);
         }
-        let Err(error) = result else { return Ok(true) };
+        let Err(error) = result else { return Ok((true, replaced)) };
         if error.is(ErrorCode::NOT_EMPTY) {
             let path = SettingsZnode::PARENT;
             return Err(ApiError::refused(format!(

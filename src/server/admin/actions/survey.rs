@@ -12,7 +12,7 @@ use crate::server::admin::view::ServerView;
 use crate::wire::ids::Sid;
 
 pub(super) fn own_id(view: &ServerView) -> Option<u8> {
-    view.info.ensemble.as_ref().map(|ensemble| ensemble.me.0)
+    view.info.my_id.map(|me| me.0)
 }
 
 /// "server 2", for the middle of a sentence.

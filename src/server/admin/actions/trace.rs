@@ -33,7 +33,7 @@ pub(in super::super) async fn run(call: &ActionCall, request: TracePath) -> ApiR
     let (limit, rate) =
         (request.limit.map_or(LIMIT_DEFAULT, |limit| limit.0), request.rate.map_or(RATE_DEFAULT, |rate| rate.0));
     let filter = filter(request)?;
-    let member = call.view.info.ensemble.as_ref().map(|ensemble| ensemble.me.0);
+    let member = call.view.info.my_id.map(|me| me.0);
     let name = member.map_or_else(|| "The server".to_owned(), |id| format!("Server {id}"));
     let has_begun = format!("{name} is tracing {}.", filter.path);
 

@@ -4,7 +4,7 @@ import { element, notice, quiet, render, table } from "./dom.js";
 import { Feed, greyIfStale } from "./feed.js";
 import { lockedPage } from "./locked.js";
 import { memberIds, nameOf } from "./overview.js";
-import { bytes, number, sentence } from "./words.js";
+import { number, sentence, size } from "./words.js";
 
 /** @typedef {import("./types").ListedApp} Application */
 
@@ -23,7 +23,7 @@ const COLUMNS = [
   ["Mode", (app) => app.mode],
   ["Paths", (app) => lines([...app.subtrees.map((tree) => tree.path), ...app.read_paths.map((path) => `${path} (read-only)`)])],
   ["Znodes", (app) => lines(app.subtrees.map((tree) => usage(number, tree.znodes, tree.max_znodes, tree.is_partial))), "figure"],
-  ["Data", (app) => lines(app.subtrees.map((tree) => usage(bytes, tree.bytes, tree.max_bytes, tree.is_partial))), "figure"],
+  ["Data", (app) => lines(app.subtrees.map((tree) => usage(size, tree.bytes, tree.max_bytes, tree.is_partial))), "figure"],
   ["Sessions", (app) => number(app.sessions), "figure"],
   ["Requests/s", (app) => usage(number, app.requests_per_second, app.max_rate), "figure"],
   ["Violations", (app) => noted(number(app.violations), app.recent_violation)],

@@ -13,6 +13,12 @@ export function bytes(count) {
   return `${count.toFixed(power && count < 10 ? 1 : 0)} ${BYTES[power]}`;
 }
 
+/** In the units of settings and options, which are powers of 1024. @param {number} count */
+export function size(count) {
+  const power = [4, 3, 2, 1].find((power) => count >= 1024 ** power) ?? 0;
+  return `${Number((count / 1024 ** power).toFixed(2))}${["", "K", "M", "G", "T"][power]}`;
+}
+
 /** @param {number | null | undefined} count */
 export const number = (count) => (count == null ? "" : Math.round(count).toLocaleString("en"));
 

@@ -87,14 +87,14 @@ pub(super) fn prepare(
     let RouteHandler::Action(prepare) = route.handler else {
         return Err(ApiError::invalid("There is no such action."));
     };
-    let own = view.info.ensemble.as_ref().map(|ensemble| ensemble.me.0.to_string());
+    let own = view.info.my_id.map(|me| me.0.to_string());
     if let Some((_, meant)) = parameters.iter().find(|(name, id)| name == "myid" && Some(id) != own.as_ref()) {
         let own = own.map_or_else(|| "a standalone server".to_owned(), |id| format!("server {id}"));
         let text = format!("this request is for server {meant}, but it has reached {own}; nothing was done");
         return Err(ApiError { status: StatusCode::MISDIRECTED_REQUEST, text });
     }
     parameters.retain(|(name, _)| name != "myid");
-    let call = ActionCall { view: view.clone(), user: visitor.user.clone(), lines };
+    let call = ActionCall { view: view.clone(), user: visitor.user.clone(), ip: visitor.ip, lines };
     let work = prepare(call, &parameters).map_err(ApiError::invalid)?;
     let (view, visitor, is_real) = (view.clone(), visitor.clone(), read(&parameters, "dry_run") != Ok(true));
     Ok(Box::pin(async move {

@@ -9,7 +9,7 @@ use super::super::api_error::ApiError;
 use super::super::view::ServerView;
 use super::rights::Visitor;
 use super::routes::AdminRoute;
-use crate::config::{SharedSettings, is_secret};
+use crate::config::{SharedSettings, has_secret};
 use crate::database::pipeline::audit_action;
 
 /// A continuous backup downloads all the time, so each caller gets one line for each route in this time, ms.
@@ -40,13 +40,11 @@ pub(super) enum AuditResult {
 /// The value of a misspelt key may be a secret too.
 fn without_secrets(parameters: &[(String, String)]) -> Vec<(String, String)> {
     let key = parameters.iter().find(|(name, _)| name == "key").map_or("", |(_, key)| SharedSettings::key(key));
-    let is_hidden =
-        |name: &str| name == "login" || name == "value" && (is_secret(key) || !SharedSettings::can_have(key));
-    parameters
-        .iter()
-        .filter(|(name, value)| !(is_hidden(name) || name == "rule" && value.contains("digest:")))
-        .cloned()
-        .collect()
+    let is_hidden = |name: &str, value: &str| match name {
+        "value" => has_secret(key, value) || !SharedSettings::can_have(key),
+        _ => name == "login" || name == "rule" && has_secret(name, value),
+    };
+    parameters.iter().filter(|(name, value)| !is_hidden(name, value)).cloned().collect()
 }
 
 impl AdminRoute {

@@ -165,7 +165,7 @@ pub(super) static ROUTES: &[AdminRoute] = &[
         .without_leader(),
     report(&["hash"], status::digests),
     report(&["initial_configuration", "icfg"], |view| {
-        vec![field("initial_configuration", view.info.configuration.as_str())]
+        vec![field("initial_configuration", view.settings.get().shown_text.as_str())]
     }),
     report(&["is_read_only", "isro"], |view| vec![field("read_only", view.mode() == Mode::ReadOnly)]),
     report(&["last_snapshot", "lsnp"], status::last_snapshot),
@@ -212,6 +212,7 @@ pub(super) static ROUTES: &[AdminRoute] = &[
     action!(Rebalance, Post, Operator, Change("rebalance its clients", false), act::rebalance::run),
     action!(ReloadConfig, Post, Operator, Change("reload its configuration", false), act::reload::run),
     action!(ListSettings, Any, Operator, Each, act::settings::list),
+    action!(GetSetting, Any, Operator, Each, act::settings::get),
     action!(SetSetting, Post, CurrentOperator, Change("change a shared setting", false), act::settings::set),
     action!(UnsetSetting, Post, CurrentOperator, Change("remove a shared setting", false), act::settings::unset),
     action!(SetPassword, Post, CurrentOperator, Change("change a shared setting", false), act::settings::password),

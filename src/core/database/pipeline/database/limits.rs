@@ -1,10 +1,11 @@
 //! Keeps watches, unread responses and the old versions of znodes within the memory that the tree leaves (docs/overload.md).
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
 
 use super::Database;
-use crate::config::{ElasticShare, LimitErrorCode};
+use crate::config::{Config, ElasticShare};
 use crate::database::pipeline::{UnreadResponses, disconnect};
 use crate::database::tree::{ListState, ZnodeRef};
 use crate::database::watch::WatchTable;
@@ -21,12 +22,6 @@ pub struct DatabaseLimits {
     pub unread: ElasticShare,
     /// The memory for watches.
     pub watches: ElasticShare,
-    /// `maxWatchesPerSession`.
-    pub session_watches_max: Option<usize>,
-    /// `persistentWatchCatchUp`.
-    pub watches_catch_up: bool,
-    /// `limitErrorCode`.
-    pub error_code: LimitErrorCode,
 }
 
 impl DatabaseLimits {
@@ -36,13 +31,21 @@ impl DatabaseLimits {
         old_versions: ElasticShare::UNLIMITED,
         unread: ElasticShare::UNLIMITED,
         watches: ElasticShare::UNLIMITED,
-        session_watches_max: None,
-        watches_catch_up: true,
-        error_code: LimitErrorCode::BadArguments,
     };
 }
 
 impl Database {
+    /// Replaces the settings in effect.
+    pub fn configure(&mut self, settings: Arc<Config>) {
+        self.settings = settings;
+    }
+
+    /// The settings in effect.
+    #[must_use]
+    pub const fn settings(&self) -> &Arc<Config> {
+        &self.settings
+    }
+
     /// Sets the limits.
     pub const fn set_limits(&mut self, limits: DatabaseLimits) {
         self.limits = limits;

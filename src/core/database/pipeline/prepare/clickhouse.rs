@@ -101,9 +101,9 @@ impl TxnPreparer {
         if let Some(parent) = self.outstanding.find(context.tree, parent_path) {
             self.check_acl(context, &parent, Perms::DELETE)?;
             // If the znodes exceed the client's limit or do not fit into a record, ClickHouse deletes them in steps.
-            let fitting = self.config.record_bytes_max / (PART_BYTES + top.len());
+            let fitting = self.config.settings.record_bytes_max() / (PART_BYTES + top.len());
             let znodes_max = fitting.min(remove.znodes_max as usize).max(1);
-            let room = self.config.record_bytes_max.saturating_sub(out.len());
+            let room = self.config.settings.record_bytes_max().saturating_sub(out.len());
             let paths = self.outstanding.subtree(context.tree, top, znodes_max, room).ok_or(ErrorCode::NOT_EMPTY)?;
             parts += paths.len();
             for path in &paths {

@@ -2,17 +2,16 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::BytesMut;
 
 use super::{PrepareConfig, TxnContext, TxnPreparer};
-use crate::config::{DataLimit, LimitErrorCode};
+use crate::config::DataLimit;
 use crate::database::auth::{AclRefusal, PathAccess, SettingsZnode};
 use crate::database::pipeline::activity::cut;
 use crate::database::pipeline::pending_usage::memory_growth;
 use crate::database::tree::{QuotaUsage, Tree};
-use crate::metrics::{ClientLimit, OverloadMetrics};
+use crate::metrics::ClientLimit;
 use crate::wire::ids::SessionId;
 use crate::wire::path::{RAISE_COUNTER, covers};
 use crate::wire::proto::{AclBytes, ErrorCode, OpCode};
@@ -51,9 +50,6 @@ pub(super) struct WriteLimits {
     reserve_from: u64,
     /// The bytes that sessions have added, less those that they have freed, since the tree has reached the limit.
     reserve_users: BTreeMap<SessionId, u64>,
-    session_ephemerals_max: Option<usize>,
-    error_code: LimitErrorCode,
-    metrics: Arc<OverloadMetrics>,
     /// Within a multi: the number of the part that is being prepared.
     pub(super) part: Option<usize>,
     /// The first part of this multi that exceeds the limit on data, and the least share of all that do.
@@ -61,20 +57,9 @@ pub(super) struct WriteLimits {
 }
 
 impl TxnPreparer {
-    /// Sets `maxEphemeralsPerSession`, `limitErrorCode`, and where refusals are counted. No txn may be prepared yet.
-    pub fn limit_sessions(
-        &mut self,
-        ephemerals_max: Option<usize>,
-        error_code: LimitErrorCode,
-        metrics: Arc<OverloadMetrics>,
-    ) {
-        self.outstanding.counts_ephemerals = ephemerals_max.is_some();
-        self.limits.error_code = error_code;
-        (self.limits.session_ephemerals_max, self.limits.metrics) = (ephemerals_max, metrics);
-    }
-
-    /// Applies settings that have changed.
+    /// Applies the settings in effect.
     pub fn configure(&mut self, config: PrepareConfig) {
+        self.outstanding.counts_ephemerals = config.settings.memory.session_ephemerals_max.is_some();
         self.config = config;
     }
 
@@ -85,7 +70,7 @@ impl TxnPreparer {
         if !self.config.auth.confinement.is_empty() && covers(RAISE_COUNTER, path) {
             return Err(ErrorCode::NO_NODE);
         }
-        self.config.auth.check_path(&self.limits.metrics, context.identities, path, access)
+        self.config.auth.check_path(&self.config.metrics.overload, context.identities, path, access)
     }
 
     /// Sets the size above which writes that add data are refused, bytes.
@@ -218,7 +203,7 @@ impl TxnPreparer {
         if growth <= 0 || needed <= allowed {
             return Ok(());
         }
-        if self.limits.metrics.reach(ClientLimit::Data) {
+        if self.config.metrics.overload.reach(ClientLimit::Data) {
             warn!(
                 path = cut(path),
                 bytes = growth,
@@ -226,24 +211,26 @@ impl TxnPreparer {
                 "refusing a write: the data would exceed dataMaxBytes; delete znodes, or give the servers more memory"
             );
         }
-        Err(self.limits.error_code.into())
+        Err(self.config.settings.memory.error_code.into())
     }
 
     fn check_ephemerals(&self, context: &TxnContext<'_>, path: &str) -> Result<(), ErrorCode> {
-        let (Some(max), session) = (self.limits.session_ephemerals_max, context.header.session) else { return Ok(()) };
+        let (Some(max), session) = (self.config.settings.memory.session_ephemerals_max, context.header.session) else {
+            return Ok(());
+        };
         if context.tree.num_ephemerals_of(session) as i64 + self.outstanding.usage.ephemerals(session) < max as i64 {
             return Ok(());
         }
-        if self.limits.metrics.reach(ClientLimit::Ephemerals) {
+        if self.config.metrics.overload.reach(ClientLimit::Ephemerals) {
             warn!(%session, path = cut(path), max, "refusing an ephemeral: its session has reached maxEphemeralsPerSession");
         }
-        Err(self.limits.error_code.into())
+        Err(self.config.settings.memory.error_code.into())
     }
 
     /// Checks the quota (semantics.md 8). Unlike in Apache, the txns in flight count, and what shrinks is always allowed.
     #[inline]
     pub(super) fn check_quota(&self, context: &TxnContext<'_>, path: &str, added: QuotaUsage) -> Result<(), ErrorCode> {
-        if self.config.enforce_quota { self.enforce_quota(context, path, added) } else { Ok(()) }
+        if self.config.settings.enforce_quota { self.enforce_quota(context, path, added) } else { Ok(()) }
     }
 
     fn enforce_quota(&self, context: &TxnContext<'_>, path: &str, added: QuotaUsage) -> Result<(), ErrorCode> {
@@ -256,7 +243,7 @@ impl TxnPreparer {
         let usage = QuotaUsage { count: applied.count + pending.count, bytes: applied.bytes + pending.bytes };
         let over = |limit: i64, used: i64, more: i64| limit > -1 && more > 0 && used + more > limit;
         if over(limits.count_hard, usage.count, added.count) || over(limits.bytes_hard, usage.bytes, added.bytes) {
-            if self.limits.metrics.reach(ClientLimit::HardQuota) {
+            if self.config.metrics.overload.reach(ClientLimit::HardQuota) {
                 warn!(
                     quota = cut(subject),
                     path = cut(path),
@@ -265,13 +252,13 @@ impl TxnPreparer {
                     "a write would exceed a hard quota, and is refused"
                 );
             }
-            self.config.namespaces.count_quota_exceeded(path);
+            self.config.metrics.namespaces().count_quota_exceeded(path);
             return Err(ErrorCode::QUOTA_EXCEEDED);
         }
         let over_soft = |hard: i64, soft: i64, used: i64, more: i64| hard < 0 && over(soft, used, more);
         let is_over = over_soft(limits.count_hard, limits.count, usage.count, added.count)
             || over_soft(limits.bytes_hard, limits.bytes, usage.bytes, added.bytes);
-        if is_over && self.limits.metrics.reach(ClientLimit::SoftQuota) {
+        if is_over && self.config.metrics.overload.reach(ClientLimit::SoftQuota) {
             warn!(quota = cut(subject), ?limits, ?usage, "a write exceeds a soft quota");
         }
         Ok(())
@@ -279,10 +266,11 @@ impl TxnPreparer {
 
     /// Warns if the sequence numbers below `parent` are running out. After the last one, they stay the same.
     pub(super) fn check_sequence_number(&self, parent: &str, number: i32) {
-        if (0..SEQUENCE_WARNING).contains(&number) || !self.limits.metrics.reach(ClientLimit::SequenceNumbers) {
+        if (0..SEQUENCE_WARNING).contains(&number) || !self.config.metrics.overload.reach(ClientLimit::SequenceNumbers)
+        {
             return;
         }
-        *self.limits.metrics.short_of_numbers.lock() = Some(parent.to_owned());
+        *self.config.metrics.overload.short_of_numbers.lock() = Some(parent.to_owned());
         warn!(
             path = cut(parent),
             number,
@@ -295,7 +283,7 @@ impl TxnPreparer {
     /// Whether other servers accept a record of this length.
     #[inline]
     pub(super) fn fits(&self, record: &BytesMut) -> bool {
-        record.len() + TxnDigest::LENGTH <= self.config.record_bytes_max
+        record.len() + TxnDigest::LENGTH <= self.config.settings.record_bytes_max()
     }
 
     /// Refuses records that are too long for other servers. An ACL in a record can be longer than the one in the request.
@@ -326,6 +314,6 @@ impl TxnPreparer {
 
     #[cold]
     pub(super) fn log_too_large(&self, path: &str, size: usize, limit: &str) {
-        super::super::early_refusal::log_too_large(&self.limits.metrics, path, size, limit);
+        super::super::early_refusal::log_too_large(&self.config.metrics.overload, path, size, limit);
     }
 }

@@ -12,7 +12,7 @@ use crate::wire::ids::Zxid;
 use crate::wire::proto::{AclBytes, AddWatchMode, EventType, Perms, Request, SetWatches, put_event};
 
 fn catches_up(database: &Database, wanted: &SetWatches<'_>) -> bool {
-    database.limits().watches_catch_up
+    database.settings().watches_catch_up
         && wanted.relative_zxid > Zxid::ZERO
         && !(wanted.persistent.is_empty() && wanted.persistent_recursive.is_empty())
 }

@@ -39,9 +39,9 @@ impl ReadContext<'_> {
         path: &str,
         add: impl FnOnce(&mut WatchTable, WatcherId),
     ) -> Result<(), ErrorCode> {
-        let limits = self.database.limits();
+        let (limits, memory) = (self.database.limits(), &self.database.settings().memory);
         let added = self.database.watch(self.connection, state, |watches, id| {
-            if limits.session_watches_max.is_some() || watches.memory_bytes() > limits.watches.least() {
+            if memory.session_watches_max.is_some() || watches.memory_bytes() > limits.watches.least() {
                 self.check_limits(watches, id, path)?;
             }
             add(watches, id);
@@ -56,14 +56,14 @@ impl ReadContext<'_> {
             let (client, session) = (self.connection.address(), state.session());
             warn!(%client, %session, path = cut(path), paths, limit, "refusing a watch");
         }
-        self.database.limits().error_code.into()
+        self.database.settings().memory.error_code.into()
     }
 
     /// The error has the number of paths that the connection watches, and the limit that it has reached.
     #[inline(never)]
     fn check_limits(&self, watches: &WatchTable, id: WatcherId, path: &str) -> Result<(), (usize, &'static str)> {
         let paths = watches.num_paths_of(id);
-        let limit = if self.database.limits().session_watches_max.is_some_and(|max| paths >= max) {
+        let limit = if self.database.settings().memory.session_watches_max.is_some_and(|max| paths >= max) {
             "maxWatchesPerSession"
         } else if watches.memory_bytes() <= self.database.watch_bytes_max() {
             return Ok(());

@@ -88,7 +88,7 @@ impl Core {
         let _role_has_ended = self.apply(now, self.log.committed, &[], wake);
         self.log.in_flight.hand_clients_to(&mut self.clients.forwarded);
         let may_serve_soon = !self.stopping && !self.disk_full;
-        let keeps = may_serve_soon && self.config.ensemble.as_ref().is_some_and(|config| config.keeps_connections);
+        let keeps = may_serve_soon && self.config.ensemble.is_some() && self.quorum().keeps_connections;
         if keeps {
             self.clients.held.local = local.or_else(|| self.clients.held.local.take());
         }
@@ -104,7 +104,7 @@ impl Core {
     }
 
     fn hold_open_connections(&mut self, now: Now, upstream: Upstream) {
-        let until_ms_max = now.steady_ms + self.ticks_ms(self.ensemble().sync_limit);
+        let until_ms_max = now.steady_ms + self.ticks_ms(self.quorum().sync_limit);
         let (database, held) = (self.database.read(), &mut self.clients.held);
         let (from_ms, reported_ms) = match upstream {
             Upstream::Older { reached_ms } => (reached_ms, reached_ms),

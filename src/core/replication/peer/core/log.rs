@@ -55,7 +55,7 @@ impl Core {
 
     /// Whether txns and snapshots should go to disk in this server's present role among the members.
     pub(crate) fn wants_log(&self) -> bool {
-        self.config.ensemble.as_ref().is_none_or(|config| config.observer_writes || !self.observes())
+        self.config.ensemble.is_none() || self.quorum().observer_writes || !self.observes()
     }
 
     /// Logs the next txn. It is applied once it is committed.
@@ -101,7 +101,7 @@ impl Core {
 
     /// A server has synced its log up to this txn. The age of each n-th txn goes into that server's `ack_latency`.
     pub(crate) fn observe_ack(&self, now: Now, server: Sid, zxid: Zxid) {
-        let every = self.ensemble().ack_latency_every;
+        let every = self.quorum().ack_latency_every;
         if every == 0 || !zxid.0.unsigned_abs().is_multiple_of(every) {
             return;
         }

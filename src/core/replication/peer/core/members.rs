@@ -91,7 +91,7 @@ impl Core {
 
     /// `reconfigEnabled`: whether members may change.
     pub(crate) fn reconfigures(&self) -> bool {
-        self.config.prepare.reconfig_enabled && self.members.membership.is_some()
+        self.config.settings.reconfig && self.members.membership.is_some()
     }
 
     /// The members in the tree: those of the last reconfiguration in the log, committed or not.
@@ -220,7 +220,7 @@ impl Core {
         let (text, version) = (membership.committed().text(), membership.committed().version());
         let mut database = self.database.write();
         let known = database.tree().find(CONFIG).map_or(0, |znode| znode.stored_stat().mzxid);
-        if !self.config.prepare.reconfig_enabled || version == 0 || known < version {
+        if !self.config.settings.reconfig || version == 0 || known < version {
             database.publish_config(&text, version, now.wall_ms);
         }
     }

@@ -32,14 +32,15 @@ use self::log::LogTail;
 use self::members::Members;
 use self::pauses::Pauses;
 use self::repair::Repairs;
-use self::snapshot_schedule::SnapshotSchedule;
+use self::snapshot_schedule::{SnapshotConfig, SnapshotSchedule};
 use self::snapshots::Snapshots;
-use super::config::{EnsembleConfig, PeerConfig};
+use super::config::PeerConfig;
 use super::local_sessions::LocalSessions;
 use super::outbox::Outbox;
 use super::role_status::{MoveVerdict, RoleStatus};
 use super::succession::Attempts;
 use super::{Output, RecoveredState};
+use crate::config::QuorumConfig;
 use crate::database::pipeline::SharedDatabase;
 use crate::database::storage::epochs::{EpochFile, Epochs};
 use crate::replication::zab::{History, MemberCard, MoveRequest};
@@ -90,10 +91,15 @@ impl Core {
         let RecoveredState { database, history, durable, replayed_txns, epochs, committed, record } = recovered_state;
         let ensemble = config.ensemble.as_ref();
         let origin = fastrand::Rng::with_seed(config.seed).u64(..);
-        let recent = History::new(ensemble.map_or(0, |ensemble| ensemble.history_txns));
+        let recent = History::new(ensemble.map_or(0, |_| config.settings.quorum.commit_log_count));
+        database.write().configure(Arc::clone(&config.settings));
         let mut core = Self {
             log: LogTail::new(recent.keep_at_most(config.limits.history_bytes_max), history, durable),
-            snapshots: Snapshots::new(SnapshotSchedule::new(config.snapshots, replayed_txns, config.seed)),
+            snapshots: Snapshots::new(SnapshotSchedule::new(
+                SnapshotConfig::of(&config.settings),
+                replayed_txns,
+                config.seed,
+            )),
             clients: ConnectedClients::new(SessionId::first(config.sid, now.wall_ms.unsigned_abs(), origin)),
             members: Members::new(ensemble.map(|ensemble| ensemble.membership.clone())),
             provenance: Provenance::new(durable.zxid(), record),
@@ -127,29 +133,26 @@ impl Core {
         self.config.sid
     }
 
-    /// The settings of the ensemble. Must not be called on a standalone server.
-    pub(super) fn ensemble(&self) -> &EnsembleConfig {
-        match &self.config.ensemble {
-            Some(ensemble) => ensemble,
-            None => unreachable!("a standalone server has no ensemble"),
-        }
+    /// The settings that only a member of an ensemble uses.
+    pub(super) fn quorum(&self) -> &QuorumConfig {
+        &self.config.settings.quorum
     }
 
     /// The local sessions for a new role, if they are enabled.
     pub(super) fn take_local_sessions(&mut self) -> Option<LocalSessions> {
-        let wanted = self.config.ensemble.as_ref().is_some_and(|ensemble| ensemble.local_sessions);
+        let wanted = self.config.ensemble.is_some() && self.quorum().local_sessions;
         wanted.then(|| self.clients.held.local.take().unwrap_or_else(|| LocalSessions::new(self, false)))
     }
 
     /// `peerTimeoutMs`: the least that [`Core::silence_max_ms`] can be.
     pub(super) fn peer_timeout_ms(&self) -> u64 {
-        let limit_ms = |config: &EnsembleConfig| config.peer_timeout_ms.min(self.ticks_ms(config.sync_limit));
+        let limit_ms = |_| self.quorum().peer_timeout_ms.min(self.ticks_ms(self.quorum().sync_limit));
         self.config.ensemble.as_ref().map_or(HEARTBEATS_PER_TIMEOUT * HEARTBEAT_MAX_MS, limit_ms)
     }
 
     /// The shortest session timeout for which leases are renewed in time, ms.
     fn shortest_session_ms(&self) -> u64 {
-        u64::try_from(self.config.session_timeouts.min_ms).unwrap_or(0).max(self.config.tick_ms / 4)
+        u64::try_from(self.config.session_timeouts().min_ms).unwrap_or(0).max(self.config.settings.tick_ms / 4)
     }
 
     /// The interval between heartbeats, ms.
@@ -164,21 +167,26 @@ impl Core {
 
     /// How long a leader that was replaced by a reconfiguration waits for its followers to leave, ms.
     pub(super) fn leave_timeout_ms(&self) -> u64 {
-        self.ticks_ms(self.ensemble().sync_limit)
+        self.ticks_ms(self.quorum().sync_limit)
     }
 
     /// How long a leader that could not be joined is passed over, ms: long enough for the others to elect another one.
     pub(super) fn avoid_ms(&self) -> u64 {
-        self.config.tick_ms.max(AVOID_FINALIZE_WAITS * self.ensemble().election.finalize_ms)
+        self.config.settings.tick_ms.max(AVOID_FINALIZE_WAITS * self.finalize_ms())
+    }
+
+    /// How long an election waits for better votes, ms.
+    pub(super) fn finalize_ms(&self) -> u64 {
+        self.config.ensemble.as_ref().map_or(0, |ensemble| ensemble.election.finalize_ms)
     }
 
     pub(super) fn ticks_ms(&self, ticks: u32) -> u64 {
-        self.config.tick_ms * u64::from(ticks)
+        self.config.settings.tick_ms * u64::from(ticks)
     }
 
     /// How long a learner may be silent, ms: until it is synchronised, and from then on (zab.md 2).
     pub(super) fn timeout_ms(&self) -> (u64, u64) {
-        let config = self.ensemble();
+        let config = self.quorum();
         (self.ticks_ms(config.init_limit), self.ticks_ms(config.sync_limit))
     }
 

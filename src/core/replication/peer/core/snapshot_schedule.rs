@@ -8,9 +8,24 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::Core;
-use crate::replication::peer::config::SnapshotConfig;
+use crate::config::Config;
 use crate::replication::zab::HistoryState;
 use crate::wire::ids::Zxid;
+
+/// When to write snapshots (ST-11). `None` for a key that is not set: then the size of the tree matters as well.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SnapshotConfig {
+    /// `snapCount`: a snapshot is written after a random number of txns between half of this and all of it.
+    txns: Option<u64>,
+    /// `snapSizeLimitInKb`, in bytes: the same for the size of the txns; 0 is no limit.
+    bytes: Option<u64>,
+}
+
+impl SnapshotConfig {
+    pub(super) const fn of(settings: &Config) -> Self {
+        Self { txns: settings.snapshot_txns, bytes: settings.snapshot_bytes }
+    }
+}
 
 /// Apache's defaults for `snapCount` and `snapSizeLimitInKb`.
 const DEFAULT_TXNS: u64 = 100_000;

@@ -33,12 +33,12 @@ pub(super) struct Dialling {
 
 impl Dialling {
     pub(super) fn begin(core: &mut Core, now: Now, leader: Sid) -> Self {
-        let config = core.ensemble();
-        let wants_master = config.observer_masters && core.observes();
+        let config = core.quorum();
+        let wants_master = config.observer_master_port.is_some() && core.observes();
         // Any follower may be an observer master. If the leader is the only voter, there is none, and observers learn from the
         // leader.
         let masters: Vec<_> = core.members().voters().filter(|sid| wants_master && *sid != leader).collect();
-        let undecided_until_ms = now.steady_ms + 2 * config.election.finalize_ms;
+        let undecided_until_ms = now.steady_ms + 2 * core.finalize_ms();
         let mut dialling = Self {
             port: if masters.is_empty() { LearnerPort::Quorum } else { LearnerPort::ObserverMaster },
             candidates: if masters.is_empty() { vec![leader] } else { masters },
@@ -86,7 +86,7 @@ impl Dialling {
         }
         (self.at, self.rounds) = (0, self.rounds + 1);
         core.random.shuffle(&mut self.candidates);
-        let config = core.ensemble();
+        let config = core.quorum();
         let (target, least_ms) = match self.port {
             LearnerPort::Quorum => ("the leader", 0),
             LearnerPort::ObserverMaster => ("an observer master", config.observer_reconnect_ms),
@@ -127,7 +127,7 @@ impl Dialling {
 
 /// When this server stops trying to connect (`connectToLearnerMasterLimit`).
 fn until_ms(core: &Core, now: Now) -> u64 {
-    let config = core.ensemble();
-    let limit = if config.connect_limit > 0 { config.connect_limit } else { config.init_limit };
+    let config = core.quorum();
+    let limit = config.connect_limit.unwrap_or(config.init_limit);
     now.steady_ms + core.ticks_ms(limit)
 }

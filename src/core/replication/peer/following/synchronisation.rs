@@ -374,7 +374,7 @@ impl Learner {
             since_ms: now.steady_ms,
             ..RoleStatus::default()
         });
-        if core.ensemble().observer_masters && !self.is_observer {
+        if core.quorum().observer_master_port.is_some() && !self.is_observer {
             serving.observers = Some(Observers::begin(core, now, epoch.zxid(), epoch.has_heartbeats));
         }
         serving.begin_resumption(core, now, wake);

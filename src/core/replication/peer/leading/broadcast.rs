@@ -73,7 +73,7 @@ impl Broadcast {
             since_ms: now.steady_ms,
             unheard: core.database.read().tree().ephemeral_sessions().collect(),
             proposed: zxid,
-            check_at_ms: now.steady_ms + core.config.tick_ms,
+            check_at_ms: now.steady_ms + core.config.settings.tick_ms,
             transfer: Transfer::NotBegun,
             replaced,
         })
@@ -96,7 +96,7 @@ impl Broadcast {
 
     /// Gives a learner that was just admitted a tick to synchronise, before the quorum is checked.
     pub(super) fn check_quorum_later(&mut self, core: &Core, now: Now) {
-        self.check_at_ms = now.steady_ms + core.config.tick_ms;
+        self.check_at_ms = now.steady_ms + core.config.settings.tick_ms;
     }
 
     pub(super) fn next_deadline(&self, core: &Core) -> u64 {
@@ -265,7 +265,7 @@ impl Leader {
         if now.steady_ms < broadcast.check_at_ms && !broadcast.is_replaced() {
             return Ok(());
         }
-        broadcast.check_at_ms = now.steady_ms + core.config.tick_ms;
+        broadcast.check_at_ms = now.steady_ms + core.config.settings.tick_ms;
         let (replaced, has_handed_over) = (broadcast.replaced, matches!(broadcast.transfer, Transfer::Ended));
         let followers = self.followers(core, now);
         let has_quorum = core.quorums().is_quorum(|sid| sid == core.me() || followers.contains(&sid));

@@ -55,7 +55,7 @@ impl Leader {
 
     /// Admits the learners that have waited long enough, and warns of two servers with one `myid`.
     pub(super) fn admit_duplicates(&mut self, core: &mut Core, now: Now) -> Outcome {
-        let timeout_ms = core.config.tick_ms.max(SILENCE_MAX_MS);
+        let timeout_ms = core.config.settings.tick_ms.max(SILENCE_MAX_MS);
         for link in self.duplicates.keys().copied().collect::<Vec<_>>() {
             let Some(later) = self.duplicates.get(&link).copied() else { continue };
             if let Some(earlier) = self.earlier(link, later.info) {

@@ -23,7 +23,7 @@ impl Leader {
     /// Tells each follower that forms a quorum with this leader how far the leader's log is flushed.
     pub(in crate::replication::peer) fn announce_flush(&mut self, core: &mut Core) {
         let durable = core.log.durable.zxid();
-        if !core.ensemble().commits_early
+        if !core.quorum().commits_early
             || durable <= core.log.committed
             || !self.takes_writes()
             || core.membership().pending().is_some()

@@ -75,7 +75,7 @@ impl Establishment {
 
     /// Gives the quorum `initLimit` from now on.
     pub(super) fn extend(&mut self, core: &Core, now: Now) {
-        self.until_ms = now.steady_ms + core.ticks_ms(core.ensemble().init_limit);
+        self.until_ms = now.steady_ms + core.ticks_ms(core.quorum().init_limit);
     }
 
     /// What this leader waits for.
@@ -127,8 +127,7 @@ impl Leader {
         let epoch = NewEpoch { number, history, joined_ms: 0 };
         name_first_configuration(core, epoch.zxid());
         core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
-        let (own, until_ms) =
-            (core.own_history().reported(), now.steady_ms + core.ticks_ms(core.ensemble().init_limit));
+        let (own, until_ms) = (core.own_history().reported(), now.steady_ms + core.ticks_ms(core.quorum().init_limit));
         let step = EstablishmentStep::Comparing { compared: BTreeSet::new() };
         self.phase = LeaderPhase::Establishment(Establishment { epoch, own, until_ms, step });
         let introduced = self.learners.values().filter(|learner| learner.stage == LearnerStage::Introduced);

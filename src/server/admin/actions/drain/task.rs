@@ -139,7 +139,7 @@ async fn settle(view: &ServerView, overview: &Overview, destinations: &[u8]) {
         ended.extend(slice.iter().filter(|session| !database.sessions().contains_key(session)));
     }
     // A new leader restarts all timeouts, and expires sessions on its next tick.
-    let (role_ms, slack_ms) = (view.role_status.read().since_ms, 2 * view.info.tick_ms);
+    let (role_ms, slack_ms) = (view.role_status.read().since_ms, 2 * view.settings.get().tick_ms);
     drain.with_departures(|departures| {
         for session in &away {
             let Some(departure) = departures.get_mut(session).filter(|departure| departure.is_open()) else { continue };

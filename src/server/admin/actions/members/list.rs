@@ -10,25 +10,25 @@ use crate::operations::member_change::host_of;
 use crate::wire::ids::Sid;
 
 pub(in crate::server::admin) async fn run(call: &ActionCall, _: ListMembers) -> ApiResult<MemberList> {
-    let Some(settings) = &call.view.info.ensemble else {
+    let (Some(me), settings) = (call.view.info.my_id, call.view.settings.get()) else {
         let message = "This is a standalone server: it has no members.".to_owned();
         return Ok(MemberList { message, ..MemberList::default() });
     };
     let overview = call.overview().await;
     let (current, live) = (committed(&call.view)?, liveness(&call.view, &overview));
-    let mut message = if settings.reconfig_enabled {
+    let mut message = if settings.reconfig {
         format!("Configuration version {}.", current.zxid())
     } else {
-        format!("Static configuration of server {} (reconfigEnabled=false).", settings.me.0)
+        format!("Static configuration of server {} (reconfigEnabled=false).", me.0)
     };
     if call.view.role_status.read().leader.is_none() {
-        message += &format!(" Server {} has no leader, so its list may be out of date.", settings.me.0);
+        message += &format!(" Server {} has no leader, so its list may be out of date.", me.0);
     }
     let members: Vec<_> = current.servers().map(|(_, server)| describe(server, &overview, &live)).collect();
     Ok(MemberList {
         message,
         config_version: Some(current.zxid().to_string()),
-        reconfig_enabled: settings.reconfig_enabled,
+        reconfig_enabled: settings.reconfig,
         leader: live.leader.map(|leader| leader.0),
         members,
     })

@@ -107,7 +107,7 @@ fn row(
     SessionRow {
         id: SessionIdText(*session),
         connected: true,
-        member: view.info.ensemble.as_ref().map(|ensemble| ensemble.me.0),
+        member: view.info.my_id.map(|me| me.0),
         address: Some(info.address.to_string()),
         identities,
         age_ms: Some(u64::try_from(now.wall_ms - info.established_ms).unwrap_or(0)),

@@ -119,7 +119,7 @@ pub(super) async fn session(HttpCall { admin, visitor, .. }: HttpCall<'_>) -> Ht
     respond(Access {
         user: login.map(|login| login.user.clone()),
         token: login.map(|login| login.token.clone()),
-        member: admin.view.info.ensemble.as_ref().map(|ensemble| ensemble.me.0),
+        member: admin.view.info.my_id.map(|me| me.0),
         is_writable,
         may_read: reading.is_ok(),
         may_write: reading.is_ok() && is_writable,

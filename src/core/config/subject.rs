@@ -1,0 +1,190 @@
+//! The subject of a certificate in Java's notation, which is its id in the scheme `x509` (AC-09), and the notations that people copy:
+//!
+//! ```text
+//! CN=kafka,O=Acme\, Inc.                  Java
+//! Owner: CN=kafka, O="Acme, Inc."         keytool
+//! subject=O = "Acme, Inc.", CN = kafka    OpenSSL 3.0
+//! subject=O=Acme, Inc., CN=kafka          later versions of OpenSSL
+//! subject=CN=kafka,O=Acme\, Inc.          OpenSSL with -nameopt RFC2253
+//! /O=Acme, Inc./CN=kafka                  OpenSSL's option -subj, and LibreSSL
+//! ```
+
+use der::asn1::AnyRef;
+use der::{Encode, Tag};
+
+use super::sasl::without_prefix;
+
+/// Object identifiers, their names, and how a value is encoded. Java prints those without a fixed encoding by their first name, and
+/// all other attributes as an object identifier with the encoded value.
+const ATTRIBUTES: [(&str, &[&str], Option<Tag>); 12] = [
+    ("2.5.4.3", &["CN", "commonName"], None),
+    ("2.5.4.6", &["C"], None),
+    ("2.5.4.7", &["L"], None),
+    ("2.5.4.8", &["ST", "S"], None),
+    ("2.5.4.10", &["O"], None),
+    ("2.5.4.11", &["OU"], None),
+    ("2.5.4.9", &["STREET"], None),
+    ("0.9.2342.19200300.100.1.25", &["DC"], None),
+    ("0.9.2342.19200300.100.1.1", &["UID"], None),
+    ("1.2.840.113549.1.9.1", &["emailAddress", "email", "E"], Some(Tag::Ia5String)),
+    ("2.5.4.5", &["serialNumber"], Some(Tag::PrintableString)),
+    ("2.5.4.46", &["dnQualifier", "DNQ"], Some(Tag::PrintableString)),
+];
+
+/// One attribute in Java's notation. `text` is its value if that is a string, and `encoded` returns the value in DER.
+#[must_use]
+pub fn java_attribute(oid: &str, text: Option<&[u8]>, encoded: impl FnOnce() -> Option<Vec<u8>>) -> Option<String> {
+    let keyword =
+        ATTRIBUTES.iter().find(|(known, _, tag)| *known == oid && tag.is_none()).map(|(_, names, _)| names[0]);
+    Some(match keyword.zip(text) {
+        Some((keyword, text)) => format!("{keyword}={}", escape(text)),
+        None => format!("{}=#{}", keyword.unwrap_or(oid), hex::encode(encoded()?)),
+    })
+}
+
+/// As in Java, every kind of string is read as UTF-8, whatever its encoding is.
+fn escape(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes);
+    let inner = text.len() - text.trim_start_matches([' ', '\r']).len()..text.trim_end_matches([' ', '\r']).len();
+    let letters = text.char_indices().map(|(at, letter)| match letter {
+        '\0' => "\\00".to_owned(),
+        _ if ",=+<>#;\"\\".contains(letter) || !inner.contains(&at) => format!("\\{letter}"),
+        _ => letter.to_string(),
+    });
+    letters.collect()
+}
+
+/// A subject that somebody has typed or copied.
+pub(super) struct TypedSubject {
+    /// In Java's notation.
+    pub(super) id: String,
+    /// The program whose order of attributes was assumed, if the text may also be in the opposite order.
+    pub(super) assumed_order: Option<&'static str>,
+}
+
+impl TypedSubject {
+    /// Reads any of the notations above. A text in Java's notation stays as it is. The error completes "It is no subject, because".
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let labelled = ["subject=", "Subject:", "Owner:"]
+            .into_iter()
+            .find_map(|label| Some((label, without_prefix(text, label)?)));
+        let (label, text) = labelled.unwrap_or(("", text));
+        let (text, is_from_openssl) = (text.trim_start(), ["subject=", "Subject:"].contains(&label));
+        let has_slashes = text.starts_with('/');
+        let mut rest = text.strip_prefix('/').unwrap_or(text);
+        // A part has several attributes if `+` joins them.
+        let (mut parts, mut separator, mut has_spaces) = (Vec::<Vec<String>>::new(), None, false);
+        loop {
+            let (name, after) = attribute_name(rest).ok_or("it does not begin with an attribute such as CN=")?;
+            let (attribute, after) = read_attribute(name, after.trim_start(), has_slashes, is_from_openssl)?;
+            match parts.last_mut().filter(|_| separator == Some('+')) {
+                Some(part) => part.push(attribute),
+                None => parts.push(vec![attribute]),
+            }
+            let mut letters = after.chars();
+            (separator, rest) = (letters.next(), letters.as_str());
+            has_spaces |= rest.starts_with(' ');
+            if separator.is_none() {
+                break;
+            }
+        }
+        let is_spaced_out = text.split('=').next().is_some_and(|name| name.ends_with(' '));
+        let is_reversed = has_slashes || label != "Owner:" && is_spaced_out || is_from_openssl && has_spaces;
+        let assumed_order = match label {
+            _ if parts.len() == 1 || has_slashes => None,
+            // Most certificates have their common name last.
+            "" | "Subject:" if is_reversed => parts[0][0].starts_with("CN=").then_some("OpenSSL"),
+            "" if has_spaces => Some("keytool"),
+            _ => None,
+        };
+        if is_reversed {
+            parts.reverse();
+        } else if is_from_openssl {
+            parts.iter_mut().for_each(|part| part.reverse());
+        }
+        Ok(Self { id: parts.iter().map(|part| part.join("+")).collect::<Vec<_>>().join(","), assumed_order })
+    }
+}
+
+/// The `NAME=` at the beginning of a text, and what follows it.
+fn attribute_name(text: &str) -> Option<(&str, &str)> {
+    let text = text.trim_start();
+    let (name, rest) = text.split_at(text.find(|c: char| !c.is_ascii_alphanumeric() && c != '.')?);
+    rest.trim_start().strip_prefix('=').filter(|_| !name.is_empty()).map(|rest| (name, rest))
+}
+
+fn known_attribute(name: &str) -> Option<(&'static str, Option<Tag>)> {
+    let has_name =
+        |(oid, names, _): &&(&str, &[&str], _)| names.iter().chain([oid]).any(|it| it.eq_ignore_ascii_case(name));
+    ATTRIBUTES.iter().find(has_name).map(|(oid, _, tag)| (*oid, *tag))
+}
+
+/// Reads the value at the beginning of `text`. Returns the attribute in Java's notation, and the text from the next separator on.
+fn read_attribute<'t>(
+    name: &str,
+    text: &'t str,
+    has_slashes: bool,
+    is_printed: bool,
+) -> Result<(String, &'t str), String> {
+    let name = without_prefix(name, "OID.").unwrap_or(name);
+    let known = known_attribute(name);
+    let separators = if has_slashes { "/+" } else { ",;+" };
+    let quoted = text.strip_prefix('"').filter(|_| !has_slashes);
+    // `kept` is the length of `bytes` without the spaces before a separator.
+    let (mut rest, mut is_quoted, mut bytes, mut kept) = (quoted.unwrap_or(text), quoted.is_some(), Vec::new(), 0);
+    while let Some(letter) = rest.chars().next() {
+        let after = &rest[letter.len_utf8()..];
+        if letter == '\\' {
+            rest = unescape(after, has_slashes, &mut bytes);
+            kept = bytes.len();
+            continue;
+        } else if is_quoted && letter == '"' {
+            (is_quoted, rest) = (false, after);
+            continue;
+        } else if !is_quoted && separators.contains(letter) && attribute_name(after).is_some() {
+            break;
+        } else if !is_quoted && !is_printed {
+            let is_common_name = known.is_some_and(|(oid, _)| oid == ATTRIBUTES[0].0);
+            if separators.contains(letter) && after.trim().is_empty()
+                || ",;".contains(letter) && is_common_name && !has_slashes
+            {
+                return Err(format!("no attribute follows `{letter}`; put a value that contains it in double quotes"));
+            }
+            let follows_word = " /".contains(letter) && !after.starts_with(' ');
+            if let Some((next, _)) =
+                attribute_name(if follows_word { after } else { "" }).filter(|it| known_attribute(it.0).is_some())
+            {
+                return Err(format!("a comma is missing before {next}="));
+            }
+        }
+        bytes.extend(rest[..letter.len_utf8()].bytes());
+        kept = if is_quoted || letter != ' ' { bytes.len() } else { kept };
+        rest = after;
+    }
+    bytes.truncate(kept);
+    let encoded = text.starts_with('#').then(|| hex::decode(&bytes[1..]).ok()).flatten();
+    let is_oid = name.contains('.') && !name.contains(char::is_alphabetic);
+    let attribute = match (known, encoded) {
+        _ if is_quoted => return Err("a closing quote is missing".to_owned()),
+        (known, Some(encoded)) if known.is_some() || is_oid => {
+            java_attribute(known.map_or(name, |it| it.0), None, || Some(encoded))
+        }
+        (Some((oid, tag)), _) => java_attribute(oid, Some(&bytes), || AnyRef::new(tag?, &bytes).ok()?.to_der().ok()),
+        (None, _) => None,
+    };
+    Ok((attribute.ok_or_else(|| format!("its ID depends on how the certificate encodes the attribute {name}"))?, rest))
+}
+
+/// Adds the byte or letter that the text after a backslash stands for, and returns the rest.
+fn unescape<'t>(text: &'t str, has_slashes: bool, bytes: &mut Vec<u8>) -> &'t str {
+    let digits = if has_slashes { text.strip_prefix('x') } else { Some(text) };
+    let byte = digits
+        .and_then(|digits| digits.split_at_checked(2))
+        .and_then(|(two, rest)| Some((hex::decode(two).ok()?, rest)));
+    let (literal, rest) = byte.unwrap_or_else(|| match text.chars().next() {
+        Some(letter) if !letter.is_alphanumeric() => (letter.to_string().into_bytes(), &text[letter.len_utf8()..]),
+        _ => (vec![b'\\'], text),
+    });
+    bytes.extend(literal);
+    rest
+}

@@ -1,0 +1,147 @@
+//! The settings as texts: what was written where, what it means, and what is doubtful about it.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::values::Remark;
+use super::{Config, ConfigError, Key, KeyDefault, Secret, Setting, SettingSource, keys};
+
+/// The settings by their usual names. Their `Debug` output has no values.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct WrittenSettings {
+    /// The values that apply.
+    pub(super) effective: BTreeMap<String, WrittenValue>,
+    /// The values in the file, which the command line may override.
+    pub(super) in_file: BTreeMap<String, Secret>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct WrittenValue {
+    pub(super) text: Secret,
+    normal: Secret,
+    place: SettingSource,
+}
+
+/// Where the value of a setting comes from.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SettingOrigin {
+    /// The shared settings.
+    Shared,
+    /// The server's configuration file.
+    File,
+    /// Its command line or environment.
+    CommandLine,
+    /// The key is not set.
+    Default,
+}
+
+impl SettingOrigin {
+    /// As commands print it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        ["shared", "zoo.cfg", "command line", "default"][self as usize]
+    }
+}
+
+impl WrittenSettings {
+    pub(super) fn add(&mut self, setting: &Setting, normal: Secret) {
+        let (key, text) = (keys::usual_name(setting.name()).to_owned(), Secret(setting.value.clone()));
+        if matches!(setting.place, SettingSource::Line(..)) {
+            self.in_file.insert(key.clone(), text.clone());
+        }
+        self.effective.insert(key, WrittenValue { text, normal, place: setting.place.clone() });
+    }
+
+    /// The keys that are set, and their values as written, secret or not.
+    pub fn effective(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.effective.iter().map(|(key, value)| (key.as_str(), value.text.0.as_str()))
+    }
+}
+
+/// A value that a command may store.
+#[derive(Clone, Debug)]
+pub struct CheckedValue {
+    /// Its normal form, which earlier releases understand too.
+    pub text: String,
+    /// How it was read, if it has another reading.
+    pub warnings: Vec<String>,
+}
+
+impl CheckedValue {
+    /// Checks a value for a command. That is stricter than for a file, which must still start a server if it did with an earlier
+    /// release. `context` has the other settings of the server, if they are known.
+    ///
+    /// # Errors
+    /// Why the value is invalid, or cannot match or work.
+    pub fn new(key: &str, value: &str, context: Option<&Config>) -> Result<Self, String> {
+        let setting = Setting::new(SettingSource::CommandLine, key, value.trim());
+        let without_place = |error: ConfigError| error.to_string().replacen("command line: ", "", 1);
+        if setting.quote_or_comment().is_some() {
+            return Err(without_place(setting.refuse("the bare value".to_owned())));
+        }
+        let (normal, remarks) = keys::read(&mut Config::default(), &setting, context).map_err(without_place)?;
+        let mut warnings = Vec::new();
+        for remark in remarks {
+            match remark {
+                Remark::Unusable(why) => return Err(format!("{key}: {why}")),
+                Remark::Ambiguous(how) => warnings.push(format!("{key}: {how}")),
+                Remark::Respelt(_) | Remark::Ignored(_) => {}
+            }
+        }
+        Ok(Self { text: normal.0.clone(), warnings })
+    }
+}
+
+impl Config {
+    /// The value of a key in its normal form, secret or not. `None` if it is not set, and its default is no value.
+    #[must_use]
+    pub fn value(&self, key: &str) -> Option<(String, SettingOrigin)> {
+        let Some(WrittenValue { normal, place, .. }) = self.written.effective.get(keys::usual_name(key)) else {
+            let default = match (key, Key::find(key)?.default) {
+                ("dataLogDir", _) => self.log_dir().display().to_string(),
+                ("minSessionTimeout", _) => self.session_timeouts_ms().0.to_string(),
+                ("maxSessionTimeout", _) => self.session_timeouts_ms().1.to_string(),
+                (_, KeyDefault::Value(text)) => text.to_owned(),
+                (_, KeyDefault::Unset | KeyDefault::Described(_)) => return None,
+            };
+            return Some((default, SettingOrigin::Default));
+        };
+        let origin = match place {
+            SettingSource::Line(..) => SettingOrigin::File,
+            SettingSource::CommandLine | SettingSource::Variable(_) => SettingOrigin::CommandLine,
+            SettingSource::Ensemble => SettingOrigin::Shared,
+            SettingSource::Default => SettingOrigin::Default,
+        };
+        Some((normal.0.clone(), origin))
+    }
+
+    /// Warnings about the values in effect that cannot match or work, or that older servers read differently.
+    pub(super) fn doubts(&self, is_wanted: fn(&SettingSource) -> bool) -> Vec<String> {
+        let (mut warnings, mut scratch) = (Vec::new(), Self::default());
+        for (key, WrittenValue { text, place, .. }) in
+            self.written.effective.iter().filter(|(_, it)| is_wanted(&it.place))
+        {
+            let setting = Setting::new(place.clone(), key, &text.0);
+            // Quotes and comments have a warning of their own, which names the cause.
+            let read =
+                keys::read(&mut scratch, &setting, Some(self)).ok().filter(|_| setting.quote_or_comment().is_none());
+            for remark in read.into_iter().flat_map(|(_, remarks)| remarks) {
+                let text = match remark {
+                    Remark::Unusable(text) | Remark::Ambiguous(text) => text,
+                    Remark::Respelt(form) => {
+                        format!("read as {form}; write that, so that older servers understand it too")
+                    }
+                    Remark::Ignored(_) => continue,
+                };
+                let is_escaped = text.contains('\\') && matches!(place, SettingSource::Line(..));
+                warnings.push(format!(
+                    "{place}: {key}: {text}{}",
+                    if is_escaped { "; in a file, double each backslash" } else { "" }
+                ));
+            }
+        }
+        warnings
+    }
+}
