@@ -152,7 +152,7 @@ fn snapshot(disk: &RealDisk, compression: Compression) -> anyhow::Result<()> {
 fn log_writing(disk: &RealDisk, in_flight: i64, count: i64) -> anyhow::Result<()> {
     let (sender, reports) = channel();
     let report = Box::new(move |report| drop(sender.send(report)));
-    let writer = LogWriter::start(disk.log_dir().to_owned(), LogOptions::default(), report)?;
+    let writer = LogWriter::start(disk.log_dir().to_owned(), LogOptions::of(&Default::default()), report)?;
     let bodies: Vec<Bytes> = (1..=count).map(|zxid| body(zxid).into()).collect();
     let bytes = bodies.iter().map(|body| body.len() as u64).sum();
     let started = Instant::now();

@@ -7,10 +7,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Wake, Waker};
 
-use support::standalone::{Client, NO_LIMIT, Server, create, data, get, set};
-use zkd::database::pipeline::{
-    ConnectionPhase, DatabaseBuilder, EarlyRefusalConfig, ReceiveConfig, SessionRequest, disconnect,
-};
+use support::standalone::{Client, Server, create, data, get, set};
+use zkd::database::pipeline::{ConnectionPhase, DatabaseBuilder, SessionRequest, disconnect};
 use zkd::database::storage::Durable;
 use zkd::database::storage::snapshot_body::{BodyProgress, SnapshotBodyReader};
 use zkd::database::tree::{TreeOptions, WalkProgress};
@@ -310,12 +308,9 @@ fn a_snapshot_begins_after_snap_count_txns_and_only_one_at_a_time() {
 #[test]
 fn a_request_that_was_throttled_for_too_long_is_refused_in_order() {
     let (mut server, mut client) = with_znode();
-    let rules = ReceiveConfig {
-        early: EarlyRefusalConfig { op_wait_max_ms: Some(10), ..EarlyRefusalConfig::NONE },
-        ..NO_LIMIT
-    };
-    let late = |client: &mut Client, server: &Server, op, body: &[u8]| client.send_late(server, (op, body), 11, rules);
-    assert!(client.send_late(&server, (OpCode::GET_DATA, &get("/z", false)), 10, rules).is_none());
+    server.reload(|settings| settings.throttle.op_wait_max_ms = Some(10));
+    let late = |client: &mut Client, server: &Server, op, body: &[u8]| client.send_late(server, (op, body), 11);
+    assert!(client.send_late(&server, (OpCode::GET_DATA, &get("/z", false)), 10).is_none());
     client.write(&mut server, OpCode::SET_DATA, &set("/z", "1"));
     assert!(
         late(&mut client, &server, OpCode::SET_DATA, &set("/z", "2")).is_none(),
@@ -347,16 +342,16 @@ fn an_early_acl_check_refuses_forbidden_writes_and_forwards_all_others() {
     client.write(&mut server, OpCode::SET_ACL, &closed("/z", 1));
     server.flush();
     client.frames();
-    let rules =
-        ReceiveConfig { early: EarlyRefusalConfig { check_acls: true, ..EarlyRefusalConfig::NONE }, ..NO_LIMIT };
-    let mut asked = |op, body: &[u8]| client.send_late(&server, (op, body), 0, rules).is_some();
+    // The check is for members of an ensemble.
+    server.reload(|settings| (settings.eager_acl_check, settings.standalone) = (true, false));
+    let mut asked = |op, body: &[u8]| client.send_late(&server, (op, body), 0).is_some();
     assert!(!asked(OpCode::SET_DATA, &set("/z", "1")) && !asked(OpCode::CREATE, &create("/z/below", 0)));
     assert!(!asked(OpCode::SET_ACL, &closed("/z", 31)));
     assert!(!asked(OpCode::CREATE, &[create("/n", 0)[..11].to_vec(), vec![0; 8]].concat()), "an ACL without entries");
     let refused = client.frames();
     let codes: Vec<_> = refused.iter().map(|(_, error, _)| *error).collect();
     assert_eq!(codes, [ErrorCode::NO_AUTH, ErrorCode::NO_AUTH, ErrorCode::NO_AUTH, ErrorCode::INVALID_ACL]);
-    let mut asked = |op, body: &[u8]| client.send_late(&server, (op, body), 0, rules).is_some();
+    let mut asked = |op, body: &[u8]| client.send_late(&server, (op, body), 0).is_some();
     assert!(asked(OpCode::SET_DATA, &set("/missing", "1")) && asked(OpCode::CREATE, &create("/n", 0)));
     assert!(asked(OpCode::DELETE, &[&set("/z", "")[..6], &[0xff; 4]].concat()), "the root's ACL decides");
 }

@@ -9,8 +9,7 @@ use parking_lot::RwLock;
 use zkd::config::Config;
 use zkd::database::auth::AuthConfig;
 use zkd::database::pipeline::{
-    ClientConnection, Database, EarlyRefusalConfig, FrameArrival, LargeRequestConfig, ReceiveConfig, Received,
-    ServerStatistics, SessionRequest, SharedDatabase, receive,
+    ClientConnection, Database, FrameArrival, Received, ServerStatistics, SessionRequest, SharedDatabase, receive,
 };
 use zkd::database::storage::Durable;
 use zkd::database::storage::epochs::Epochs;
@@ -18,9 +17,6 @@ use zkd::database::tree::{Tree, TreeOptions, TtlEncoding};
 use zkd::replication::peer::{Input, Output, PeerConfig, PeerLimits, QuorumPeer, RecoveredState, StateMachine};
 use zkd::replication::zab::EnsembleRecord;
 use zkd::wire::ids::{ConnectionId, Now, Sid, Zxid};
-
-const RULES: ReceiveConfig =
-    ReceiveConfig { large: LargeRequestConfig { threshold: None, bytes_max: 0 }, early: EarlyRefusalConfig::NONE };
 
 struct Server {
     peer: QuorumPeer,
@@ -98,7 +94,7 @@ fuzz_target!(|data: &[u8]| {
         let received = {
             let database = Arc::clone(&server.database);
             let database = database.read();
-            receive(&database, &connection, &mut connection.lock(), frame, FrameArrival::at(1), RULES)
+            receive(&database, &connection, &mut connection.lock(), frame, FrameArrival::at(1))
         };
         if let Received::Write(request) = received {
             server.give(Input::Writes(vec![request]));

@@ -19,6 +19,7 @@ use super::direct_io::BLOCK_BYTES;
 use super::log_segment::{BatchError, LogBatch, LogDir, LogSegments};
 use super::real_log_file::RealLogDir;
 use super::volume::is_out_of_space;
+use crate::config::Config;
 use crate::database::storage::Durable;
 use crate::database::storage::txns_after::RecordPosition;
 use crate::wire::ids::Zxid;
@@ -49,15 +50,18 @@ pub struct FlushConfig {
     pub txns_max: Option<usize>,
 }
 
-impl Default for LogOptions {
-    /// Apache's defaults.
-    fn default() -> Self {
+impl LogOptions {
+    /// Those of a server with these settings.
+    #[must_use]
+    pub fn of(config: &Config) -> Self {
+        let [delay, poll] = [config.flush_delay_ms, config.flush_poll_ms.unwrap_or(config.flush_delay_ms / 3)]
+            .map(Duration::from_millis);
         Self {
-            prealloc_bytes: 65_536 << 10,
-            force_sync: true,
-            fsync_warning_ms: 1000,
-            size_limit_bytes: None,
-            flush: FlushConfig { delay: Duration::ZERO, poll: Duration::ZERO, txns_max: Some(1000) },
+            prealloc_bytes: config.log_preallocation_bytes,
+            force_sync: config.force_sync,
+            fsync_warning_ms: config.fsync_warning_ms,
+            size_limit_bytes: config.log_bytes_max,
+            flush: FlushConfig { delay, poll, txns_max: config.flush_txns_max },
         }
     }
 }

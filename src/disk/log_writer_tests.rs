@@ -32,7 +32,7 @@ fn txn(zxid: i64) -> (Zxid, Bytes) {
 }
 
 fn small() -> LogOptions {
-    LogOptions { prealloc_bytes: 64 << 10, ..LogOptions::default() }
+    LogOptions { prealloc_bytes: 64 << 10, ..LogOptions::of(&Default::default()) }
 }
 
 type Reports = Receiver<LogReport>;
@@ -268,7 +268,7 @@ fn a_flush_never_waits_longer_than_the_delay() {
 fn a_batch_has_at_most_the_configured_number_of_txns() {
     let faulty = Faulty::default();
     faulty.state().space = Some(0);
-    let flush = FlushConfig { txns_max: Some(2), ..LogOptions::default().flush };
+    let flush = FlushConfig { txns_max: Some(2), ..LogOptions::of(&Default::default()).flush };
     let (writer, reports) = start_faulty(&faulty, LogOptions { flush, ..small() });
     writer.append(vec![txn(1)]).expect("room");
     assert!(matches!(reports.recv(), Ok(LogReport::Full(_))));
@@ -466,7 +466,7 @@ fn large_txn(zxid: i64, bytes: usize) -> (Zxid, Bytes) {
 fn on_a_small_volume_files_and_their_preallocation_are_small() {
     let faulty = Faulty::default();
     faulty.state().room = Some(16 << 20);
-    let (writer, reports) = start_faulty(&faulty, LogOptions::default());
+    let (writer, reports) = start_faulty(&faulty, LogOptions::of(&Default::default()));
     let mut first_txns = Vec::new();
     for zxid in 1..=60 {
         writer.append(vec![large_txn(zxid, 100_000)]).expect("room");

@@ -12,11 +12,12 @@ use socket2::SockRef;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
 
+use super::ClientContext;
 use super::connection::ConnectionIo;
 use super::connection_group::ConnectionGroup;
 use super::own_connections::OwnRights;
 use super::word_thread::WordThread;
-use super::{ClientContext, ConnectionLimits};
+use crate::config::Config;
 use crate::database::pipeline::{ClientConnection, ClientPortKind, logged_in};
 use crate::metrics::Counter;
 use crate::security::tls::{Stream, TlsMode, explain_for_client};
@@ -63,10 +64,10 @@ fn begin(context: &Arc<ClientContext>, group: &Arc<ConnectionGroup>, accepted: I
     };
     let client = SocketAddr::new(client.ip().to_canonical(), client.port());
     let port = if matches!(tls_mode, TlsMode::Secure(_)) { ClientPortKind::Secure } else { ClientPortKind::Plain };
-    let limits = context.limits.get().connections;
-    let connection = admit(context, &limits, port, client)?;
+    let limits = context.limits.get();
+    let connection = admit(context, Some(&limits.settings), port, client)?;
     let (context, group) = (Arc::clone(context), Arc::clone(group));
-    match set_up(socket, context.limits.get().settings.client_keep_alive) {
+    match set_up(socket, limits.settings.client_keep_alive) {
         Ok(stream) if matches!(tls_mode, TlsMode::Plain) => {
             Some(Either::Left(ConnectionIo::new(context, group, connection, Stream::Plain(stream))))
         }
@@ -87,12 +88,9 @@ fn begin_own(
     rights: &OwnRights,
 ) -> Option<ConnectionIo> {
     let stream = Stream::Local(Box::new(UnixStream::from_std(socket).ok()?));
-    let limits = context.limits.get().connections;
-    let limits = match rights {
-        OwnRights::Client(..) => limits,
-        OwnRights::Super { .. } => ConnectionLimits { per_address_max: 0, total_max: 0, ..limits },
-    };
-    let connection = admit(context, &limits, ClientPortKind::Plain, rights.address())?;
+    let limits = context.limits.get();
+    let limits = matches!(rights, OwnRights::Client(..)).then_some(&*limits.settings);
+    let connection = admit(context, limits, ClientPortKind::Plain, rights.address())?;
     let identities = rights.identities(context.database.read().auth());
     connection.secure(identities);
     Some(ConnectionIo::new(Arc::clone(context), Arc::clone(group), connection, stream))
@@ -101,16 +99,16 @@ fn begin_own(
 /// Adds a connection to the table, unless a limit is reached.
 fn admit(
     context: &ClientContext,
-    limits: &ConnectionLimits,
+    limits: Option<&Config>,
     port: ClientPortKind,
     client: SocketAddr,
 ) -> Option<Arc<ClientConnection>> {
     let connection = context.connections.admit(limits, (port, client), context.clock.now(), &context.statistics);
-    if connection.is_none() {
+    if let (None, Some(limits)) = (&connection, limits) {
         tracing::warn!(
             %client,
-            per_address_max = limits.per_address_max,
-            total_max = limits.total_max,
+            per_address_max = limits.connections_per_address_max.unwrap_or(0),
+            total_max = limits.connections_max.unwrap_or(0),
             "too many connections; closing the new one. Find out why this client opens so many, or raise maxClientCnxns (for \
              each address) or maxCnxns (for all)"
         );

@@ -11,23 +11,25 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub(super) use self::rate_limits::RateLimits;
 pub(super) use self::write_window::WriteTurn;
 use self::write_window::WriteWindow;
-use super::ConnectionLimits;
-use crate::config::{Config, MemoryBudget};
+use crate::config::{Config, MemoryBudget, ServerRole};
 
 /// The limits on connections and on their requests, which a reload replaces.
 #[derive(Debug)]
 pub struct ClientLimits {
-    /// Limits on numbers and sizes.
-    pub connections: ConnectionLimits,
-    pub(super) settings: Arc<Config>,
+    /// The settings in effect.
+    pub settings: Arc<Config>,
+    /// This server's share of `globalOutstandingLimit`, which more than two voters divide among them (CF-35).
+    pub(super) outstanding_max: i64,
     pub(super) rates: RateLimits,
 }
 
 impl ClientLimits {
     /// No client has used any of its rate yet.
     #[must_use]
-    pub fn new(connections: ConnectionLimits, settings: &Arc<Config>) -> Self {
-        Self { connections, settings: Arc::clone(settings), rates: RateLimits::new(settings) }
+    pub fn new(settings: &Arc<Config>) -> Self {
+        let voters = i64::try_from(settings.members.count(ServerRole::Participant)).unwrap_or(i64::MAX);
+        let outstanding_max = (settings.outstanding_max / (voters - 1).max(1)).max(1);
+        Self { settings: Arc::clone(settings), outstanding_max, rates: RateLimits::new(settings) }
     }
 }
 
@@ -87,5 +89,22 @@ impl AdmissionControl {
     /// Whether a connection waits for the memory to receive a request.
     pub(super) fn is_request_room_wanted(&self) -> bool {
         self.waiting_for_room.load(Relaxed) > 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn voters_share_the_limit_of_outstanding_requests() {
+        let limit = |members: &str| {
+            let text = format!("dataDir=/d\nglobalOutstandingLimit=100\ninitLimit=5\nsyncLimit=2\n{members}");
+            ClientLimits::new(&Config::parse("zoo.cfg", &text, &[]).expect("good").into()).outstanding_max
+        };
+        let voters = |count| (1..=count).map(|id| format!("server.{id}=a:1:2\n")).collect::<String>();
+        assert_eq!([limit(""), limit(&voters(2)), limit(&voters(3)), limit(&voters(5))], [100, 100, 50, 25]);
+        let observed = voters(3) + "server.4=b:1:2:observer\nserver.5=c:1:2:observer";
+        assert_eq!(limit(&observed), 50, "observers do not reduce the share");
     }
 }

@@ -310,8 +310,7 @@ impl ConnectionIo {
         // If the connection was closed a moment ago, nothing more is read. Its last response is sent in the next step.
         matches!(state.phase(), ConnectionPhase::Connecting | ConnectionPhase::Closing)
             || !takes_requests(&state)
-            || (waiting > 0
-                && self.context.statistics.outstanding.load(Relaxed) >= self.limits.connections.outstanding_max)
+            || (waiting > 0 && self.context.statistics.outstanding.load(Relaxed) >= self.limits.outstanding_max)
     }
 
     fn read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<StepResult>> {

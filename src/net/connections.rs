@@ -9,31 +9,13 @@ use parking_lot::Mutex;
 
 use super::drain::{Drain, DrainPhase};
 use super::rebalance::Comebacks;
+use crate::config::Config;
 use crate::database::auth::SettingsZnode;
 use crate::database::auth::{Identities, Identity};
-use crate::database::pipeline::{
-    ClientConnection, ClientPortKind, ConnectionPhase, ConnectionState, ReceiveConfig, ServerStatistics,
-};
+use crate::database::pipeline::{ClientConnection, ClientPortKind, ConnectionPhase, ConnectionState, ServerStatistics};
 use crate::database::tree::Tree;
 use crate::wire::id_table::IdTable;
 use crate::wire::ids::{ConnectionId, Zxid};
-
-/// Limits for client connections.
-#[derive(Clone, Copy, Debug)]
-pub struct ConnectionLimits {
-    /// `jute.maxbuffer`: the longest request, bytes.
-    pub frame_bytes_max: usize,
-    /// `maxClientCnxns`: connections from one address to one port; 0 is no limit.
-    pub per_address_max: usize,
-    /// `maxCnxns`: connections in all; 0 is no limit.
-    pub total_max: usize,
-    /// `globalOutstandingLimit`: with more requests in flight, the server reads only from connections that have none in flight.
-    pub outstanding_max: i64,
-    /// Checks on incoming requests: the limit on large requests, and early validation.
-    pub receive: ReceiveConfig,
-    /// `zookeeper.nio.sessionlessCnxnTimeout`, ms: a connection that has not asked for a session by then is closed.
-    pub sessionless_ms: u64,
-}
 
 /// If this many requests of one connection wait for a write to be applied, the connection is not read.
 const WAITING_MAX: usize = 1000;
@@ -106,18 +88,21 @@ impl Connections {
         self.shared_settings.lock().is_some_and(|applied| SettingsZnode::find(tree).unwrap_or_default().zxid != applied)
     }
 
-    /// Adds a new connection. `None` if a limit is reached.
+    /// Adds a new connection. `None` if it would exceed one of the `limits`.
     pub fn admit(
         &self,
-        limits: &ConnectionLimits,
+        limits: Option<&Config>,
         (port, address): (ClientPortKind, SocketAddr),
         now: crate::wire::ids::Now,
         statistics: &Arc<ServerStatistics>,
     ) -> Option<Arc<ClientConnection>> {
         let mut table = self.table.lock();
         let from_address = table.per_address.get(&(port, address.ip())).map_or(0, |(count, _)| *count);
-        let is_reached = |max: usize, count: usize| max > 0 && count >= max;
-        if is_reached(limits.per_address_max, from_address) || is_reached(limits.total_max, table.connections.len()) {
+        let is_reached = |max: Option<usize>, count: usize| max.is_some_and(|max| count >= max);
+        if limits.is_some_and(|it| {
+            is_reached(it.connections_per_address_max, from_address)
+                || is_reached(it.connections_max, table.connections.len())
+        }) {
             self.rejected.fetch_add(1, Relaxed);
             return None;
         }
@@ -209,12 +194,12 @@ impl Connections {
         all
     }
 
-    /// Closes the connections that have not asked for a session within `limits.sessionless_ms` (SE-09). Each connection is
+    /// Closes the connections that have not asked for a session within `timeout_ms` (SE-09). Each connection is
     /// checked once, because one that has asked for a session never goes back to the state before.
-    pub fn expire_sessionless(&self, limits: &ConnectionLimits, steady_ms: u64) {
+    pub fn expire_sessionless(&self, timeout_ms: u64, steady_ms: u64) {
         let overdue: Vec<_> = {
             let ConnectionTable { connections, newcomers, .. } = &mut *self.table.lock();
-            let is_old = |(since, _): &(u64, _)| steady_ms.saturating_sub(*since) > limits.sessionless_ms;
+            let is_old = |(since, _): &(u64, _)| steady_ms.saturating_sub(*since) > timeout_ms;
             let old = newcomers.iter().take_while(|newcomer| is_old(newcomer)).count();
             let overdue = newcomers.drain(..old).filter_map(|(_, id)| connections.get(id).cloned()).collect();
             newcomers.shrink_to(2 * newcomers.len());
@@ -255,29 +240,16 @@ impl Connections {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::database::pipeline::{EarlyRefusalConfig, LargeRequestConfig};
     use crate::wire::ids::Now;
-
-    const LIMITS: ConnectionLimits = ConnectionLimits {
-        frame_bytes_max: 1000,
-        per_address_max: 0,
-        total_max: 0,
-        outstanding_max: 1000,
-        receive: ReceiveConfig {
-            large: LargeRequestConfig { threshold: None, bytes_max: 0 },
-            early: EarlyRefusalConfig::NONE,
-        },
-        sessionless_ms: 10_000,
-    };
 
     const LOCAL: ([u8; 4], u16) = ([127, 0, 0, 1], 1);
 
     #[test]
     fn each_port_counts_the_connections_of_an_address() {
         let (connections, statistics) = (Connections::default(), Arc::default());
-        let limits = ConnectionLimits { per_address_max: 1, ..LIMITS };
+        let limits = Config { connections_per_address_max: Some(1), ..Config::default() };
         let now = Now { steady_ms: 0, wall_ms: 0 };
-        let admit = |port| connections.admit(&limits, (port, LOCAL.into()), now, &statistics);
+        let admit = |port| connections.admit(Some(&limits), (port, LOCAL.into()), now, &statistics);
         let plain = admit(ClientPortKind::Plain).expect("room");
         assert!(admit(ClientPortKind::Plain).is_none());
         let secure = admit(ClientPortKind::Secure).expect("room");
@@ -293,18 +265,18 @@ mod tests {
         let (connections, statistics) = (Connections::default(), Arc::default());
         let admit = |steady_ms| {
             let now = Now { steady_ms, wall_ms: 0 };
-            connections.admit(&LIMITS, (ClientPortKind::Plain, LOCAL.into()), now, &statistics).expect("room")
+            connections.admit(None, (ClientPortKind::Plain, LOCAL.into()), now, &statistics).expect("room")
         };
         let (first, removed, second) = (admit(0), admit(0), admit(5000));
         connections.remove(&removed);
         let closing = |connection: &ClientConnection| connection.lock().phase() == ConnectionPhase::Closing;
-        connections.expire_sessionless(&LIMITS, 10_000);
+        connections.expire_sessionless(10_000, 10_000);
         assert_eq!((closing(&first), closing(&second)), (false, false), "the limit is not exceeded yet");
-        connections.expire_sessionless(&LIMITS, 10_001);
+        connections.expire_sessionless(10_000, 10_001);
         assert_eq!((closing(&first), closing(&second)), (true, false));
-        connections.expire_sessionless(&LIMITS, 15_001);
+        connections.expire_sessionless(10_000, 15_001);
         assert!(closing(&second));
-        connections.expire_sessionless(&LIMITS, 60_000);
+        connections.expire_sessionless(10_000, 60_000);
         assert_eq!(connections.sessionless_expired.load(Relaxed), 2);
     }
 }

@@ -25,7 +25,7 @@ mod word_thread;
 
 pub use admission::{AdmissionControl, ClientLimits};
 pub use client_port::{ClientPort, ClientPortConfig, ListenError, check_port_free, listen};
-pub use connections::{ConnectionLimits, Connections, is_own_connection};
+pub use connections::{Connections, is_own_connection};
 pub(crate) use descriptors::{DescriptorReserve, PortKind};
 pub use drain::{Departure, DepartureState, Drain, DrainPhase};
 pub use election::{ElectionPort, ElectionPortConfig};
@@ -35,7 +35,7 @@ pub(crate) use quorum::bytes_from_leaders;
 pub use quorum::{QuorumPort, QuorumPortConfig};
 pub use quorum_sasl::{QuorumLoginConfig, QuorumSasl, ShownLogin};
 pub use rebalance::Comebacks;
-pub use throttle::{ConnectionThrottleConfig, Throttles};
+pub use throttle::Throttles;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -47,7 +47,7 @@ use crate::database::pipeline::{
 use crate::replication::peer::Input;
 use crate::wire::ids::{ConnectionId, Now};
 
-/// Where client connections send what only the event loop can handle. Its methods never block. [`ConnectionLimits`] bounds how
+/// Where client connections send what only the event loop can handle. Its methods never block. [`ClientLimits`] bounds how
 /// much is in flight, so the event loop's queue needs no limit of its own.
 pub trait ClientEventSink: Send + Sync {
     /// A client asks for a session.

@@ -12,9 +12,8 @@ use std::task::Waker;
 use parking_lot::Mutex;
 
 pub(super) use self::requests::Stall;
-pub use self::sessions::ConnectionThrottleConfig;
 use self::sessions::TokenBucket;
-use crate::config::{Reloadable, ThrottleConfig};
+use crate::config::{Config, Reloadable, ThrottleConfig};
 use crate::database::pipeline::ServerStatistics;
 use crate::metrics::{BasicSummary, Counter, Metrics};
 use crate::wire::ids::SessionId;
@@ -38,16 +37,11 @@ pub struct Throttles {
 impl Throttles {
     /// The bucket for new sessions is full at first.
     #[must_use]
-    pub fn new(
-        connections: ConnectionThrottleConfig,
-        requests: &ThrottleConfig,
-        statistics: Arc<ServerStatistics>,
-        metrics: Arc<Metrics>,
-    ) -> Self {
+    pub fn new(config: &Config, statistics: Arc<ServerStatistics>, metrics: Arc<Metrics>) -> Self {
         Self {
-            bucket: Mutex::new(TokenBucket::new(connections)),
-            requests: Reloadable::new(requests.clone()),
-            requests_max: AtomicI64::new(requests.requests_max),
+            bucket: Mutex::new(TokenBucket::new(config)),
+            requests: Reloadable::new(config.throttle.clone()),
+            requests_max: AtomicI64::new(config.throttle.requests_max),
             statistics,
             metrics,
             stalled: Mutex::default(),
@@ -57,10 +51,10 @@ impl Throttles {
     }
 
     /// Changes the limits. Stalled requests notice that when they check the limit next.
-    pub fn configure(&self, connections: ConnectionThrottleConfig, requests: &ThrottleConfig) {
-        self.bucket.lock().configure(connections);
-        self.requests.set(requests.clone());
-        self.requests_max.store(requests.requests_max, Relaxed);
+    pub fn configure(&self, config: &Config) {
+        self.bucket.lock().configure(config);
+        self.requests.set(config.throttle.clone());
+        self.requests_max.store(config.throttle.requests_max, Relaxed);
     }
 
     /// Whether a client may open or renew this session now. `dice` is a random number in `0.0..1.0`.

@@ -15,6 +15,7 @@ use crate::client::admin::{ActionEvent, AdminError, AdminUrl, Connector, Credent
 use crate::client::api::Action;
 use crate::client::api::parameters::ZnodePath;
 use crate::client::overview::{Absence, Member, Overview, Targets, collect};
+use crate::config::ValueContext;
 use crate::terminal::safe_text::{Safe, SafeLines, json_document};
 use crate::terminal::signals::runtime;
 use crate::terminal::{print_error_line, print_text};
@@ -190,6 +191,11 @@ pub(crate) fn admin_of(member: &Member) -> anyhow::Result<&AdminUrl> {
             }
         },
     }
+}
+
+/// What a member's report says about the meaning of values.
+pub(crate) fn value_context(member: &Member) -> ValueContext {
+    member.info.as_ref().map(|info| ValueContext::reported(&info.settings)).unwrap_or_default()
 }
 
 /// The member with this id.

@@ -11,11 +11,11 @@ use serde::Serialize;
 
 use super::connect_args::ConnectArgs;
 use super::init::{SUPER_AUTH, new_super_login, update_directory};
-use super::remote::any_member;
+use super::remote::{any_member, value_context};
 use super::values::{self, read_logins};
 use crate::client::api::{Action, GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, UnsetSetting};
 use crate::client::overview::server_names;
-use crate::config::{HIDDEN, Key, KeyDefault, SharedSettings, key_value};
+use crate::config::{HIDDEN, Key, KeyDefault, SharedSettings, ValueContext, has_secret, key_value};
 use crate::disk::replace_file;
 use crate::terminal::safe_text::{Safe, json_document};
 use crate::terminal::{align, print_error_line, print_text};
@@ -101,7 +101,7 @@ struct SettingsChangeArgs {
 pub(crate) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
     match &args.command {
         SettingsCommand::List { connect } => list(connect),
-        SettingsCommand::Get { key, member, connect } => get(SharedSettings::key(key), *member, connect),
+        SettingsCommand::Get { key, member, connect } => get(bare_key(key)?, *member, connect),
         SettingsCommand::Set { key, value, force, change } => {
             let (key, value) = match value {
                 Some(value) => (key.trim_end_matches('=').to_owned(), value.clone()),
@@ -109,20 +109,33 @@ pub(crate) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
             };
             // The server judges all other keys, because it may know more of them.
             let name = SharedSettings::key(&key);
-            let value = if SharedSettings::can_have(name) { values::setting(name, &value)? } else { value };
-            send(&change.connect, &SetSetting { key, value, force: *force, dry_run: change.dry_run })
+            send(&change.connect, |context| {
+                let value =
+                    if SharedSettings::can_have(name) { values::setting(name, &value, context)? } else { value };
+                Ok(SetSetting { key: key.clone(), value, force: *force, dry_run: change.dry_run })
+            })
         }
         SettingsCommand::Unset { key, change } => {
-            send(&change.connect, &UnsetSetting { key: key.clone(), dry_run: change.dry_run })
+            send(&change.connect, |_| Ok(UnsetSetting { key: bare_key(key)?.to_owned(), dry_run: change.dry_run }))
         }
         SettingsCommand::Password { from, force, change } => change_password(from.as_ref(), *force, change),
     }
 }
 
-fn send(connect: &ConnectArgs, request: &impl Action) -> anyhow::Result<ExitCode> {
+/// A value after the key may be a secret, so the error does not show it.
+fn bare_key(text: &str) -> anyhow::Result<&str> {
+    ensure!(!text.contains('='), "expected only a key, without = and a value");
+    Ok(SharedSettings::key(text))
+}
+
+fn send<A: Action>(
+    connect: &ConnectArgs,
+    request: impl FnOnce(ValueContext) -> anyhow::Result<A>,
+) -> anyhow::Result<ExitCode> {
     let remote = connect.open()?;
-    let (_, json) = remote.act(any_member(&remote.overview()?, None)?, request)?;
-    remote.finish(&json)
+    let overview = remote.overview()?;
+    let member = any_member(&overview, None)?;
+    remote.finish(&remote.act(member, &request(value_context(member))?)?.1)
 }
 
 fn change_password(from: Option<&PathBuf>, force: bool, change: &SettingsChangeArgs) -> anyhow::Result<ExitCode> {
@@ -199,7 +212,11 @@ fn list(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
     let (lists, is_complete) = remote.ask_members(&remote.overview()?, None, &ListSettings { own: false })?;
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for (id, list) in lists {
-        list.settings.into_iter().for_each(|one| all.entry(one).or_default().extend(id));
+        for mut one in list.settings {
+            // 0.3.0 shows the hash in a rate limit.
+            one.value.take_if(|value| has_secret(&one.key, value));
+            all.entry(one).or_default().extend(id);
+        }
     }
     let rows: Vec<_> = all.into_iter().map(|(setting, servers)| SettingRow { setting, servers }).collect();
     if remote.json {

@@ -19,7 +19,7 @@ use std::hint::black_box;
 use std::process::ExitCode;
 
 use bytes::Bytes;
-use support::standalone::{Client, NO_LIMIT, Server, create, get, prepare_config};
+use support::standalone::{Client, Server, create, get, prepare_config};
 use zkd_core::database::auth::{AuthConfig, Identity};
 use zkd_core::database::pipeline::{FrameArrival, Prepared, Requester, TxnPreparer};
 use zkd_core::database::storage::txn_log::put_record;
@@ -227,7 +227,7 @@ fn read(times: u64, is_confined: bool) {
     }
     let frame = frame(OpCode::GET_DATA, &get("/z/0", false));
     for _ in 0..times {
-        assert!(client.receive(&server, black_box(&frame), NOW, NO_LIMIT).is_none());
+        assert!(client.receive(&server, black_box(&frame), NOW).is_none());
         assert!(sent(&client) > KIB.len());
     }
 }
@@ -243,7 +243,7 @@ fn list(times: u64, children: usize) {
     sent(&client);
     let frame = frame(OpCode::GET_CHILDREN2, &get("/list", false));
     for _ in 0..times {
-        assert!(client.receive(&server, black_box(&frame), NOW, NO_LIMIT).is_none());
+        assert!(client.receive(&server, black_box(&frame), NOW).is_none());
         assert!(sent(&client) > children * 20);
     }
 }
@@ -253,7 +253,7 @@ fn write(times: u64, batch: usize, op: OpCode, body: &[u8]) {
     let (mut server, client) = served();
     let frame = frame(op, body);
     for _ in 0..times {
-        let asked = (0..batch).filter_map(|_| client.receive(&server, black_box(&frame), NOW, NO_LIMIT));
+        let asked = (0..batch).filter_map(|_| client.receive(&server, black_box(&frame), NOW));
         let asked = asked.collect();
         server.give(Input::Writes(asked));
         server.flush();
@@ -270,7 +270,7 @@ fn create_delete(times: u64) {
     let frames = [frame(OpCode::CREATE, &create("/z/new", 0)), frame(OpCode::DELETE, &delete)];
     for _ in 0..times {
         for frame in &frames {
-            let asked = client.receive(&server, black_box(frame), NOW, NO_LIMIT);
+            let asked = client.receive(&server, black_box(frame), NOW);
             server.give(Input::Writes(asked.into_iter().collect()));
             server.flush();
             assert!(sent(&client) > 0);
@@ -287,10 +287,10 @@ fn watch(times: u64) {
     watchers.iter().for_each(|watcher| _ = sent(watcher));
     for _ in 0..times {
         for watcher in &watchers {
-            assert!(watcher.receive(&server, black_box(&look), NOW, NO_LIMIT).is_none());
+            assert!(watcher.receive(&server, black_box(&look), NOW).is_none());
             sent(watcher);
         }
-        let asked = client.receive(&server, black_box(&change), NOW, NO_LIMIT);
+        let asked = client.receive(&server, black_box(&change), NOW);
         server.give(Input::Writes(asked.into_iter().collect()));
         server.flush();
         assert!(watchers.iter().all(|watcher| sent(watcher) > 0));

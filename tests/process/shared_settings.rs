@@ -203,3 +203,16 @@ fn an_application_whose_rule_is_refused_today_can_be_locked_out() {
     run(&server, "old", "app remove a").unwrap();
     assert!(run(&server, "old", "app list").unwrap().contains("sasl:a removed"));
 }
+
+#[test]
+fn the_check_before_an_upgrade_names_shared_values_that_cannot_work() {
+    let mut server = Server::standalone(&lines());
+    run(&server, "old", "config set maxCnxns=77").unwrap();
+    let mut client = server.connect();
+    client.auth("digest", "super:old").expect("the superuser");
+    client.set(SettingsZnode::PATH, "4lw.commands.whitelist=mnrt\n").expect("as 0.3.0 stores it");
+    eventually("a warning", || server.log().contains("did you mean mntr?").then_some(()));
+    server.stop();
+    let check = zkd(&["migrate", "check", "--config", server.config_file().to_str().expect("text")]);
+    assert!(check.status.success() && said(&check).contains("did you mean mntr?"), "{}", said(&check));
+}

@@ -1,6 +1,8 @@
 //! What holds for every row of the table.
 
-use zkd_core::config::{CheckedValue, Config, Key, KeyDefault, SettingOrigin, is_secret, is_zookeeper_property};
+use zkd_core::config::{
+    CheckedValue, Config, Key, KeyDefault, SettingOrigin, ValueContext, is_secret, is_zookeeper_property,
+};
 
 use crate::config;
 
@@ -52,7 +54,7 @@ fn every_spelling_belongs_to_one_row() {
 fn a_default_is_the_value_that_applies() {
     for key in Key::all() {
         if let KeyDefault::Value(text) = key.default {
-            let checked = CheckedValue::new(key.name(), text, Some(&Config::default())).expect(key.name());
+            let checked = CheckedValue::new(key.name(), text, ValueContext::of(&Config::default())).expect(text);
             assert_eq!(Config::default().value(key.name()), Some((checked.text, SettingOrigin::Default)));
             assert_eq!(fields(with(key.name(), text)), Config::default(), "{}", key.name());
         }
@@ -63,7 +65,7 @@ fn a_default_is_the_value_that_applies() {
 fn a_reload_applies_and_removes_exactly_the_reloadable_keys() {
     for key in Key::all().filter(|key| !key.is_membership()) {
         let name = key.name();
-        let valid = SAMPLES.iter().filter(|value| CheckedValue::new(name, value, None).is_ok());
+        let valid = SAMPLES.iter().filter(|value| CheckedValue::new(name, value, ValueContext::default()).is_ok());
         let Some(new) = valid.map(|value| with(name, value)).find(|new| fields(new.clone()) != Config::default())
         else {
             assert!(!key.is_reloadable, "{name} needs a sample");
@@ -127,7 +129,7 @@ proptest::proptest! {
         let name = Key::all().nth(at).expect("a row").name();
         let read = |value: &str| fields(Config::valid_part("zoo.cfg", "", &[(name.to_owned(), value.trim().to_owned())]));
         let typed = read(&value);
-        if let Ok(checked) = CheckedValue::new(name, &value, None) {
+        if let Ok(checked) = CheckedValue::new(name, &value, ValueContext::default()) {
             assert_eq!(read(&checked.text), typed, "{name}");
         }
     }

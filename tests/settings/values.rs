@@ -1,6 +1,6 @@
 //! Values as people type them. Each is understood, or a command refuses it and a file gets a warning.
 
-use zkd_core::config::{CheckedValue, SharedSettings, exact_size, java_attribute, parse_size};
+use zkd_core::config::{CheckedValue, SharedSettings, ValueContext, exact_size, java_attribute, parse_size};
 
 use crate::config;
 
@@ -10,7 +10,7 @@ const SUPER_PATTERN: &str = "X509AuthenticationProvider.superUserPattern";
 const WORDS: &str = "4lw.commands.whitelist";
 
 fn check(key: &str, value: &str) -> Result<CheckedValue, String> {
-    CheckedValue::new(key, value, Some(&config("")))
+    CheckedValue::new(key, value, ValueContext::of(&config("")))
 }
 
 fn warnings(key: &str, value: &str) -> Vec<String> {
@@ -38,6 +38,35 @@ fn a_subject_is_read_as_keytool_and_openssl_print_it() {
 }
 
 #[test]
+fn a_subject_can_be_pasted_into_a_file_with_its_backslashes() {
+    for pasted in [
+        r"CN=Jörg,O=Acme\, Inc.",
+        r"CN=Jörg,O=Acme\\, Inc.",
+        r"CN\=Jörg\,O\=Acme\\\, Inc.",
+        r#"subject=O = "Acme, Inc.", CN = J\C3\B6rg"#,
+        r"/O=Acme, Inc./CN=J\xC3\xB6rg",
+    ] {
+        assert_eq!(
+            config(&format!("{SUPER_USER}={pasted}")).x509_super.as_deref(),
+            Some(r"CN=Jörg,O=Acme\, Inc."),
+            "{pasted}"
+        );
+    }
+    assert_eq!(config(&format!(r"{SUPER_USER}=CN=a\,O=b")).x509_super.as_deref(), Some("CN=a,O=b"));
+    assert_eq!(config(r"ssl.keyStore.password=x509:\C3\,").tls.client.key_store.password.0, "x509:C3,");
+    let address = check(SUPER_USER, r#"Owner: CN=a, STREET="1 Main St #5""#).expect("no comment");
+    assert_eq!(address.text, r"CN=a,STREET=1 Main St \#5");
+}
+
+#[test]
+fn a_second_identity_does_not_vanish_in_a_subject() {
+    for subject in ["CN=a,O=b", "/O=b/CN=a", "subject=O=b, CN=a"] {
+        assert!(check("admin.operators", &format!("x509:{subject}, 10.0.8.0/24")).is_err(), "{subject}");
+    }
+    assert!(check(SUPER_USER, "CN=a,O=b;CN=c,O=b").expect("a subject").warnings[0].contains("read as one subject"));
+}
+
+#[test]
 fn every_setting_reads_an_identity_in_the_same_way() {
     for typed in ["x509:CN=a, O=b", "X509: cn=a,o=b", "x509:O = b, CN = a", "x509:/O=b/CN=a", "x509:subject=O=b, CN=a"]
     {
@@ -49,7 +78,7 @@ fn every_setting_reads_an_identity_in_the_same_way() {
         ] {
             let value = format!("{before}{typed}{after}");
             assert_eq!(check(key, &value).expect(&value).text, format!("{before}x509:CN=a,O=b{after}"));
-            assert!(warnings(key, &value).concat().contains("as CN=a,O=b;"), "{value}");
+            assert!(warnings(key, &value).concat().contains(" CN=a,O=b;"), "{value}");
         }
         assert_eq!(check(SUPER_USER, typed).expect(typed).text, "CN=a,O=b");
         assert_eq!(check(SUPER_PATTERN, &typed.replace('a', "*")).expect(typed).text, "CN=*,O=b");
@@ -108,6 +137,13 @@ fn what_cannot_work_is_refused_by_commands_and_still_starts_a_server() {
         ("appRule.a", "path=/a/* for sasl:a", "not as a list or a pattern"),
         ("admin.operators", "x509:CN=a ip:10.0.0.1", "several identities"),
         ("admin.operators", "digest:a:00112233445566778899aabbccddeeff00112233", "digestAlg"),
+        ("admin.operators", "x509:CN=a,O=Acme, bob", "double quotes"),
+        ("superUser", "x509:CN=ann", "another scheme"),
+        ("superUser", &format!("super:{HASH}"), "another scheme"),
+        (SUPER_USER, &format!("digest:ann:{HASH}"), "another scheme"),
+        ("appRule.a", "path=/a for x509:spiffe://example.org/*", "matches no certificate"),
+        ("jute.maxbuffer", "4", "write 4194304"),
+        ("forceSync", "false", "the only value with an effect is no"),
         ("superUser", "ann, bob", "one user in each key"),
         (SUPER_USER, "admin", "such as CN=kafka"),
         (SUPER_PATTERN, "emailAddress=*@example.org,O=b", "only within CN"),
@@ -138,6 +174,7 @@ fn right_values_pass_unchanged_and_without_a_warning() {
         ("", "admin.operators", r"x509:CN=Doe\, John,O=Acme\, Inc.,ip:10.0.0.0/8"),
         ("", SharedSettings::SUPER_DIGEST, &format!("digest:{HASH}")),
         ("", "largeRequestMaxBytes", "100B"),
+        ("", SUPER_USER, "CN=ann,CN=Users,DC=example"),
         ("", "dataLogDir", "/logs/a$b~"),
         ("ssl.clientIdentity=uri", "appRule.a", "path=/a for x509:spiffe://example.org/a?b=c"),
         ("ssl.clientIdentity=uri", SUPER_PATTERN, "spiffe://example.org/operators/*"),
@@ -146,7 +183,7 @@ fn right_values_pass_unchanged_and_without_a_warning() {
         ("ssl.clientIdentity=dns", SUPER_PATTERN, "admin-*.example.org"),
         ("DigestAuthenticationProvider.digestAlg=MD5", "admin.operators", "digest:a:AAAAAAAAAAAAAAAAAAAAAA=="),
     ] {
-        for context in [Some(&config(context)), None] {
+        for context in [ValueContext::of(&config(context)), ValueContext::default()] {
             let checked = CheckedValue::new(key, value, context).expect(value);
             assert_eq!((&*checked.text, checked.warnings), (value, vec![]));
         }
@@ -167,6 +204,15 @@ fn what_an_earlier_release_has_shared_still_applies() {
     let (config, skipped) = config("sharedSettings=true").with_shared(&stored);
     assert_eq!((&config.words[1][..], config.memory.unread_bytes_max), ("ruok", Some(512)));
     assert_eq!((skipped.len(), config.shared_doubts().len()), (0, 2));
+}
+
+#[test]
+fn a_removed_rule_that_now_matches_an_application_has_a_warning() {
+    let stored = SharedSettings::parse(
+        b"appRule.old=path=/a removed for x509:CN=a, O=b\nappRule.new=path=/b for x509:CN=a,O=b\n",
+    );
+    let doubts = config("sharedSettings=true").with_shared(&stored).0.shared_doubts();
+    assert!(doubts.concat().contains("appRule.old locks out the application new"), "{doubts:?}");
 }
 
 #[test]

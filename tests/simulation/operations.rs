@@ -1,13 +1,13 @@
 //! Carries out the steps of `zkd member`, of a drain and of autopurge, while the faults happen.
 
-use zkd_core::config::ServerRole;
+use zkd_core::config::{Config, ServerRole};
 use zkd_core::database::storage::Disk;
 use zkd_core::database::storage::log_files::list_logs;
 use zkd_core::database::storage::retention::SNAPSHOTS_MIN;
 use zkd_core::database::storage::snapshot_files::list_snapshots;
 use zkd_core::operations::drain::{DrainStep, DrainSteps};
 use zkd_core::operations::health::{Liveness, MemberState};
-use zkd_core::operations::member_change::{MemberChange, MemberLimits, entries};
+use zkd_core::operations::member_change::{MemberChange, entries};
 use zkd_core::operations::member_steps::{ChangeStep, ChangeSteps};
 use zkd_core::operations::purge::{DataFiles, old_files};
 use zkd_core::replication::peer::Mode;
@@ -67,7 +67,7 @@ impl World {
         let [old, new] = [(); 2].map(|()| self.random.usize(0..self.servers.len()));
         let joining = (!current.is_voter(sid(new))).then(|| server(new, ServerRole::Participant, 2000));
         let change = MemberChange { leaving: Some(sid(old)).filter(|_| old != new && self.random.bool()), joining };
-        change.check_members(current, MemberLimits::default()).ok()?;
+        change.check_members(current, &Config { standalone: false, ..Config::default() }).ok()?;
         change.check_quorum(current, live, false).ok()?;
         Some(RunningChange(ChangeSteps::new(change, false), current.clone()))
     }

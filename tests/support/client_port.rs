@@ -6,15 +6,11 @@ use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
 use zkd_core::database::pipeline::{
-    ClientConnection, ConnectionPhase, EarlyRefusalConfig, FrameArrival, LargeRequestConfig, LongRead, ReceiveConfig,
-    Received, ServerStatistics, SharedDatabase, disconnect, receive, receive_connect_request,
+    ClientConnection, ConnectionPhase, FrameArrival, LongRead, Received, ServerStatistics, SharedDatabase, disconnect,
+    receive, receive_connect_request,
 };
 use zkd_core::replication::peer::Input;
 use zkd_core::wire::ids::ConnectionId;
-
-/// Requests are not limited.
-pub(crate) const NO_LIMIT: ReceiveConfig =
-    ReceiveConfig { large: LargeRequestConfig { threshold: None, bytes_max: 0 }, early: EarlyRefusalConfig::NONE };
 
 struct Connection {
     client: Arc<ClientConnection>,
@@ -67,7 +63,7 @@ impl ClientPort {
         {
             input.advance(4 + length);
             if state.phase() == ConnectionPhase::Open {
-                match receive(&database, client, &mut state, &frame, FrameArrival::at(now_ms), NO_LIMIT) {
+                match receive(&database, client, &mut state, &frame, FrameArrival::at(now_ms)) {
                     Received::Done => {}
                     Received::Write(request) => writes.push(request),
                 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use zkd_core::config::Config;
 use zkd_core::database::auth::{AuthConfig, Confinement};
 use zkd_core::database::pipeline::{
-    ClientConnection, DatabaseLimits, FrameArrival, LongRead, PrepareConfig, ReceiveConfig, Received, ServerStatistics,
+    ClientConnection, DatabaseLimits, FrameArrival, LongRead, PrepareConfig, Received, ServerStatistics,
     SessionRequest, SharedDatabase, WriteRequest, receive,
 };
 use zkd_core::database::storage::recovery::RecoveryOptions;
@@ -20,7 +20,6 @@ use zkd_core::wire::ids::{ConnectionId, Now, SessionId, Sid, Zxid};
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{ErrorCode, OPEN_ACL, OpCode, ReplyHeader, RequestHeader};
 
-pub(crate) use super::client_port::NO_LIMIT;
 use super::environment::{Environment, Work};
 use super::executor::OutputExecutor;
 use super::log_writer::LogFiles;
@@ -209,35 +208,23 @@ impl Client {
 
     /// Sends a request. A write is returned as an input, for the test to give to the server.
     pub(crate) fn send(&mut self, server: &Server, op: OpCode, body: &[u8]) -> Option<Input> {
-        self.send_late(server, (op, body), 0, NO_LIMIT)
+        self.send_late(server, (op, body), 0)
     }
 
     /// Sends a request that has waited for `waited_ms` because of throttling.
-    pub(crate) fn send_late(
-        &mut self,
-        server: &Server,
-        (op, body): (OpCode, &[u8]),
-        waited_ms: u64,
-        rules: ReceiveConfig,
-    ) -> Option<Input> {
+    pub(crate) fn send_late(&mut self, server: &Server, (op, body): (OpCode, &[u8]), waited_ms: u64) -> Option<Input> {
         self.xid += 1;
         let mut frame = Vec::new();
         RequestHeader { xid: self.xid, op }.encode(&mut frame);
         frame.extend_from_slice(body);
         let arrival = FrameArrival { waited_ms, ..FrameArrival::at(server.now.steady_ms) };
-        self.receive(server, &frame, arrival, rules).map(|request| Input::Writes(vec![request]))
+        self.receive(server, &frame, arrival).map(|request| Input::Writes(vec![request]))
     }
 
     /// Handles a frame.
-    pub(crate) fn receive(
-        &self,
-        server: &Server,
-        frame: &[u8],
-        arrival: FrameArrival,
-        rules: ReceiveConfig,
-    ) -> Option<WriteRequest> {
+    pub(crate) fn receive(&self, server: &Server, frame: &[u8], arrival: FrameArrival) -> Option<WriteRequest> {
         let database = server.database.read();
-        match receive(&database, &self.connection, &mut self.connection.lock(), frame, arrival, rules) {
+        match receive(&database, &self.connection, &mut self.connection.lock(), frame, arrival) {
             Received::Done => None,
             Received::Write(request) => Some(request),
         }

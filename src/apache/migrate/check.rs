@@ -15,10 +15,10 @@ use super::logins::{check_certificates, check_sasl};
 use super::report::{Data, KeysByEffect, MigrationReport};
 use crate::apache::script::settings_beside;
 use crate::config::{
-    Config, DataLimit, HIDDEN, InApache, JavaProperties, Key, MatchBy, NoteLevel, ServerRole, SettingEffect,
+    Config, DataLimit, HIDDEN, JavaProperties, Key, MatchBy, NoteLevel, ServerRole, SettingEffect, SharedSettings,
     has_secret, key_value,
 };
-use crate::database::auth::AuthConfig;
+use crate::database::auth::{AuthConfig, SettingsZnode};
 use crate::database::storage::epochs::{EpochFile, open_epochs, read_epoch};
 use crate::database::storage::log_files::list_logs;
 use crate::database::storage::recovery::{DatabaseOrigin, recover};
@@ -145,7 +145,7 @@ fn sort_keys_by_effect(survey: &[(String, SettingEffect)], report: &mut Migratio
             SettingEffect::Limited(why) => ignored.push(why.clone()),
             SettingEffect::Refused(why) => refused.push(why.clone()),
         }
-        if Key::find(key).is_some_and(|row| row.in_apache == InApache::BareProperty && row.name() == key) {
+        if Key::find(key).is_some_and(|row| row.property().as_ref() == Some(key) && row.name() == key) {
             report
                 .notes
                 .push(format!("{key}: Apache reads this setting only as -D{key}; zkd also reads it from the file"));
@@ -211,6 +211,8 @@ fn check_data(settings: &ServerSettings, config: &Config, report: &mut Migration
                     resynchronize from them with an empty database";
         report.problems.push(text.to_owned());
     }
+    let shared = SharedSettings::parse(SettingsZnode::find(database.tree()).unwrap_or_default().data);
+    report.notes.extend(config.with_shared(&shared).0.shared_doubts());
     let looks_like_ttl = |owner: u64| owner >> 56 == 0xff;
     if !config.extended_types && database.tree().ephemeral_sessions().any(|session| looks_like_ttl(session.0 as u64)) {
         let text = "the data contain TTL znodes, so the Apache server runs with extendedTypesEnabled=true; set it for zkd as well";

@@ -147,7 +147,7 @@ responses! {
         remaining_clients: Vec<RemainingClient>
     }
     RemainingClient { session: String, address: String, reason: String }
-    SettingsChanged { message: String, changed: bool, exceptions: Vec<String>, old: Option<String>, new: Option<String> }
+    SettingsChanged { message: String, changed: bool, exceptions: Vec<String>, warnings: Vec<String>, old: Option<String>, new: Option<String> }
     AppList { applications: Vec<ListedApp> }
     ListedApp {
         name: String, identity: String, mode: String, subtrees: Vec<AppSubtree>, read_paths: Vec<String>, sessions: u64,

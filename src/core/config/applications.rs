@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::client_name::identity;
 use super::values::{Expected, ValueResult, ValueText, expected, znode_path};
-use super::{Secret, Setting, SettingSource};
+use super::{Secret, Setting, SettingSource, ValueContext};
 use crate::wire::path;
 
 const RULE_SYNTAX: &str = "subtrees and who may use them, for example `path=/kafka read=/shared for x509:CN=kafka`";
@@ -56,7 +56,7 @@ impl AppRule {
     /// What was expected instead.
     pub fn parse(text: &str) -> Result<Self, String> {
         let setting = Setting::new(SettingSource::CommandLine, "appRule", text);
-        Self::read(&mut ValueText::new(&setting, None)).map_err(|Expected(form)| form)
+        Self::read(&mut ValueText::new(&setting, ValueContext::default())).map_err(|Expected(form)| form)
     }
 
     pub(super) fn read(value: &mut ValueText<'_>) -> ValueResult<Self> {

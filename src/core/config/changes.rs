@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::dynamic_file::DYNAMIC_FILE;
 use super::{
-    AcceptedLogins, Config, DynamicConfig, HIDDEN, Key, NoteLevel, OwnLogin, Setting, SettingSource, has_secret, keys,
+    AcceptedLogins, Config, DynamicConfig, HIDDEN, Key, NoteLevel, OwnLogin, Setting, SettingSource, ValueContext,
+    has_secret, keys,
 };
 
 /// What a reload changes, or would change.
@@ -159,8 +160,9 @@ impl Config {
 /// The defaults with one setting. That tells whether two values mean the same, and whether a key has any effect.
 fn effect_of(key: &str, value: Option<&str>) -> Config {
     let mut config = Config::default();
-    let _was_checked =
-        value.map(|value| keys::read(&mut config, &Setting::new(SettingSource::CommandLine, key, value), None));
+    let _was_checked = value.map(|value| {
+        keys::read(&mut config, &Setting::new(SettingSource::CommandLine, key, value), ValueContext::default())
+    });
     config
 }
 

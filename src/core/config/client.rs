@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use super::jaas::JaasFile;
 use super::values::{Expected, ValueText, expected, flag, natural, text};
 use super::{
-    Config, ConfigError, JavaProperties, KerberosConfig, Key, OwnLogin, Setting, SettingSource, TlsSettings, keys,
-    properties, sasl,
+    Config, ConfigError, JavaProperties, KerberosConfig, Key, OwnLogin, Setting, SettingSource, TlsSettings,
+    ValueContext, keys, properties, sasl,
 };
 
 /// How a client connects and authenticates to a server.
@@ -173,7 +173,7 @@ impl ClientConfig {
     }
 
     fn apply(&mut self, setting: &Setting) -> Result<(), ConfigError> {
-        let (key, value) = (setting.name(), &mut ValueText::new(setting, None));
+        let (key, value) = (setting.name(), &mut ValueText::new(setting, ValueContext::default()));
         let applied = match key {
             "client.secure" => flag(value).map(|v| self.secure = v),
             "disableAutoWatchReset" => flag(value).map(|v| self.restores_watches = !v),

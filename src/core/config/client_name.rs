@@ -11,6 +11,8 @@ use super::values::{Remark, ValueResult, ValueText, expected};
 use crate::wire::proto::Network;
 
 const SCHEMES: [&str; 4] = ["digest:", "ip:", "sasl:", "x509:"];
+/// MD5 has the shortest hash. A password in its place would never match.
+const HASH_BYTES_MIN: usize = 16;
 
 /// Splits `SCHEME:ID`. `whoami` prints a space after the colon.
 pub(super) fn split_identity(text: &str) -> Option<(String, &str)> {
@@ -19,7 +21,7 @@ pub(super) fn split_identity(text: &str) -> Option<(String, &str)> {
         .filter(|(_, id)| !id.is_empty())
 }
 
-fn starts_with_scheme(text: &str) -> bool {
+pub(super) fn starts_with_scheme(text: &str) -> bool {
     SCHEMES.iter().any(|scheme| without_prefix(text, scheme).is_some())
 }
 
@@ -31,13 +33,12 @@ pub(super) fn identity(value: &mut ValueText<'_>, text: &str, with_hash: bool) -
         "x509" => certificate_id(value, typed),
         "sasl" => user(value, typed),
         "digest" if with_hash => {
-            // MD5 has the shortest hash. A password in its place would never match.
-            hash_bytes(typed).filter(|bytes| *bytes >= 16)?;
+            hash_bytes(typed).filter(|bytes| *bytes >= HASH_BYTES_MIN)?;
             check_hash(value, typed);
             typed.to_owned()
         }
-        "digest" if names_several(value, typed) => typed.split(':').next()?.to_owned(),
         // An id that is copied from an ACL has the hash after the name.
+        "digest" if hash_bytes(typed).is_none() && names_several(value, typed) => typed.split(':').next()?.to_owned(),
         "digest" => user(value, typed.split(':').next()?),
         _ => return None,
     };
@@ -48,18 +49,24 @@ pub(super) fn identity(value: &mut ValueText<'_>, text: &str, with_hash: bool) -
     Some((scheme, id))
 }
 
+/// Notes an id that contains another identity. That may have a hash, so no remark may show the id.
 fn names_several(value: &mut ValueText<'_>, id: &str) -> bool {
-    let has_more = id.split([',', ';', ' ', '\t']).skip(1).any(starts_with_scheme);
-    if has_more {
-        value.unusable("it names several identities as one, and matches nobody; give each identity a key or a list item of its own");
-    }
-    has_more
+    let why = match id.split([',', ';', ' ', '\t']).position(starts_with_scheme) {
+        None if hash_bytes(id).is_none_or(|bytes| bytes < HASH_BYTES_MIN) => return false,
+        None | Some(0) => "the identity is one of another scheme, or has its scheme twice, and matches nobody",
+        Some(_) => {
+            "it names several identities as one, and matches nobody; give each identity a key or a list item of its own"
+        }
+    };
+    value.unusable(why);
+    true
 }
 
 fn user(value: &mut ValueText<'_>, name: &str) -> String {
     if names_several(value, name) {
-        // The name may contain a hash, so no other remark may show it.
-    } else if name.contains([',', ';']) && !name.contains('=') || name.contains('*') {
+        return name.to_owned();
+    }
+    if name.contains([',', ';']) && !name.contains('=') || name.contains('*') {
         value.unusable(format!(
             "the identity {name} is no list or pattern, and matches nobody; name one user in each key"
         ));
@@ -74,30 +81,40 @@ fn certificate_id(value: &mut ValueText<'_>, typed: &str) -> String {
     if names_several(value, typed) {
         return typed.to_owned();
     }
-    let (host, kind) = (typed.to_ascii_lowercase(), value.context.map(|config| config.tls.client.client_identity));
-    let alternatives = [(ClientIdentity::Uri, typed), (ClientIdentity::Dns, &host)];
+    // OpenSSL prints the kind of an alternative name before it.
+    let name = ["URI:", "DNS:"].into_iter().find_map(|label| typed.strip_prefix(label)).unwrap_or(typed);
+    let (host, kind) = (name.to_ascii_lowercase(), value.context.client_identity);
+    let alternatives = [(ClientIdentity::Uri, name), (ClientIdentity::Dns, &host)];
+    let is_literal = !value.setting.name().ends_with("Pattern");
     let alternative = alternatives
         .into_iter()
         .find(|(its, name)| its.is_alternative_name(name) && kind.is_none_or(|kind| kind == *its));
     let id = match (TypedSubject::parse(typed), alternative) {
-        (Ok(subject), _)
-            if (subject.id.clone() + ",").contains("=*,") && !value.setting.name().ends_with("Pattern") =>
-        {
+        (Ok(subject), _) if is_literal && (subject.id.clone() + ",").contains("=*,") => {
             Err("* is no wildcard here".to_owned())
         }
-        (Ok(TypedSubject { id, assumed_order: Some(program) }), _) => {
+        (Err(_), Some((ClientIdentity::Uri, uri))) if is_literal && uri.ends_with('*') => {
+            Err("* is no wildcard here".to_owned())
+        }
+        (Ok(TypedSubject { id, assumed_order: Some(program), repeats_common_name: false }), _) => {
             value.remarks.push(Remark::Ambiguous(format!(
                 "the identity {typed} is read in the order of {program}, as {id}; keytool and OpenSSL print subjects in opposite \
                  orders, so keep their label `Owner:` or `subject=` in front, or write the ID in this form"
             )));
             return id;
         }
+        (Ok(subject), _) if subject.repeats_common_name => {
+            value.remarks.push(Remark::Ambiguous(format!(
+                "{typed} is read as one subject; two certificates need an identity each"
+            )));
+            Ok(subject.id)
+        }
         (Ok(subject), _) => Ok(subject.id),
         (Err(_), Some((_, name))) => Ok(name.to_owned()),
         (Err(why), None) => Err(why),
     };
     match &id {
-        Ok(id) if id != typed => value.remarks.push(Remark::Respelt(id.clone())),
+        Ok(id) if id != typed => value.remarks.push(Remark::Respelt(format!("the x509 ID {id}"))),
         Ok(_) => {}
         Err(why) => value.unusable(format!(
             "the identity {typed} matches no certificate: {why}; expected a subject such as CN=kafka,O=Acme, or the name that \
@@ -112,8 +129,8 @@ fn hash_bytes(id: &str) -> Option<usize> {
 }
 
 fn check_hash(value: &mut ValueText<'_>, id: &str) {
-    let algorithm = value.context.map(|config| config.digest_algorithm);
-    match hash_bytes(id).filter(|bytes| *bytes >= 16 && !id.starts_with(':')) {
+    let algorithm = value.context.digest_algorithm;
+    match hash_bytes(id).filter(|bytes| *bytes >= HASH_BYTES_MIN && !id.starts_with(':')) {
         None => value.unusable("expected USER:HASH; `zkd config password` computes it from a password"),
         Some(bytes) if algorithm.is_some_and(|algorithm| algorithm.hash_bytes() != bytes) => value.unusable(
             "the hash matches no password, because its length does not fit DigestAuthenticationProvider.digestAlg; expected \
@@ -154,7 +171,7 @@ pub(super) fn x509_super(value: &mut ValueText<'_>) -> ValueResult<Option<String
 pub(super) fn super_pattern(value: &mut ValueText<'_>) -> ValueResult<(String, String)> {
     let typed = without_scheme(value, "x509:");
     // A host name has no `*` within a label, so such a pattern is checked with a letter in its place.
-    let is_host = value.context.is_none_or(|config| config.tls.client.client_identity == ClientIdentity::Dns)
+    let is_host = value.context.client_identity.is_none_or(|kind| kind == ClientIdentity::Dns)
         && ClientIdentity::Dns.is_alternative_name(&typed.replace('*', "x"));
     let id = if is_host { typed.to_owned() } else { certificate_id(value, typed) };
     if typed.contains('*') && !id.contains('*') {
@@ -173,7 +190,10 @@ pub(super) fn super_pattern(value: &mut ValueText<'_>) -> ValueResult<(String, S
 pub(super) fn operators(value: &mut ValueText<'_>) -> ValueResult<Vec<(String, String)>> {
     let mut items: Vec<String> = Vec::new();
     for part in value.text.split(',').filter(|part| !part.trim().is_empty()) {
-        match items.last_mut().filter(|_| !starts_with_scheme(part.trim_start())) {
+        match items
+            .last_mut()
+            .filter(|_| !starts_with_scheme(part.trim_start()) && Network::parse(part.trim()).is_none())
+        {
             Some(item) => item.extend([",", part]),
             None => items.push(part.to_owned()),
         }

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use super::row::{InApache, KeyField, SettingGroup};
 use super::values::{Expected, Remark, ValueText, most_similar};
-use super::{Config, ConfigError, DynamicConfig, Key, NoteLevel, Secret, Setting};
+use super::{Config, ConfigError, DynamicConfig, Key, NoteLevel, Secret, Setting, ValueContext};
 
 static TABLE: LazyLock<Vec<KeyField<Config>>> = LazyLock::new(|| Config::declare().keys);
 
@@ -136,7 +136,7 @@ pub(super) fn usual_name(name: &str) -> &str {
 pub(super) fn read(
     config: &mut Config,
     setting: &Setting,
-    context: Option<&Config>,
+    context: ValueContext,
 ) -> Result<(Secret, Vec<Remark>), ConfigError> {
     let mut value = ValueText::new(setting, context);
     if let Some(field) = field(setting.name()) {
@@ -147,9 +147,9 @@ pub(super) fn read(
 
 /// Applies one setting to `config`, with a note if it has no effect or a limited one. Returns the value in its normal form.
 pub(super) fn apply(config: &mut Config, setting: &Setting) -> Result<Secret, ConfigError> {
-    let (normal, remarks) = read(config, setting, None)?;
+    let (normal, remarks) = read(config, setting, ValueContext::default())?;
     for remark in remarks {
-        if let Remark::Ignored(text) = remark {
+        if let Remark::Ignored(text) | Remark::Ineffective(text) = remark {
             config.note(NoteLevel::Warning, format!("{}: {text}", setting.place));
         }
     }

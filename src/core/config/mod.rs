@@ -74,7 +74,9 @@ pub use subject::java_attribute;
 pub use table::*;
 pub use throttle::SessionWeights;
 pub use tls::{CIPHER_SUITES, ClientAuth, ClientIdentity, ConfiguredFile, Secret, StoreType, TlsVersion};
-pub use values::{LOG_FILTERS, SIZES, exact_size, log_filter, parse_duration, parse_size, rounded_size, znode_path};
+pub use values::{
+    LOG_FILTERS, SIZES, ValueContext, exact_size, log_filter, parse_duration, parse_size, rounded_size, znode_path,
+};
 pub use written::{CheckedValue, SettingOrigin, WrittenSettings};
 
 use self::dynamic_file::DYNAMIC_FILE;
@@ -202,9 +204,12 @@ impl Setting {
     fn quote_or_comment(&self) -> Option<&'static str> {
         let value = self.value.as_str();
         let is_quoted = |quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote);
+        // A subject can have an address such as `1 Main St #5`.
+        let is_comment =
+            |rest: &str| !rest.starts_with(|c: char| c.is_ascii_digit()) || !subject::has_subject(&self.key, value);
         if is_quoted('"') || is_quoted('\'') {
             Some("the quotes are part of the value; remove them")
-        } else if value.contains(" #") && !self.is_secret() {
+        } else if value.split(" #").skip(1).any(is_comment) && !self.is_secret() {
             Some("the # and the text after it are part of the value; put comments on lines of their own")
         } else {
             None

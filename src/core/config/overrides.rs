@@ -1,6 +1,6 @@
 //! Settings that come from a command line: `--set KEY=VALUE`, and flags for a JVM.
 
-use super::{InApache, Key};
+use super::Key;
 
 /// Parses `KEY=VALUE`.
 ///
@@ -32,7 +32,7 @@ pub fn all_jvm_properties(flags: &str) -> Vec<(String, String)> {
 /// Whether a system property is a setting of ZooKeeper.
 #[must_use]
 pub fn is_zookeeper_property(key: &str) -> bool {
-    let is_bare = |known: &Key| known.in_apache == InApache::BareProperty && key.starts_with(known.name());
+    let is_bare = |known: &Key| known.property().is_some_and(|property| key.starts_with(&property));
     key.strip_prefix("zookeeper.").map_or_else(|| Key::all().any(is_bare), |own| !own.is_empty())
 }
 

@@ -1,6 +1,6 @@
 //! Parses Java properties files, the format of zoo.cfg.
 
-use super::{ConfigError, Setting, SettingSource};
+use super::{ConfigError, Key, Setting, SettingSource, subject};
 
 /// The most settings in a file. An ensemble of 255 servers with groups and weights needs fewer than 1,000.
 const SETTINGS_MAX: usize = 5000;
@@ -16,8 +16,10 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Vec<Setting>, ConfigError>
             return Err(ConfigError::Syntax { place, reason });
         }
         let (key, value) = split(logical);
-        let unescape = |text| unescape(text).map_err(|reason| ConfigError::Syntax { place: place.clone(), reason });
-        let (key, value) = (unescape(key)?, unescape(value)?);
+        let refuse = |reason| ConfigError::Syntax { place: place.clone(), reason };
+        let key = unescape(key, false).map_err(refuse)?;
+        let has_subject = Key::find(&key).is_some_and(|row| row.is_shared) && subject::has_subject(&key, value);
+        let value = unescape(value, has_subject).map_err(refuse)?;
         settings.push(Setting { place, key, value: value.trim().to_owned() });
     }
     Ok(settings)
@@ -35,7 +37,7 @@ pub fn parse_properties(file: &str, text: &str) -> Result<Vec<(String, String)>,
 /// Returns `text` without the settings whose keys `is_dropped` selects. Everything else stays unchanged, with comments.
 pub(super) fn without(text: &str, is_dropped: impl Fn(&str) -> bool) -> String {
     let stays = |line: &PropertyLine<'_>| match &line.logical {
-        Some(logical) => !unescape(split(logical).0).is_ok_and(|key| is_dropped(&key)),
+        Some(logical) => !unescape(split(logical).0, false).is_ok_and(|key| is_dropped(&key)),
         None => true,
     };
     lines(text).filter(stays).map(|line| line.raw).collect()
@@ -124,11 +126,12 @@ fn split(line: &str) -> (&str, &str) {
     (&line[..end], value.trim_start_matches(BLANKS))
 }
 
-fn unescape(text: &str) -> Result<String, String> {
+/// Java drops a backslash that begins no escape. In a pasted subject, that would leave an id that matches nobody.
+fn unescape(text: &str, has_subject: bool) -> Result<String, String> {
     let mut out = String::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
-        if c != '\\' {
+        if c != '\\' || has_subject && !out.ends_with('\\') && subject::is_escape(chars.as_str()) {
             out.push(c);
             continue;
         }

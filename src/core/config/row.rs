@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::values::{Expected, ValueResult, ValueText};
-use super::{Setting, SettingSource};
+use super::{Setting, SettingSource, ValueContext};
 
 /// Declares structs whose fields are settings. The expression after a field is its [`Row`], and its doc comment is its description
 /// in the manual. `in "Topic"` names the table of the manual for the rows that follow.
@@ -187,7 +187,7 @@ type Parser<T> = fn(&mut ValueText<'_>) -> ValueResult<T>;
 /// A key whose default is the value `default`.
 pub(super) fn key<T: Clone + 'static>(name: &str, default: &'static str, parse: Parser<T>) -> Row<T> {
     let setting = Setting { place: SettingSource::Default, key: name.to_owned(), value: default.to_owned() };
-    let value = match parse(&mut ValueText::new(&setting, None)) {
+    let value = match parse(&mut ValueText::new(&setting, ValueContext::default())) {
         Ok(value) => value,
         Err(Expected(form)) => unreachable!("the default of {name} is not {form}"),
     };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::values::{ValueResult, ValueText, most_similar, names};
-use super::{CheckedValue, Config, Key, Secret, Setting, SettingSource, SharingConfig, keys};
+use super::{CheckedValue, Config, Key, Secret, Setting, SettingSource, SharingConfig, ValueContext, keys};
 
 /// Parses `sharedSettings.ignore`.
 pub(super) fn ignored_keys(value: &mut ValueText<'_>) -> ValueResult<Vec<String>> {
@@ -73,11 +73,11 @@ impl SharedSettings {
         Key::find(key).is_some_and(|key| key.is_shared)
     }
 
-    /// Checks a setting that an operator wants to share. `context` has the settings in effect, if they are known.
+    /// Checks a setting that an operator wants to share.
     ///
     /// # Errors
     /// Why the key cannot be shared, or the value is invalid or cannot work.
-    pub fn check(key: &str, value: &str, context: Option<&Config>) -> Result<CheckedValue, String> {
+    pub fn check(key: &str, value: &str, context: ValueContext) -> Result<CheckedValue, String> {
         check_key(key)?;
         let checked = CheckedValue::new(key, value, context)?;
         match checked.text.contains(char::is_control) {
@@ -170,7 +170,7 @@ mod tests {
             ("rateLimit.a=b", "", "expected a key"),
             (SharedSettings::SUPER_DIGEST, "super:secret", "expected USER:HASH"),
         ] {
-            let error = SharedSettings::check(key, value, None).unwrap_err();
+            let error = SharedSettings::check(key, value, ValueContext::default()).unwrap_err();
             assert!(error.contains(cause), "{key}: {error}");
         }
     }

@@ -12,6 +12,7 @@
 use der::asn1::AnyRef;
 use der::{Encode, Tag};
 
+use super::client_name::starts_with_scheme;
 use super::sasl::without_prefix;
 
 /// Object identifiers, their names, and how a value is encoded. Java prints those without a fixed encoding by their first name, and
@@ -60,6 +61,8 @@ pub(super) struct TypedSubject {
     pub(super) id: String,
     /// The program whose order of attributes was assumed, if the text may also be in the opposite order.
     pub(super) assumed_order: Option<&'static str>,
+    /// Whether it has common names with other attributes between them, as a list of subjects has.
+    pub(super) repeats_common_name: bool,
 }
 
 impl TypedSubject {
@@ -102,8 +105,31 @@ impl TypedSubject {
         } else if is_from_openssl {
             parts.iter_mut().for_each(|part| part.reverse());
         }
-        Ok(Self { id: parts.iter().map(|part| part.join("+")).collect::<Vec<_>>().join(","), assumed_order })
+        let runs = parts.chunk_by(|one, next| one[0].starts_with("CN=") == next[0].starts_with("CN="));
+        let repeats_common_name = runs.filter(|run| run[0][0].starts_with("CN=")).count() > 1;
+        Ok(Self {
+            id: parts.iter().map(|part| part.join("+")).collect::<Vec<_>>().join(","),
+            assumed_order,
+            repeats_common_name,
+        })
     }
+}
+
+/// Whether a backslash before this text is an escape of a subject: it precedes a comma within a value, or a byte of UTF-8.
+pub(super) fn is_escape(text: &str) -> bool {
+    let byte = text.strip_prefix('x').unwrap_or(text).get(..2).filter(|two| *two == two.to_ascii_uppercase());
+    let is_in_value = |rest: &str| {
+        // Java's own files have `\=` and `\:`.
+        let next: String = rest.chars().take(64).filter(|letter| *letter != '\\').collect();
+        attribute_name(&next).is_none() && !starts_with_scheme(next.trim_start())
+    };
+    text.strip_prefix(',').is_some_and(is_in_value)
+        || byte.is_some_and(|two| u8::from_str_radix(two, 16).is_ok_and(|byte| byte >= 0x80))
+}
+
+/// Whether a setting names a certificate.
+pub(super) fn has_subject(key: &str, value: &str) -> bool {
+    key.contains("X509AuthenticationProvider.") || value.to_ascii_lowercase().contains("x509:")
 }
 
 /// The `NAME=` at the beginning of a text, and what follows it.
@@ -144,10 +170,7 @@ fn read_attribute<'t>(
         } else if !is_quoted && separators.contains(letter) && attribute_name(after).is_some() {
             break;
         } else if !is_quoted && !is_printed {
-            let is_common_name = known.is_some_and(|(oid, _)| oid == ATTRIBUTES[0].0);
-            if separators.contains(letter) && after.trim().is_empty()
-                || ",;".contains(letter) && is_common_name && !has_slashes
-            {
+            if separators.contains(letter) && after.trim().is_empty() || ",;".contains(letter) && !has_slashes {
                 return Err(format!("no attribute follows `{letter}`; put a value that contains it in double quotes"));
             }
             let follows_word = " /".contains(letter) && !after.starts_with(' ');

@@ -36,7 +36,7 @@ settings! {
         /// Longest session timeout that a client can negotiate, in ms.
         session_timeout_max_ms: Option<i32> = unset("maxSessionTimeout", "20 ticks", unless_negative).file_only();
         /// The [log level](log-messages.md#log-level-and-format), optionally with levels for modules: `info,zkd::net=debug`.
-        log_level: Option<String> = optional("logLevel", "`info`", log_level).zkd().reloadable();
+        log_level: Option<String> = optional("logLevel", "`--log-level`, or `info`", log_level).zkd().reloadable();
 
         in "membership"
         /// The members (N is 0 to 255), and their groups and weights in a hierarchical quorum, for example `group.1=1:2:3`. The
@@ -57,7 +57,7 @@ settings! {
         /// Maximum total number of client connections. 0 means unlimited.
         connections_max: Option<usize> = key("maxCnxns", "0", limit).shared();
         /// Maximum request size, in bytes and without a unit. It also limits the size of a znode's data.
-        frame_bytes_max: usize = key("jute.maxbuffer", "1048575", positive).apache(BareProperty).must_match(Value);
+        frame_bytes_max: usize = key("jute.maxbuffer", "1048575", request_size).apache(BareProperty).must_match(Value);
         /// Number of bytes by which a transaction may exceed `jute.maxbuffer`. At least 1024 are allowed.
         frame_extra_bytes: Option<usize> = optional("jute.maxbuffer.extrasize", "`jute.maxbuffer`", natural);
         /// Maximum number of outstanding requests. At the limit, the server stops reading from connections that have outstanding

@@ -3,6 +3,7 @@
 //! A parser refuses a text by saying what it expected. A text that an earlier release accepted must still start a server, so it gets
 //! a [`Remark`] instead: a warning in a file, and the reason for a refusal in a command.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use jiff::{Span, SpanRelativeTo};
 
-use super::{Compression, Config, DynamicConfig, Secret, Setting};
+use super::{ClientIdentity, Compression, Config, DigestAlgorithm, DynamicConfig, Secret, Setting};
 use crate::wire::path::{self, PathError};
 
 /// Why a value is invalid: what was expected instead.
@@ -32,23 +33,52 @@ pub(super) enum Remark {
     Ambiguous(String),
     /// Older servers understand it only in this form.
     Respelt(String),
-    /// zkd ignores all or part of it. The text names the key.
+    /// It is no value with an effect. The text names the key.
+    Ineffective(String),
+    /// zkd ignores a part of it, or the key. The text names the key.
     Ignored(String),
+}
+
+/// The server's other settings on which the meaning of a value depends, as far as they are known.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ValueContext {
+    pub(super) client_identity: Option<ClientIdentity>,
+    pub(super) digest_algorithm: Option<DigestAlgorithm>,
+}
+
+impl ValueContext {
+    /// That of a server with these settings.
+    #[must_use]
+    pub const fn of(config: &Config) -> Self {
+        Self {
+            client_identity: Some(config.tls.client.client_identity),
+            digest_algorithm: Some(config.digest_algorithm),
+        }
+    }
+
+    /// That of a member that reports these settings for comparison.
+    #[must_use]
+    pub fn reported(settings: &BTreeMap<String, String>) -> Self {
+        let config = Config::valid_part("", "", &Vec::from_iter(settings.clone()));
+        Self {
+            client_identity: (!settings.is_empty()).then_some(config.tls.client.client_identity),
+            digest_algorithm: None,
+        }
+    }
 }
 
 /// The value of a setting while it is parsed.
 pub(super) struct ValueText<'a> {
     pub(super) text: &'a str,
     pub(super) setting: &'a Setting,
-    /// The server's other settings, if they are known.
-    pub(super) context: Option<&'a Config>,
+    pub(super) context: ValueContext,
     /// The value as `zkd config` stores and prints it. Every release must read it as this one reads `text`.
     pub(super) normal: Secret,
     pub(super) remarks: Vec<Remark>,
 }
 
 impl<'a> ValueText<'a> {
-    pub(super) fn new(setting: &'a Setting, context: Option<&'a Config>) -> Self {
+    pub(super) fn new(setting: &'a Setting, context: ValueContext) -> Self {
         Self { text: &setting.value, setting, context, normal: Secret(setting.value.clone()), remarks: Vec::new() }
     }
 
@@ -198,6 +228,15 @@ pub(super) fn total_size<T: TryFrom<i64>>(value: &mut ValueText<'_>, most: i64) 
     size(value, 1..=most)
 }
 
+/// Parses `jute.maxbuffer`, which has no unit in Apache.
+pub(super) fn request_size(value: &mut ValueText<'_>) -> ValueResult<usize> {
+    let bytes = positive(value)?;
+    if bytes < 256 {
+        value.unusable(format!("{bytes} bytes are too few for a request; for {bytes} MiB, write {}", bytes << 20));
+    }
+    Ok(bytes)
+}
+
 /// Parses a duration with a unit, such as `500ms`, `30min`, `1h 30m` or `2 weeks`.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
@@ -245,7 +284,7 @@ pub(super) fn exactly(value: &mut ValueText<'_>, word: &str) -> ValueResult<bool
     if !["yes", "no"].contains(&value.text) {
         let text =
             format!("{}={} has no effect: the only value with an effect is {word}", value.setting.key, value.text);
-        value.remarks.push(Remark::Ignored(text));
+        value.remarks.push(Remark::Ineffective(text));
     }
     let is_yes = (value.text == word) == (word == "yes");
     value.means(if is_yes { "yes" } else { "no" });

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::values::Remark;
-use super::{Config, ConfigError, Key, KeyDefault, Secret, Setting, SettingSource, keys};
+use super::{
+    AppMode, AppRule, Config, ConfigError, Key, KeyDefault, Secret, Setting, SettingSource, ValueContext, keys,
+};
 
 /// The settings by their usual names. Their `Debug` output has no values.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -71,11 +73,11 @@ pub struct CheckedValue {
 
 impl CheckedValue {
     /// Checks a value for a command. That is stricter than for a file, which must still start a server if it did with an earlier
-    /// release. `context` has the other settings of the server, if they are known.
+    /// release.
     ///
     /// # Errors
     /// Why the value is invalid, or cannot match or work.
-    pub fn new(key: &str, value: &str, context: Option<&Config>) -> Result<Self, String> {
+    pub fn new(key: &str, value: &str, context: ValueContext) -> Result<Self, String> {
         let setting = Setting::new(SettingSource::CommandLine, key, value.trim());
         let without_place = |error: ConfigError| error.to_string().replacen("command line: ", "", 1);
         if setting.quote_or_comment().is_some() {
@@ -86,6 +88,7 @@ impl CheckedValue {
         for remark in remarks {
             match remark {
                 Remark::Unusable(why) => return Err(format!("{key}: {why}")),
+                Remark::Ineffective(why) => return Err(why),
                 Remark::Ambiguous(how) => warnings.push(format!("{key}: {how}")),
                 Remark::Respelt(_) | Remark::Ignored(_) => {}
             }
@@ -125,20 +128,38 @@ impl Config {
         {
             let setting = Setting::new(place.clone(), key, &text.0);
             // Quotes and comments have a warning of their own, which names the cause.
-            let read =
-                keys::read(&mut scratch, &setting, Some(self)).ok().filter(|_| setting.quote_or_comment().is_none());
+            let read = keys::read(&mut scratch, &setting, ValueContext::of(self))
+                .ok()
+                .filter(|_| setting.quote_or_comment().is_none());
             for remark in read.into_iter().flat_map(|(_, remarks)| remarks) {
                 let text = match remark {
                     Remark::Unusable(text) | Remark::Ambiguous(text) => text,
                     Remark::Respelt(form) => {
-                        format!("read as {form}; write that, so that older servers understand it too")
+                        format!("read as {form}; write it in this form, so that older servers understand it too")
                     }
-                    Remark::Ignored(_) => continue,
+                    Remark::Ineffective(_) | Remark::Ignored(_) => continue,
                 };
                 let is_escaped = text.contains('\\') && matches!(place, SettingSource::Line(..));
                 warnings.push(format!(
                     "{place}: {key}: {text}{}",
                     if is_escaped { "; in a file, double each backslash" } else { "" }
+                ));
+            }
+        }
+        // Two spellings of an identity may have been different identities for an earlier release.
+        let rules = &self.applications.rules;
+        for (name, removed) in rules.iter().filter(|(_, rule)| rule.mode == AppMode::Removed) {
+            let is_same = |rule: &AppRule| {
+                rule.mode != AppMode::Removed && (&rule.scheme, &rule.id) == (&removed.scheme, &removed.id)
+            };
+            let is_here = |name: &str| {
+                self.written.effective.get(&format!("appRule.{name}")).is_some_and(|it| is_wanted(&it.place))
+            };
+            if let Some((other, _)) =
+                rules.iter().find(|(other, rule)| is_same(rule) && (is_here(name) || is_here(other)))
+            {
+                warnings.push(format!(
+                    "appRule.{name} locks out the application {other}, which has the same identity; unset it"
                 ));
             }
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::health::{Liveness, failures_tolerated};
 use super::member_entry::{NewEntry, places};
-use crate::config::{ServerRole, ServerSpec, is_wildcard};
+use crate::config::{Config, ServerRole, ServerSpec, is_wildcard};
 use crate::replication::zab::Ensemble;
 use crate::wire::ids::Sid;
 
@@ -15,17 +15,6 @@ pub struct MemberChange {
     pub leaving: Option<Sid>,
     /// With the role that it has in the end.
     pub joining: Option<ServerSpec>,
-}
-
-/// The settings that limit which members an ensemble can have.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct MemberLimits {
-    /// `standaloneEnabled`.
-    pub standalone_enabled: bool,
-    /// `multiAddress.enabled`.
-    pub several_addresses: bool,
-    /// Whether `oraclePath` is set.
-    pub has_oracle: bool,
 }
 
 /// Why a change is not safe now.
@@ -110,14 +99,14 @@ impl MemberChange {
     }
 
     /// Checks what does not depend on the state of the members.
-    pub fn check_members(&self, current: &Ensemble, limits: MemberLimits) -> Result<(), String> {
+    pub fn check_members(&self, current: &Ensemble, config: &Config) -> Result<(), String> {
         let by_hand = "change the complete configuration by hand, as the manual describes under \"Add, remove and replace servers\"";
         if !current.is_majority() {
             return Err(format!("this ensemble has groups or weights, which this command cannot assign; {by_hand}"));
         }
         let next = self.applied_to(current);
         let moves_voter = self.moves_id(current) && self.leaving.is_some_and(|old| current.is_voter(old));
-        if limits.has_oracle && (!next.same_quorums(current) || moves_voter) {
+        if config.quorum.oracle.is_some() && (!next.same_quorums(current) || moves_voter) {
             return Err(format!(
                 "with oraclePath, this command cannot tell whether a change of voters is safe; {by_hand}"
             ));
@@ -126,13 +115,13 @@ impl MemberChange {
         if voters == 0 {
             return Err("no voter would be left; add another voter first".to_owned());
         }
-        if voters == 1 && limits.standalone_enabled {
+        if voters == 1 && config.standalone {
             return Err(
                 "only one voter would be left, which requires standaloneEnabled=false on all servers".to_owned()
             );
         }
         let Some(joining) = &self.joining else { return Ok(()) };
-        if joining.addresses.len() > 1 && !limits.several_addresses {
+        if joining.addresses.len() > 1 && !config.quorum.multi_address {
             return Err("an entry with several addresses requires multiAddress.enabled=true on all servers".to_owned());
         }
         // This includes the leaving member: both are in the configuration while the new one catches up.
@@ -282,10 +271,10 @@ mod tests {
 
     #[test]
     fn impossible_members_are_refused() {
-        let usual = MemberLimits { standalone_enabled: true, ..MemberLimits::default() };
+        let usual = "";
         let grouped = voters(3).with_groups([(1, vec![Sid(1), Sid(2), Sid(3)])], []).unwrap();
-        for (current, old, entry, limits, expected) in [
-            (voters(1), Some(1), None, MemberLimits::default(), "no voter"),
+        for (current, old, entry, line, expected) in [
+            (voters(1), Some(1), None, "standaloneEnabled=false", "no voter"),
             (voters(2), Some(1), None, usual, "standaloneEnabled=false"),
             (voters(3), Some(9), None, usual, "the members are 1, 2, 3"),
             (voters(3), None, Some("3=zk4"), usual, "already a member"),
@@ -293,10 +282,11 @@ mod tests {
             (voters(3), Some(1), Some("3=zk4"), usual, "already a member"),
             (voters(3), None, Some("4=zk3:4:5;3"), usual, "server 3 already uses port 3 on zk3"),
             (voters(3), None, Some("4=a:1:2|b:1:2"), usual, "multiAddress.enabled"),
-            (voters(2), None, Some("4=zk4"), MemberLimits { has_oracle: true, ..usual }, "oraclePath"),
+            (voters(2), None, Some("4=zk4"), "oraclePath=/o", "oraclePath"),
             (grouped, None, Some("4=zk4"), usual, "groups or weights"),
         ] {
-            let error = change(&current, old, entry).and_then(|it| it.check_members(&current, limits)).unwrap_err();
+            let config = Config::valid_part("zoo.cfg", line, &[]);
+            let error = change(&current, old, entry).and_then(|it| it.check_members(&current, &config)).unwrap_err();
             assert!(error.contains(expected), "{error}");
         }
     }

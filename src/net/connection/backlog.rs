@@ -152,7 +152,7 @@ impl ConnectionIo {
         let arrival = FrameArrival { renews_session: false, ..FrameArrival::at(self.context.clock.now().steady_ms) };
         let (database, mut state, before) = (self.context.database.read(), self.connection.lock(), *pings);
         while *pings > 0 && takes_requests(&state) {
-            receive(&database, &self.connection, &mut state, &PING[4..], arrival, self.limits.connections.receive);
+            receive(&database, &self.connection, &mut state, &PING[4..], arrival);
             self.context.statistics.received(1);
             *pings -= 1;
         }

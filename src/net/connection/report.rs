@@ -56,7 +56,7 @@ impl ConnectionIo {
             return Poll::Ready(Ok(StepResult::Closed));
         };
         if report.poll_send(&mut self.stream, cx)?.is_pending() {
-            let timeout = Duration::from_millis(self.limits.connections.sessionless_ms).saturating_mul(STUCK_TIMEOUTS);
+            let timeout = Duration::from_millis(self.limits.settings.sessionless_ms).saturating_mul(STUCK_TIMEOUTS);
             ready!(report.stuck_timer.get_or_insert_with(|| Box::pin(sleep(timeout))).as_mut().poll(cx));
             tracing::info!(
                 client = %self.connection.address(), ?timeout,

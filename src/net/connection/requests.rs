@@ -71,11 +71,8 @@ impl ConnectionIo {
                 let frame = match next {
                     NextFrame::Complete(frame) => frame,
                     NextFrame::TooLong(start, length) => {
-                        let (arrival, config) = (
-                            FrameArrival { now_ms, wall_ms, waited_ms: 0, renews_session },
-                            self.limits.connections.receive,
-                        );
-                        receive_too_long(&database, &self.connection, &mut state, (start, length), arrival, config);
+                        let arrival = FrameArrival { now_ms, wall_ms, waited_ms: 0, renews_session };
+                        receive_too_long(&database, &self.connection, &mut state, (start, length), arrival);
                         let rest = &mut waiting.get_or_insert_default().skip;
                         *rest = 4 + length;
                         done += skip(rest, &input[done..]);
@@ -107,7 +104,7 @@ impl ConnectionIo {
                     break;
                 }
                 let arrival = FrameArrival { now_ms, wall_ms, waited_ms, renews_session };
-                let received = turn.receive(&database, &mut state, frame, arrival, self.limits.connections.receive);
+                let received = turn.receive(&database, &mut state, frame, arrival);
                 if done < input.len() && is_quick(frame) {
                     last_time = Some(now).filter(|_| packets % UNTIMED_MAX != 0);
                     if packets == 1 && matches!(received, Received::Done) {
@@ -197,7 +194,7 @@ impl ConnectionIo {
         }
         let length = frame_length(input)?;
         match usize::try_from(length) {
-            Ok(length) if length <= self.limits.connections.frame_bytes_max => {
+            Ok(length) if length <= self.limits.settings.frame_bytes_max => {
                 input.get(4..4 + length).map(NextFrame::Complete)
             }
             Ok(length) if state.phase() == ConnectionPhase::Open => {
@@ -207,7 +204,7 @@ impl ConnectionIo {
                 tracing::debug!(
                     client = %self.connection.address(),
                     length,
-                    max = self.limits.connections.frame_bytes_max,
+                    max = self.limits.settings.frame_bytes_max,
                     "closing a client connection: a request is longer than jute.maxbuffer allows, or its length is negative"
                 );
                 state.cut();

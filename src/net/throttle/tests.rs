@@ -2,26 +2,27 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::*;
 
-const RULES: ConnectionThrottleConfig = ConnectionThrottleConfig {
-    tokens_max: 2,
-    fill_count: 1,
-    fill_ms: 10,
-    freeze_ms: None,
-    drop_increase: 0.5,
-    drop_decrease: 0.25,
-    decrease_ratio: 0.5,
-    new_session_weight: 1,
-    renewed_session_weight: 2,
-};
+fn rules() -> ThrottleConfig {
+    ThrottleConfig {
+        tokens: 2,
+        fill_ms: 10,
+        drop_increase: 0.5,
+        drop_decrease: 0.25,
+        decrease_ratio: 0.5,
+        weighted: true,
+        global_weight: 1,
+        requests_max: 2,
+        ..ThrottleConfig::default()
+    }
+}
 
-fn throttles(connections: ConnectionThrottleConfig) -> Throttles {
-    let requests = &ThrottleConfig { requests_max: 2, ..ThrottleConfig::default() };
-    Throttles::new(connections, requests, Arc::default(), Arc::default())
+fn throttles(throttle: ThrottleConfig) -> Throttles {
+    Throttles::new(&Config { throttle, ..Config::default() }, Arc::default(), Arc::default())
 }
 
 #[test]
 fn sessions_take_tokens_that_come_back_with_time() {
-    let throttles = throttles(RULES);
+    let throttles = throttles(rules());
     let ask = |session, now_ms| throttles.admit(SessionId(session), now_ms, 0.0);
     assert!(ask(0, 1) && ask(0, 1), "the bucket is full at first");
     assert!(!ask(0, 5) && !ask(0, 10), "then it is empty");
@@ -35,7 +36,7 @@ fn sessions_take_tokens_that_come_back_with_time() {
 
 #[test]
 fn an_empty_bucket_raises_the_chance_to_be_refused() {
-    let throttles = throttles(ConnectionThrottleConfig { freeze_ms: Some(0), ..RULES });
+    let throttles = throttles(ThrottleConfig { freeze_ms: Some(0), ..rules() });
     let ask = |now_ms, dice| throttles.admit(SessionId::NONE, now_ms, dice);
     assert!(ask(1, 0.0) && ask(2, 0.0), "the chance is 0 while there are tokens");
     assert!(!ask(3, 0.9));
@@ -47,7 +48,7 @@ fn an_empty_bucket_raises_the_chance_to_be_refused() {
 
 #[test]
 fn without_a_limit_all_sessions_are_admitted() {
-    let throttles = throttles(ConnectionThrottleConfig { tokens_max: 0, ..RULES });
+    let throttles = throttles(ThrottleConfig { tokens: 0, ..rules() });
     assert!((0..1000).all(|_| throttles.admit(SessionId::NONE, 1, 0.0)));
 }
 
@@ -59,7 +60,7 @@ fn stalled_connections_go_on_in_order_when_there_is_room() {
             self.0.lock().push(self.1);
         }
     }
-    let throttles = throttles(RULES);
+    let throttles = throttles(rules());
     throttles.statistics.outstanding.store(2, Relaxed);
     assert!(!throttles.has_room());
     let wakers: Vec<_> = (0..3).map(|at| Arc::new(Woken(Mutex::default(), at))).collect();

@@ -249,7 +249,7 @@ impl EventLoop {
             if now.steady_ms >= sessionless_check_ms {
                 sessionless_check_ms = now.steady_ms + SESSIONLESS_CHECK_MS;
                 let clients = &self.executor.clients;
-                clients.connections.expire_sessionless(&clients.limits.get().connections, now.steady_ms);
+                clients.connections.expire_sessionless(clients.limits.get().settings.sessionless_ms, now.steady_ms);
                 clients.database.read().fit_clients_beside_tree(&clients.statistics.unread, &mut wake);
                 clients.statistics.unread.close_stalled(&mut wake);
                 return_free_memory();

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use super::event_loop::EventLoopHandle;
 use super::peer_config::peer_limits;
-use super::settings::{ServerSettings, SettingsError, connection_throttle};
+use super::settings::{ServerSettings, SettingsError};
 use crate::config::{AcceptedLogins, Config, DynamicConfig, QuorumSaslConfig, SharedSettings};
 use crate::database::auth::SettingsZnode;
 use crate::database::auth::sasl::{SaslLogins, SaslMechanism};
-use crate::net::ClientContext;
+use crate::net::{ClientContext, ClientLimits};
 use crate::replication::peer::{Input, ReloadedSettings};
 use crate::server::admin::{ServerView, announce};
 use crate::wire::ids::Zxid;
@@ -76,8 +76,8 @@ impl LiveSettings {
             database_limits: settings.database_limits(),
         })));
         view.settings.set(Arc::clone(config));
-        self.clients.limits.set(settings.client_limits());
-        view.throttles.configure(connection_throttle(config), &config.throttle);
+        self.clients.limits.set(ClientLimits::new(&settings.config));
+        view.throttles.configure(config);
         // A query runs after the inputs that were sent before it.
         self.event_loop.inspect(|_| ());
         view.statistics.unread.limit(view.database.read().unread_bytes_max());

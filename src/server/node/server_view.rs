@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicI32};
 use parking_lot::RwLock;
 
 use super::event_loop::EventLoopHandle;
-use super::settings::{ServerSettings, absolute, connection_throttle};
+use super::settings::{ServerSettings, absolute};
 use crate::config::Reloadable;
 use crate::database::pipeline::{ServerStatistics, SharedDatabase};
 use crate::disk::VERSION_DIR;
 use crate::metrics::Metrics;
-use crate::net::{AdmissionControl, ClientContext, Clock, Connections, Throttles};
+use crate::net::{AdmissionControl, ClientContext, ClientLimits, Clock, Connections, Throttles};
 use crate::replication::peer::{Mode, RoleStatus};
 use crate::security::Tls;
 use crate::server::admin::{
@@ -36,12 +36,7 @@ pub(super) fn server_view(
     if settings.ensemble.is_some() {
         statistics.activity.set_ensemble();
     }
-    let throttles = Arc::new(Throttles::new(
-        connection_throttle(&settings.config),
-        &settings.config.throttle,
-        Arc::clone(&statistics),
-        Arc::clone(&metrics),
-    ));
+    let throttles = Arc::new(Throttles::new(&settings.config, Arc::clone(&statistics), Arc::clone(&metrics)));
     let client_port = settings.client_address.as_ref().map_or(NO_PORT, |client| client.port.into());
     let connections = Arc::new(Connections::default());
     *connections.shared_settings.lock() = settings.config.sharing.is_enabled.then_some(Zxid::ZERO);
@@ -80,7 +75,7 @@ pub(super) fn client_context(
         clock: Arc::clone(&view.clock),
         connections: Arc::clone(&view.connections),
         statistics: Arc::clone(&view.statistics),
-        limits: Reloadable::new(settings.client_limits()),
+        limits: Reloadable::new(ClientLimits::new(&settings.config)),
         throttles: Arc::clone(&view.throttles),
         admission: AdmissionControl::new(&settings.budget),
         serving: AtomicBool::new(view.role_status.read().serves),

@@ -6,17 +6,14 @@ use std::time::Duration;
 
 use super::kerberos_keys::{KerberosKeys, KerberosKeysError};
 use super::memory_limit::{mapped_bytes_max, memory_limit};
-use crate::config::{AcceptedLogins, Config, HostPort, MemoryBudget, OwnLogin, ServerRole};
+use crate::config::{AcceptedLogins, Config, HostPort, MemoryBudget, OwnLogin};
 use crate::database::auth::sasl::{ClientLoginConfig, NonceGenerator, SaslLogins, SaslMechanism};
 use crate::database::auth::{AuthConfig, Confinement, EnsembleNames, Identity};
-use crate::database::pipeline::{DatabaseLimits, EarlyRefusalConfig, LargeRequestConfig, ReceiveConfig};
+use crate::database::pipeline::DatabaseLimits;
 use crate::database::storage::recovery::RecoveryOptions;
 use crate::database::tree::{TreeOptions, TtlEncoding};
-use crate::disk::{Directories, FlushConfig, LogOptions};
-use crate::net::{
-    ClientLimits, ConnectionLimits, ConnectionThrottleConfig, ElectionPortConfig, QuorumLoginConfig, QuorumPortConfig,
-    QuorumSasl, ShownLogin,
-};
+use crate::disk::{Directories, LogOptions};
+use crate::net::{ElectionPortConfig, QuorumLoginConfig, QuorumPortConfig, QuorumSasl, ShownLogin};
 use crate::replication::peer::EnsembleConfig;
 use crate::replication::zab::{ElectionConfig, ElectionLink, Ensemble, EnsembleError, Membership};
 use crate::security::{QuorumTls, secret_bytes};
@@ -113,17 +110,7 @@ impl ServerSettings {
             memory_source,
             auth,
             kerberos,
-            log: LogOptions {
-                prealloc_bytes: config.log_preallocation_bytes,
-                force_sync: config.force_sync,
-                fsync_warning_ms: config.fsync_warning_ms,
-                size_limit_bytes: config.log_bytes_max,
-                flush: FlushConfig {
-                    delay: Duration::from_millis(config.flush_delay_ms),
-                    poll: Duration::from_millis(config.flush_poll_ms.unwrap_or(config.flush_delay_ms / 3)),
-                    txns_max: config.flush_txns_max,
-                },
-            },
+            log: LogOptions::of(config),
             recovery: RecoveryOptions {
                 autocreate: config.creates_database(),
                 trust_empty_snapshot: config.trust_empty_snapshot,
@@ -154,10 +141,6 @@ impl ServerSettings {
             (true, true) => TtlEncoding::TopBit,
         };
         TreeOptions { hash_seed, ttl_encoding, digest: self.config.digest }
-    }
-
-    pub(super) fn client_limits(&self) -> ClientLimits {
-        ClientLimits::new(limits(&self.config), &self.config)
     }
 
     /// The address of `clientPort` at the start. A reconfiguration can move the port later.
@@ -235,53 +218,6 @@ fn ensemble(
     })
 }
 
-fn limits(config: &Config) -> ConnectionLimits {
-    ConnectionLimits {
-        frame_bytes_max: config.frame_bytes_max,
-        per_address_max: config.connections_per_address_max.unwrap_or(0),
-        total_max: config.connections_max.unwrap_or(0),
-        outstanding_max: outstanding_max(config),
-        receive: ReceiveConfig {
-            large: LargeRequestConfig {
-                threshold: config.large_request_threshold,
-                bytes_max: config.large_request_bytes_max,
-            },
-            early: EarlyRefusalConfig {
-                op_wait_max_ms: config.throttle.op_wait_max_ms,
-                // A standalone server checks ACLs only once, when it prepares the txn.
-                check_acls: config.eager_acl_check && config.is_distributed(),
-            },
-        },
-        sessionless_ms: config.sessionless_ms,
-    }
-}
-
-pub(super) fn connection_throttle(config: &Config) -> ConnectionThrottleConfig {
-    let (throttle, weights) = (&config.throttle, config.throttle.weights());
-    let local = config.is_distributed() && config.quorum.local_sessions;
-    ConnectionThrottleConfig {
-        tokens_max: throttle.tokens.saturating_mul(weights.global),
-        fill_count: throttle.fill_count.saturating_mul(weights.global),
-        fill_ms: throttle.fill_ms,
-        freeze_ms: throttle.freeze_ms,
-        drop_increase: throttle.drop_increase,
-        drop_decrease: throttle.drop_decrease,
-        decrease_ratio: throttle.decrease_ratio,
-        new_session_weight: if local { weights.local } else { weights.global },
-        renewed_session_weight: weights.renew,
-    }
-}
-
-/// `globalOutstandingLimit` is shared: if there are more than two voters, each server may have a part of it (CF-35).
-fn outstanding_max(config: &Config) -> i64 {
-    let voters = i64::try_from(config.members.count(ServerRole::Participant)).unwrap_or(i64::MAX);
-    if config.is_distributed() && voters > 2 {
-        (config.outstanding_max / (voters - 1)).max(1)
-    } else {
-        config.outstanding_max
-    }
-}
-
 fn auth(config: &Config, kerberos: &mut KerberosKeys) -> Result<AuthConfig, SettingsError> {
     Ok(AuthConfig {
         skip_acl: config.skip_acl,
@@ -345,21 +281,4 @@ fn quorum_sasl(config: &Config, kerberos: &mut KerberosKeys) -> Result<QuorumSas
 /// Returns a generator of nonces that nobody can predict: its secret comes from the system's random numbers.
 fn nonces() -> Result<NonceGenerator, SettingsError> {
     secret_bytes().map(NonceGenerator::new).map_err(|error| SettingsError::Random(error.to_string()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn voters_share_the_limit_of_outstanding_requests() {
-        let limit = |members: &str| {
-            let text = format!("dataDir=/d\nglobalOutstandingLimit=100\ninitLimit=5\nsyncLimit=2\n{members}");
-            outstanding_max(&Config::parse("zoo.cfg", &text, &[]).expect("good"))
-        };
-        let voters = |count| (1..=count).map(|id| format!("server.{id}=a:1:2\n")).collect::<String>();
-        assert_eq!([limit(""), limit(&voters(2)), limit(&voters(3)), limit(&voters(5))], [100, 100, 50, 25]);
-        let observed = voters(3) + "server.4=b:1:2:observer\nserver.5=c:1:2:observer";
-        assert_eq!(limit(&observed), 50, "observers do not reduce the share");
-    }
 }

@@ -4,6 +4,7 @@
 
 pub(crate) mod socket;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
@@ -72,7 +73,8 @@ impl ServerReloader {
     fn take_shared(&self, layers: &mut ConfigLayers) {
         let Some(shared) = self.server.shared_settings_unless(layers.shared.1) else { return };
         let (config, mut skipped) = layers.own.with_shared(&shared.0);
-        for SettingChange { key, old, new } in layers.in_effect().reloaded(&config, None).1.applied {
+        let before = layers.in_effect();
+        for SettingChange { key, old, new } in before.reloaded(&config, None).1.applied {
             tracing::info!(key, old, new, "a shared setting has changed");
         }
         layers.shared = shared;
@@ -81,7 +83,8 @@ impl ServerReloader {
             Err(error) => skipped.push(error.to_string()),
         }
         self.server.report_shared(&config, layers.shared.1);
-        for reason in config.shared_doubts() {
+        let known: BTreeSet<_> = before.shared_doubts().into_iter().collect();
+        for reason in config.shared_doubts().into_iter().filter(|reason| !known.contains(reason)) {
             tracing::warn!(reason, "a shared setting may not do what was meant; set it again with zkd config");
         }
         for reason in skipped {

@@ -12,7 +12,7 @@ use super::directory::{DEFAULT_DIRECTORY, EnsembleDirectory, connect_as_operator
 use crate::client::api::{AddApp, ListMembers, RemoveApp};
 use crate::config::{AppMode, AppRule};
 use crate::tools::connect_args::ConnectArgs;
-use crate::tools::remote::any_member;
+use crate::tools::remote::{any_member, value_context};
 use crate::tools::values;
 
 #[derive(Debug, Args)]
@@ -66,7 +66,7 @@ struct AppAddArgs {
     read_paths: Vec<String>,
     /// Use this identity instead of a certificate from the directory: sasl:USER, digest:USER:HASH or x509:SUBJECT.
     ///
-    /// A subject may be copied from the output of keytool or openssl.
+    /// After x509:, you can paste the subject from keytool or openssl.
     #[arg(long, value_name = "SCHEME:ID")]
     identity: Option<String>,
     /// Where the certificate will be on the application's host. The default is where it is written.
@@ -76,7 +76,7 @@ struct AppAddArgs {
     #[arg(long, value_name = "COUNT", requires = "paths")]
     max_znodes: Option<u64>,
     /// The quota of each reserved subtree, in bytes of data, such as 100M.
-    #[arg(long, value_name = "SIZE", requires = "paths", value_parser = values::size::<u64>)]
+    #[arg(long, value_name = "SIZE", requires = "paths", value_parser = values::quota_size)]
     max_bytes: Option<u64>,
     /// Delay its requests above this many a second on one member.
     #[arg(long, value_name = "COUNT")]
@@ -113,10 +113,14 @@ fn add(directory: &Path, args: &AppAddArgs) -> anyhow::Result<ExitCode> {
         None => certify(directory, args).context("cannot provide a certificate, and there is no --identity")?,
     };
     let (scheme, id) = identity.split_once(':').unwrap_or_default();
+    let scheme = &*scheme.trim().to_ascii_lowercase();
+    ensure!(
+        ["x509", "sasl", "digest"].contains(&scheme),
+        "--identity begins with x509:, sasl: or digest:, as in x509:CN=kafka"
+    );
     let mode = if args.report { AppMode::Report } else { AppMode::Enforce };
     let (paths, read_paths) = (args.paths.clone(), args.read_paths.clone());
     let rule = AppRule { scheme: scheme.to_owned(), id: id.to_owned(), paths, read_paths, mode }.to_string();
-    let rule = values::setting(&format!("appRule.{}", args.name.trim()), &rule)?;
     let remote = connect_as_operator(directory, &args.connect)?;
     let overview = remote.overview()?;
     ensure!(
@@ -124,6 +128,7 @@ fn add(directory: &Path, args: &AppAddArgs) -> anyhow::Result<ExitCode> {
         "an application's paths are absolute; name the servers without a chroot"
     );
     let member = any_member(&overview, None)?;
+    let rule = values::setting(&format!("appRule.{}", args.name.trim()), &rule, value_context(member))?;
     let request = AddApp { name: args.name.trim().to_owned(), rule, max_znodes, max_bytes, rate, force, dry_run };
     let (result, mut json) = remote.act(member, &request)?;
 
@@ -135,7 +140,7 @@ fn add(directory: &Path, args: &AppAddArgs) -> anyhow::Result<ExitCode> {
         (inventory.connection_string(), describe_last_client(&inventory, &root, chroot)?)
     } else {
         let members = remote.act(member, &ListMembers {}).map(|(list, _)| list.members).unwrap_or_default();
-        let addresses = members.into_iter().filter_map(|one| match &*scheme.to_ascii_lowercase() {
+        let addresses = members.into_iter().filter_map(|one| match scheme {
             "x509" => one.secure_client_address.or(one.client_address),
             _ => one.client_address.or(one.secure_client_address),
         });

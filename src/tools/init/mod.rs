@@ -157,7 +157,7 @@ fn plan(args: &InitArgs, root: &str, super_digest: String) -> anyhow::Result<Inv
         super_digest,
         valid_for: args.valid_for,
         alt_names: Vec::new(),
-        settings: args.settings.clone(),
+        settings: templates::checked_settings(&args.settings)?,
         ports: PortSet {
             client: args.client_port,
             quorum: args.quorum_port,

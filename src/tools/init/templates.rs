@@ -7,7 +7,7 @@ use anyhow::{bail, ensure};
 use super::inventory::{ClientRecord, Inventory, SUPER_PATTERN, ServerRecord};
 use super::names::join;
 use super::running::RunningEnsemble;
-use crate::config::{Key, key_value};
+use crate::config::{Config, Key, ValueContext, key_value};
 use crate::security::secret_bytes;
 use crate::tools::values;
 
@@ -43,8 +43,14 @@ pub(super) fn setting(text: &str) -> anyhow::Result<(String, String)> {
     let fixed = FIXED_KEYS.iter().find(|(fixed, _)| *fixed == key).map(|(_, option)| *option);
     match fixed.or_else(|| is_entry.then_some("the list of hosts")) {
         Some(option) => bail!("use {option} instead"),
-        None => Ok((key.to_owned(), values::setting(key, &value)?)),
+        None => Ok((key.to_owned(), value)),
     }
+}
+
+/// The values of `--setting` in their normal form. The meaning of one can depend on another.
+pub(super) fn checked_settings(settings: &[(String, String)]) -> anyhow::Result<Vec<(String, String)>> {
+    let context = ValueContext::of(&Config::valid_part("", "", settings));
+    settings.iter().map(|(key, value)| Ok((key.clone(), values::setting(key, value, context)?))).collect()
 }
 
 /// The settings that keep the applications of a new ensemble apart. They are not in the text below, so that a new member of an older

@@ -18,7 +18,7 @@ pub(super) use logins::{logins, read_logins};
 pub(super) use range_limit::{RangeLimit, TimeOrZxid, range_end, range_start};
 pub(super) use times::time;
 
-use crate::config::{CheckedValue, SIZES, parse_size, znode_path};
+use crate::config::{CheckedValue, SIZES, ValueContext, parse_size, znode_path};
 use crate::terminal::print_error_line;
 use crate::terminal::safe_text::Safe;
 use crate::wire::ids::{SessionId, Zxid};
@@ -114,9 +114,18 @@ pub(super) fn size<T: TryFrom<u64>>(text: &str) -> anyhow::Result<T> {
     parse_size(unquoted(text)).and_then(|bytes| bytes.try_into().ok()).with_context(|| format!("expected {SIZES}"))
 }
 
+/// Parses a quota. A small number without a unit may have been meant with one.
+pub(super) fn quota_size(text: &str) -> anyhow::Result<u64> {
+    let bytes = size(text)?;
+    if is_digits(unquoted(text)) && (1..1024).contains(&bytes) {
+        warn(&format!("{bytes} is read as bytes; write {bytes}B for that, or for example {bytes}M"));
+    }
+    Ok(bytes)
+}
+
 /// Brings the value of a setting into its normal form. The member that stores it may run an earlier release, which does not.
-pub(super) fn setting(key: &str, text: &str) -> anyhow::Result<String> {
-    let CheckedValue { text, warnings } = CheckedValue::new(key, text, None).map_err(anyhow::Error::msg)?;
+pub(super) fn setting(key: &str, text: &str, context: ValueContext) -> anyhow::Result<String> {
+    let CheckedValue { text, warnings } = CheckedValue::new(key, text, context).map_err(anyhow::Error::msg)?;
     warnings.iter().for_each(|warning| warn(warning));
     Ok(text)
 }

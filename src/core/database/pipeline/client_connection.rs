@@ -26,9 +26,7 @@ pub use long_read::LongRead;
 pub(super) use pieces::OutputPiece;
 pub use pieces::UnsentMemory;
 pub use queue::WritePermit;
-pub use receive::{
-    FrameArrival, LargeRequestConfig, ReceiveConfig, ReceiveTurn, Received, keep_alive, receive, receive_too_long,
-};
+pub use receive::{FrameArrival, ReceiveTurn, Received, keep_alive, receive, receive_too_long};
 
 use self::queue::{LargeRequest, QueuedRequest, RequestQueue, WaitingRead};
 

@@ -8,22 +8,6 @@ use crate::metrics::{ClientLimit, OverloadMetrics};
 use crate::wire::path;
 use crate::wire::proto::{ErrorCode, OpCode, Perms, Request};
 
-/// Which requests are refused early.
-#[derive(Clone, Copy, Debug)]
-pub struct EarlyRefusalConfig {
-    /// `zookeeper.throttled_op_wait_time`, ms: a request that waited longer because of throttling is refused. `None`:
-    /// no request is.
-    pub op_wait_max_ms: Option<u64>,
-    /// `zookeeper.enableEagerACLCheck`, on a member of an ensemble: it checks ACLs before it sends a write to the
-    /// leader.
-    pub check_acls: bool,
-}
-
-impl EarlyRefusalConfig {
-    /// No request is refused early.
-    pub const NONE: Self = Self { op_wait_max_ms: None, check_acls: false };
-}
-
 /// Why a request is refused early.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RefusalReason {
@@ -62,13 +46,14 @@ pub(super) fn refuse_early(
     identities: &[Identity],
     (op, body): (OpCode, &[u8]),
     waited_ms: u64,
-    config: EarlyRefusalConfig,
 ) -> Option<RefusalReason> {
-    let throttled = config.op_wait_max_ms.is_some_and(|max| waited_ms > max);
+    let config = database.settings();
+    let throttled = config.throttle.op_wait_max_ms.is_some_and(|max| waited_ms > max);
     if throttled && op != OpCode::PING && op != OpCode::CLOSE_SESSION {
         return Some(RefusalReason::Throttled);
     }
-    if !config.check_acls {
+    // A standalone server checks ACLs only once, when it prepares the txn.
+    if !config.eager_acl_check || !config.is_distributed() {
         return None;
     }
     check(database, identities, op, body).err().map(RefusalReason::NotAllowed)

@@ -43,14 +43,12 @@ pub use activity::{Activity, BusyPaths, RequestStage, SlowRequest, path_of_reque
 pub(crate) use audit::login_failed;
 pub use audit::{audit_action, audit_server, logged_in};
 pub use client_connection::{
-    ClientConnection, ClientPortKind, ConnectionInfo, ConnectionPhase, ConnectionState, FrameArrival,
-    LargeRequestConfig, LongRead, ReceiveConfig, ReceiveTurn, Received, UnsentMemory, WritePermit, WriteRequest,
-    disconnect, keep_alive, receive, receive_too_long,
+    ClientConnection, ClientPortKind, ConnectionInfo, ConnectionPhase, ConnectionState, FrameArrival, LongRead,
+    ReceiveTurn, Received, UnsentMemory, WritePermit, WriteRequest, disconnect, keep_alive, receive, receive_too_long,
 };
 pub use commit::{Applied, InFlight, InFlightItem, Origin, SyncBarrier, SyncRequest};
 pub use database::{Database, DatabaseLimits, DigestLog, DigestSample, SharedDatabase};
 pub use database_builder::DatabaseBuilder;
-pub use early_refusal::EarlyRefusalConfig;
 pub use forwarded::{ForwardedRequests, SyncOutcome};
 pub use outstanding_changes::{ChangeCounts, OutstandingChanges};
 pub use prepare::{

@@ -17,7 +17,7 @@ use crate::database::session::{EndedSessions, Session, SessionOwner, Sessions};
 use crate::database::tree::Tree;
 use crate::events::Event;
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
-use crate::replication::zab::{LearnerRequest, ReconfigLimits, next_members};
+use crate::replication::zab::{LearnerRequest, next_members};
 use crate::wire::ids::{ConnectionId, Now, SessionId, Sid, Zxid};
 use crate::wire::jute::int;
 use crate::wire::proto::{ErrorCode, OpCode, OpKind, Request};
@@ -410,12 +410,7 @@ impl WriteCoordinator {
             // A standalone server cannot be reconfigured (EN-27).
             let membership = core.members.membership.as_ref().ok_or(ErrorCode::UNIMPLEMENTED)?;
             let follows = |sid: Sid| sid == core.me() || followers.contains(&sid);
-            let config = &core.config.settings;
-            let limits = ReconfigLimits {
-                standalone_enabled: config.standalone,
-                several_addresses: config.quorum.multi_address,
-            };
-            let next = next_members(membership, request, zxid, limits, follows)?;
+            let next = next_members(membership, request, zxid, &core.config.settings, follows)?;
             let warn = |reason: &_| warn!(%reason, "refusing a reconfiguration: a new voter has too little memory");
             let has_room = |next: &_| core.check_voter_sizes(next, tree.memory_bytes()).inspect_err(warn).is_ok();
             Ok(next.filter(has_room).map(|next| next.text()))

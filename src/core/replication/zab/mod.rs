@@ -44,4 +44,4 @@ pub use packet::{
 };
 pub use packet_decoder::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, StreamError};
 pub use quorums::{Oracle, Quorums};
-pub use reconfig::{ReconfigLimits, next_members, reconfiguration};
+pub use reconfig::{next_members, reconfiguration};

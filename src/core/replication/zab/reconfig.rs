@@ -5,19 +5,10 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::{Ensemble, Membership};
-use crate::config::{DynamicConfig, ServerRole, ServerSpec};
+use crate::config::{Config, DynamicConfig, ServerRole, ServerSpec};
 use crate::wire::ids::{Sid, Zxid};
 use crate::wire::proto::{ErrorCode, OpCode, Reconfig};
 use crate::wire::txn::{LogEntry, Txn};
-
-/// The settings that limit a reconfiguration.
-#[derive(Clone, Copy, Debug)]
-pub struct ReconfigLimits {
-    /// `standaloneEnabled`: the new members must include two voters. Otherwise one is enough.
-    pub standalone_enabled: bool,
-    /// `multiAddress.enabled`: a server may have several addresses. Otherwise no server would start with such members.
-    pub several_addresses: bool,
-}
 
 /// The members that a request asks for. `zxid` is the txn that will propose them. `follows` tells whether a server follows this
 /// leader and has its history; it is true for the leader itself.
@@ -31,7 +22,7 @@ pub fn next_members(
     membership: &Membership,
     request: &Reconfig<'_>,
     zxid: Zxid,
-    limits: ReconfigLimits,
+    config: &Config,
     follows: impl Fn(Sid) -> bool,
 ) -> Result<Option<Ensemble>, ErrorCode> {
     if membership.pending().is_some() {
@@ -42,16 +33,16 @@ pub fn next_members(
         return Err(ErrorCode::BAD_VERSION);
     }
     let members = match &request.new_members {
-        Some(text) => all_members(text, limits.standalone_enabled)?,
+        Some(text) => all_members(text, config.standalone)?,
         None => match changed_members(current, request)? {
             Some(members) => members,
             None => return Ok(None),
         },
     };
-    if !limits.several_addresses && members.servers.values().any(|server| server.addresses.len() > 1) {
+    if !config.quorum.multi_address && members.servers.values().any(|server| server.addresses.len() > 1) {
         return Err(ErrorCode::BAD_ARGUMENTS);
     }
-    let voters_min = if limits.standalone_enabled { 2 } else { 1 };
+    let voters_min = if config.standalone { 2 } else { 1 };
     if members.count(ServerRole::Participant) < voters_min {
         return Err(ErrorCode::BAD_ARGUMENTS);
     }
@@ -148,8 +139,8 @@ mod tests {
     }
 
     fn asked(membership: &Membership, request: &Reconfig<'_>, standalone_enabled: bool) -> Result<String, ErrorCode> {
-        let limits = ReconfigLimits { standalone_enabled, several_addresses: false };
-        let next = next_members(membership, request, Zxid(9), limits, |sid| sid.0 <= 4)?;
+        let config = Config { standalone: standalone_enabled, ..Config::default() };
+        let next = next_members(membership, request, Zxid(9), &config, |sid| sid.0 <= 4)?;
         let Some(next) = next else { return Ok("none".to_owned()) };
         let role = |sid| if next.is_observer(sid) { "o" } else { "" };
         Ok(next.servers().map(|(sid, _)| format!("{}{}", sid.0, role(sid))).collect::<Vec<_>>().join(" "))

@@ -8,7 +8,7 @@ use super::settings::{failed, set, set_checked, unset};
 use super::{ActionCall, ApiError, ApiResult};
 use crate::client::api::{AddApp, RemoveApp, SetSetting, SettingsChanged, UnsetSetting};
 use crate::client::{Client, ClientError, CreateMode, Watch};
-use crate::config::{AppMode, AppRule, CheckedValue, SharedSettings};
+use crate::config::{AppMode, AppRule, CheckedValue, SharedSettings, ValueContext};
 use crate::database::auth::Identity;
 use crate::database::tree::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits};
 use crate::net::OwnRights;
@@ -32,7 +32,8 @@ pub(in super::super) async fn add(call: &ActionCall, request: AddApp) -> ApiResu
         ));
     }
     let settings = call.view.settings.get();
-    let checked = SharedSettings::check(&rule_key(&name), &request.rule, Some(&settings)).map_err(ApiError::invalid)?;
+    let checked = SharedSettings::check(&rule_key(&name), &request.rule, ValueContext::of(&settings))
+        .map_err(ApiError::invalid)?;
     let rule = AppRule::parse(&checked.text).map_err(|form| ApiError::invalid(format!("expected {form}")))?;
     let auth = Arc::clone(call.view.database.read().auth());
     let is_super = match &*rule.scheme {
@@ -85,7 +86,7 @@ pub(in super::super) async fn add(call: &ActionCall, request: AddApp) -> ApiResu
         if dry_run { "Would set up" } else { "Set up" },
         rule.user()
     )];
-    lines.extend(checked.warnings.iter().map(|warning| format!("Warning: {warning}")));
+    result.warnings = checked.warnings;
     if rule.mode == AppMode::Report {
         lines.push("Nothing is refused yet; `zkd app list` and the servers' logs show what would be.".to_owned());
     }

@@ -15,7 +15,7 @@ use crate::client::api::{AddMember, ChangeOutcome, MembersChanged, RemoveMember,
 use crate::client::overview::differing_settings;
 use crate::config::ServerRole;
 use crate::operations::health::{Liveness, failures_tolerated};
-use crate::operations::member_change::{MemberChange, MemberLimits, entries, host_of, id_list};
+use crate::operations::member_change::{MemberChange, entries, host_of, id_list};
 use crate::operations::member_entry::{NewEntry, parse_entry};
 use crate::replication::zab::Ensemble;
 use crate::wire::ids::Sid;
@@ -92,12 +92,7 @@ async fn run(
     let (current, live) = (committed(&call.view)?, liveness(&call.view, &overview));
     version.map_or(Ok(()), |text| check_version(&text, &current))?;
     let change = read_change(&current)?;
-    let limits = MemberLimits {
-        standalone_enabled: settings.standalone,
-        several_addresses: settings.quorum.multi_address,
-        has_oracle: settings.quorum.oracle.is_some(),
-    };
-    change.check_members(&current, limits).map_err(ApiError::refused)?;
+    change.check_members(&current, &settings).map_err(ApiError::refused)?;
     let target = change.applied_to(&current);
     let waits = settings.reconfig && change.newcomer(&current).is_some();
     if target == current && !waits {

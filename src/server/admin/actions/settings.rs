@@ -13,7 +13,7 @@ use crate::client::api::{
 };
 use crate::client::overview::Member;
 use crate::client::{Client, ClientError, CreateMode, Op};
-use crate::config::{CheckedValue, Config, HIDDEN, Key, SettingOrigin, SharedSettings, has_secret};
+use crate::config::{CheckedValue, Config, HIDDEN, Key, SettingOrigin, SharedSettings, ValueContext, has_secret};
 use crate::database::auth::SettingsZnode;
 use crate::database::pipeline::audit_action;
 use crate::database::tree::Tree;
@@ -80,8 +80,8 @@ pub(in super::super) async fn password(call: &ActionCall, request: SetPassword) 
 
 pub(in super::super) async fn set(call: &ActionCall, request: SetSetting) -> ApiResult<SettingsChanged> {
     let key = SharedSettings::key(&request.key);
-    let value =
-        SharedSettings::check(key, &request.value, Some(&call.view.settings.get())).map_err(ApiError::invalid)?;
+    let value = SharedSettings::check(key, &request.value, ValueContext::of(&call.view.settings.get()))
+        .map_err(ApiError::invalid)?;
     set_checked(call, key, value, request.force, request.dry_run).await
 }
 
@@ -183,10 +183,8 @@ async fn change(
         sleep(POLL_INTERVAL).await;
     }
     let exceptions = without_setting(call, key, zxid).await;
-    let warnings = warnings.iter().map(|warning| format!("Warning: {warning}"));
-    let lines: Vec<_> =
-        [done].into_iter().chain(changed.then_some(values)).chain(warnings).chain(exceptions.clone()).collect();
-    Ok(SettingsChanged { message: lines.join("\n"), changed, exceptions, old, new })
+    let lines: Vec<_> = [done].into_iter().chain(changed.then_some(values)).chain(exceptions.clone()).collect();
+    Ok(SettingsChanged { message: lines.join("\n"), changed, exceptions, warnings, old, new })
 }
 
 /// A value and where it comes from. Other members may have other values of their own.

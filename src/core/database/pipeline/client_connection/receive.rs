@@ -9,33 +9,16 @@ use super::{
     ClientConnection, ConnectionPhase, ConnectionState, LargeRequest, ReadRequest, WaitingRead, WriteRequest,
     answer_waiting, authentication, check_lease, end_of_lease,
 };
+use crate::config::Config;
 use crate::database::auth::Identities;
 use crate::database::pipeline::activity::is_sampled;
 use crate::database::pipeline::audit::{AuditRecord, logged_in};
-use crate::database::pipeline::early_refusal::{EarlyRefusalConfig, RefusalReason, refuse_early};
+use crate::database::pipeline::early_refusal::{RefusalReason, refuse_early};
 use crate::database::pipeline::read::{self, IfLong, SLICE_BYTES};
 use crate::database::pipeline::read_tally::ReadTally;
 use crate::database::pipeline::{Database, path_of_request};
 use crate::metrics::ClientLimit;
 use crate::wire::proto::{ErrorCode, OpCode, OpKind, RequestHeader};
-
-/// The limit for large requests in flight (TH-07).
-#[derive(Clone, Copy, Debug)]
-pub struct LargeRequestConfig {
-    /// `zookeeper.largeRequestThreshold`: a request with more bytes is large. `None`: no request is.
-    pub threshold: Option<usize>,
-    /// `zookeeper.largeRequestMaxBytes`: if another large request exceeds this sum, its connection is closed.
-    pub bytes_max: usize,
-}
-
-/// The limits for incoming requests.
-#[derive(Clone, Copy, Debug)]
-pub struct ReceiveConfig {
-    /// How many bytes of large requests may be in flight.
-    pub large: LargeRequestConfig,
-    /// Which requests are refused at once.
-    pub early: EarlyRefusalConfig,
-}
 
 /// When a frame came in.
 #[derive(Clone, Copy, Debug)]
@@ -90,9 +73,8 @@ impl<'a> ReceiveTurn<'a> {
         state: &mut ConnectionState,
         frame: &[u8],
         arrival: FrameArrival,
-        config: ReceiveConfig,
     ) -> Received {
-        receive_or_refuse(database, self, state, frame, (arrival, None), config)
+        receive_or_refuse(database, self, state, frame, (arrival, None))
     }
 }
 
@@ -103,9 +85,8 @@ pub fn receive(
     state: &mut ConnectionState,
     frame: &[u8],
     arrival: FrameArrival,
-    config: ReceiveConfig,
 ) -> Received {
-    ReceiveTurn::new(connection).receive(database, state, frame, arrival, config)
+    ReceiveTurn::new(connection).receive(database, state, frame, arrival)
 }
 
 /// Handles a request of `length` bytes that exceeds `jute.maxbuffer`, of which `start` has arrived. It gets an error in its turn.
@@ -116,7 +97,6 @@ pub fn receive_too_long(
     state: &mut ConnectionState,
     (start, length): (&[u8], usize),
     arrival: FrameArrival,
-    config: ReceiveConfig,
 ) {
     let unnoticed = [OpCode::SET_WATCHES, OpCode::SET_WATCHES2, OpCode::PING, OpCode::CLOSE_SESSION];
     let is_answered = |op: OpCode| matches!(op.kind(), OpKind::Read | OpKind::Write) && !unnoticed.contains(&op);
@@ -128,7 +108,7 @@ pub fn receive_too_long(
         }
         let header = &start[..start.len() - body.len()];
         let turn = &mut ReceiveTurn::new(connection);
-        receive_or_refuse(database, turn, state, header, (arrival, Some(RefusalReason::TooLong)), config);
+        receive_or_refuse(database, turn, state, header, (arrival, Some(RefusalReason::TooLong)));
         return;
     }
     if is_logged {
@@ -165,14 +145,13 @@ fn receive_or_refuse(
     state: &mut ConnectionState,
     frame: &[u8],
     (arrival, refusal): (FrameArrival, Option<RefusalReason>),
-    config: ReceiveConfig,
 ) -> Received {
     let (connection, now_ms) = (turn.connection, arrival.now_ms);
     if state.phase != ConnectionPhase::Open {
         return Received::Done;
     }
     state.statistics.received += 1;
-    let Some(size) = admit_size(connection, frame.len(), config.large) else {
+    let Some(size) = admit_size(connection, frame.len(), database.settings()) else {
         state.cut();
         return Received::Done;
     };
@@ -204,8 +183,7 @@ fn receive_or_refuse(
         return Received::Done;
     }
     let received_ms = now_ms.saturating_sub(arrival.waited_ms);
-    let refusal = refusal
-        .or_else(|| refuse_early(database, &state.identities, (header.op, body), arrival.waited_ms, config.early));
+    let refusal = refusal.or_else(|| refuse_early(database, &state.identities, (header.op, body), arrival.waited_ms));
     if refusal == Some(RefusalReason::Throttled) {
         connection.statistics.throttled_ops.fetch_add(1, Relaxed);
     }
@@ -260,16 +238,16 @@ fn receive_or_refuse(
     Received::Done
 }
 
-/// Counts a request if it is large. Returns `None` if too many bytes of large requests are in flight.
-fn admit_size(connection: &ClientConnection, bytes: usize, config: LargeRequestConfig) -> Option<LargeRequest> {
-    if config.threshold.is_none_or(|threshold| bytes <= threshold) {
+/// Counts a request if it is large (TH-07). Returns `None` if too many bytes of large requests are in flight.
+fn admit_size(connection: &ClientConnection, bytes: usize, config: &Config) -> Option<LargeRequest> {
+    if config.large_request_threshold.is_none_or(|threshold| bytes <= threshold) {
         return Some(LargeRequest::default());
     }
     let statistics = &connection.statistics;
     let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
     let in_flight = statistics.large_request_bytes.fetch_add(bytes, Relaxed).saturating_add(bytes);
     let counted = LargeRequest(Some((Arc::clone(statistics), bytes)));
-    if usize::try_from(in_flight).is_ok_and(|in_flight| in_flight <= config.bytes_max) {
+    if usize::try_from(in_flight).is_ok_and(|in_flight| in_flight <= config.large_request_bytes_max) {
         return Some(counted);
     }
     statistics.large_requests_rejected.fetch_add(1, Relaxed);
