@@ -66,7 +66,7 @@ pub(super) struct TypedSubject {
 }
 
 impl TypedSubject {
-    /// Reads any of the notations above. A text in Java's notation stays as it is. The error completes "It is no subject, because".
+    /// Reads any of the notations above. A text in Java's notation stays as it is. The error says why it is no subject.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let labelled = ["subject=", "Subject:", "Owner:"]
             .into_iter()
