@@ -168,7 +168,7 @@ fn a_change_shows_both_values_and_is_recorded_with_its_operator() {
         assert!(said.ends_with(change), "{said}");
     }
     run(&server, "old", "app add orders --path /orders --identity sasl:orders --max-bytes 100M").unwrap();
-    assert!(run(&server, "old", "app list").unwrap().contains("0 of 100M"));
+    assert!(run(&server, "old", "app list").unwrap().contains("0 B of 100M"));
 
     let events = ask_admin(admin_address(&server), "GET", "history", "", b"").text();
     for event in ["changed the shared setting maxCnxns", "removed the shared setting maxCnxns", "setting appRule.*"] {

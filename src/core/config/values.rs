@@ -193,7 +193,7 @@ pub fn parse_size(text: &str) -> Option<u64> {
 /// A size in the units of [`parse_size`], rounded to two decimals.
 #[must_use]
 pub fn rounded_size(bytes: u64) -> String {
-    let (unit, shift) = SIZE_UNITS.into_iter().find(|(_, shift)| bytes >> shift > 0).unwrap_or(("", 0));
+    let (unit, shift) = SIZE_UNITS.into_iter().find(|(_, shift)| bytes >> shift > 0).unwrap_or((" B", 0));
     format!("{:.2}", bytes as f64 / (1u64 << shift) as f64).trim_end_matches('0').trim_end_matches('.').to_owned()
         + unit
 }

@@ -16,7 +16,7 @@ export function bytes(count) {
 /** In the units of settings and options, which are powers of 1024. @param {number} count */
 export function size(count) {
   const power = [4, 3, 2, 1].find((power) => count >= 1024 ** power) ?? 0;
-  return `${Number((count / 1024 ** power).toFixed(2))}${["", "K", "M", "G", "T"][power]}`;
+  return `${Number((count / 1024 ** power).toFixed(2))}${[" B", "K", "M", "G", "T"][power]}`;
 }
 
 /** @param {number | null | undefined} count */
