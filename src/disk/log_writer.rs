@@ -51,7 +51,7 @@ pub struct FlushConfig {
 }
 
 impl LogOptions {
-    /// Those of a server with these settings.
+    /// The options of a server with these settings.
     #[must_use]
     pub fn of(config: &Config) -> Self {
         let [delay, poll] = [config.flush_delay_ms, config.flush_poll_ms.unwrap_or(config.flush_delay_ms / 3)]

@@ -121,6 +121,8 @@ fn the_value_in_effect_has_its_normal_form() {
 }
 
 proptest::proptest! {
+    #![proptest_config(crate::seeded())]
+
     #[test]
     fn a_normal_form_means_the_same_as_the_value(
         at in 0..Key::all().count(),

@@ -230,6 +230,8 @@ fn a_size_comes_back_as_it_was_given() {
 }
 
 proptest::proptest! {
+    #![proptest_config(crate::seeded())]
+
     /// An id that matched a certificate in 0.3.0 must match the same one.
     #[test]
     fn an_id_in_javas_notation_stays(values in proptest::collection::vec("([a-f0-9 ,;+=<#\"\\\\/ä:\\x00]|CN=){0,8}x", 1..4)) {

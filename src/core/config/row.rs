@@ -186,7 +186,7 @@ type Parser<T> = fn(&mut ValueText<'_>) -> ValueResult<T>;
 
 /// A key whose default is the value `default`.
 pub(super) fn key<T: Clone + 'static>(name: &str, default: &'static str, parse: Parser<T>) -> Row<T> {
-    let setting = Setting { place: SettingSource::Default, key: name.to_owned(), value: default.to_owned() };
+    let setting = Setting::new(SettingSource::Default, name, default);
     let value = match parse(&mut ValueText::new(&setting, ValueContext::default())) {
         Ok(value) => value,
         Err(Expected(form)) => unreachable!("the default of {name} is not {form}"),

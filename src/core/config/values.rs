@@ -33,7 +33,7 @@ pub(super) enum Remark {
     Ambiguous(String),
     /// Older servers understand it only in this form.
     Respelt(String),
-    /// It is no value with an effect. The text names the key.
+    /// The value has no effect, like `false` for `forceSync`. The text names the key.
     Ineffective(String),
     /// zkd ignores a part of it, or the key. The text names the key.
     Ignored(String),
@@ -47,7 +47,7 @@ pub struct ValueContext {
 }
 
 impl ValueContext {
-    /// That of a server with these settings.
+    /// The context of a server with these settings.
     #[must_use]
     pub const fn of(config: &Config) -> Self {
         Self {
@@ -56,7 +56,7 @@ impl ValueContext {
         }
     }
 
-    /// That of a member that reports these settings for comparison.
+    /// The context of a member that reports these settings for comparison.
     #[must_use]
     pub fn reported(settings: &BTreeMap<String, String>) -> Self {
         let config = Config::valid_part("", "", &Vec::from_iter(settings.clone()));

@@ -126,3 +126,15 @@ impl FourLetterWords for FourLetterCommands {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_words_that_settings_accept_are_those_with_a_handler() {
+        let mut handled: Vec<_> = WORDS.iter().map(|(name, _)| &name[..]).chain([&b"stmk"[..]]).collect();
+        handled.sort_unstable();
+        assert_eq!(handled, FOUR_LETTER_WORDS.map(str::as_bytes));
+    }
+}

@@ -18,8 +18,7 @@ use crate::database::storage::snapshot_files::SnapshotFile;
 use crate::metrics::{format_java_rounded, round_to_4_decimals};
 use crate::replication::peer::Mode;
 use crate::replication::zab::Ensemble;
-use crate::wire::ids::Sid;
-use crate::wire::ids::Zxid;
+use crate::wire::ids::{Sid, Zxid};
 use crate::wire::txn::TxnDigest;
 
 pub(super) fn srvr(view: &ServerView) -> String {

@@ -15,7 +15,9 @@ export function bytes(count) {
 
 /** In the units of settings and options, which are powers of 1024. @param {number} count */
 export function size(count) {
-  const power = [4, 3, 2, 1].find((power) => count >= 1024 ** power) ?? 0;
+  let power = [4, 3, 2, 1].find((power) => count >= 1024 ** power) ?? 0;
+  // 1500M is not rounded to 1.46G.
+  if (power > 1 && (count * 100) % 1024 ** power && count % 1024 ** (power - 1) === 0) power -= 1;
   return `${Number((count / 1024 ** power).toFixed(2))}${[" B", "K", "M", "G", "T"][power]}`;
 }
 

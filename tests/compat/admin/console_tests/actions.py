@@ -90,12 +90,12 @@ def an_application_is_shown_against_its_limits(consoles: Consoles, plain: Ensemb
         ensemble.wait_for_roles()
         with session(ensemble[2]) as client:
             client.create("/zookeeper/quota/orders", b"")
-            client.create("/zookeeper/quota/orders/zookeeper_limits", b"count=-1,bytes=-1=;byteHardLimit=%d;countHardLimit=-1" % (100 << 20))
+            client.create("/zookeeper/quota/orders/zookeeper_limits", b"count=-1,bytes=-1=;byteHardLimit=%d;countHardLimit=-1" % (1500 << 20))
             client.create("/zookeeper/quota/orders/zookeeper_stats", b"count=0,bytes=0")
             client.auth(b"orders:secret")
             client.create("/orders", b"12345")
             row = consoles.open(ensemble[1], ALICE, "/applications").page.locator("#applications tbody tr")
-            expect(row).to_contain_text(re.compile(r"digest:orders.*enforce.*/orders.*5\sB of 100M.*1.* of 500"))
+            expect(row).to_contain_text(re.compile(r"digest:orders.*enforce.*/orders.*5\sB of 1500M.*1.* of 500"))
 
 
 def everything_works_with_tls_only(consoles: Consoles, plain: Ensemble) -> None:
