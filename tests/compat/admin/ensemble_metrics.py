@@ -9,7 +9,7 @@ import contextlib
 import sys
 
 from support.client import Client, Refused
-from support.ensemble import Ensemble
+from support.ensemble import Ensemble, wait_until
 from support.program import argument_parser, chosen_kind
 from support.request_bodies import delete_body, read_body, set_data_body
 
@@ -47,9 +47,13 @@ def trigger_watches(client):
     client.call("delete", delete_body("/watched/new"))
 
 
-def assert_at_least(least, metrics, names, server):
-    too_low = {name: metrics.get(name) for name in names if float(metrics.get(name, -1)) < least}
-    assert not too_low, "%s: expected at least %d of each, got %s" % (server, least, too_low)
+def assert_at_least(least, member, names):
+    """A quorum commits without the slowest member, so that one may count a write after the client has its response."""
+    def too_low():
+        metrics = member.mntr()
+        return {name: metrics.get(name) for name in names if float(metrics.get(name, -1)) < least}
+
+    wait_until(lambda: not too_low(), lambda: "server %d: expected at least %d of each, got %s" % (member.number, least, too_low()))
 
 
 def main():
@@ -66,27 +70,23 @@ def main():
                 other.close_session()
             with Client(second.port, session=client.session, password=client.password, zxid=client.zxid) as moved:
                 moved.sync()
-                metrics = {member.number: member.mntr() for member in ensemble}
                 moved.close_session()
         for member in ensemble:
-            assert_at_least(1, metrics[member.number], ALL_SERVERS, "server %d" % member.number)
-            assert_at_least(WRITES, metrics[member.number], ALL_FOR_EACH_WRITE, "server %d" % member.number)
-        of_leader, of_first, of_second = (metrics[member.number] for member in (leader, first, second))
-        assert_at_least(WRITES, of_leader, LEADER, "the leader")
-        assert_at_least(1, of_leader, ["cnt_leader_unavailable_time", "revalidate_count", "cnt_close_session_prep_time"],
-                        "the leader")
-        assert_at_least(1, of_leader, ["cnt_%d_%s" % (learner.number, name) for learner in (first, second)
-                                       for name in OF_LEARNER], "the leader")
+            assert_at_least(1, member, ALL_SERVERS)
+            assert_at_least(WRITES, member, ALL_FOR_EACH_WRITE)
+        assert_at_least(WRITES, leader, LEADER)
+        assert_at_least(1, leader, ["cnt_leader_unavailable_time", "revalidate_count", "cnt_close_session_prep_time"])
+        assert_at_least(1, leader, ["cnt_%d_%s" % (learner.number, name) for learner in (first, second) for name in OF_LEARNER])
+        of_leader = leader.mntr()
         in_flight = [float(of_leader["cnt_inflight_%s_count" % method]) for method in ("snap", "diff")]
         assert sum(in_flight) >= 2, "expected samples for two learners that were synchronised, got %s" % in_flight
         synchronised = float(of_leader["snap_count"]) + float(of_leader["diff_count"])
         assert synchronised >= 2, "expected that the leader has counted two synchronised learners, got %d" % synchronised
-        for server, found in [("the first follower", of_first), ("the second follower", of_second)]:
-            assert_at_least(WRITES, found, FOLLOWER, server)
-            assert_at_least(1, found, ["cnt_follower_sync_time"], server)
-        assert_at_least(1, of_first, WATCHES + WRITER, "the first follower")
-        assert_at_least(1, of_second, ["cnt_server_write_committed_time_ms"], "the second follower")
-        assert_at_least(1, of_second, ["connection_revalidate_count"], "the second follower")
+        for follower in (first, second):
+            assert_at_least(WRITES, follower, FOLLOWER)
+            assert_at_least(1, follower, ["cnt_follower_sync_time"])
+        assert_at_least(1, first, WATCHES + WRITER)
+        assert_at_least(1, second, ["cnt_server_write_committed_time_ms", "connection_revalidate_count"])
     print("the metrics of an ensemble count elections, proposals, watches and sessions that move")
     return 0
 
