@@ -55,6 +55,7 @@ mod status;
 mod support;
 mod systemd;
 mod temporary;
+mod threads;
 mod top;
 mod trace;
 mod unread_answers;

@@ -96,7 +96,8 @@ fn an_invalid_file_changes_nothing() {
     for (line, cause) in [("maxCnxns=many", "expected a whole number"), ("logLevel=debgu", "expected error, warn")] {
         server.configure(&format!("maxClientCnxns=70\n{line}\n"));
         let (has_succeeded, results) = reload(&["--pid", &pid(&server)]);
-        let expected = format!("{}:9: {line}: {cause}", server.config_file().display());
+        let number = fs::read_to_string(server.config_file()).expect("reads").lines().count();
+        let expected = format!("{}:{number}: {line}: {cause}", server.config_file().display());
         assert!(
             !has_succeeded && results[0]["error"].as_str().is_some_and(|error| error.starts_with(&expected)),
             "{results:?}"

@@ -1,11 +1,11 @@
 //! How much memory a server may use, and how it divides that among its data and its queues (docs/overload.md).
 
-use super::MemoryConfig;
 use super::values::{ValueResult, ValueText, choice, expected, parse_size};
+use super::{HostResources, MemoryConfig, ThreadPlan};
 use crate::wire::proto::ErrorCode;
 
 const MIB: u64 = 1 << 20;
-/// What the program, its threads and its fixed buffers take.
+/// What the program and its fixed buffers take, without the threads for clients.
 const BASE_BYTES: u64 = 24 * MIB;
 /// What a server maps without using it all: the stacks of its threads, and the allocator's partly used pages.
 const MAPPED_BASE_BYTES: u64 = 96 * MIB;
@@ -119,6 +119,10 @@ impl ElasticShare {
 pub struct MemoryBudget {
     /// All of it.
     pub total: u64,
+    /// The threads for clients.
+    pub threads: ThreadPlan,
+    /// False if `nio.numSelectorThreads` asks for threads that take more than they leave for the queues.
+    pub threads_fit: bool,
     /// The tree.
     pub data: DataLimit,
     /// The largest tree that is kept while its replacement is loaded.
@@ -142,21 +146,25 @@ pub struct MemoryBudget {
 }
 
 impl MemoryBudget {
-    /// Divides `memoryMaxBytes` or, without that setting, `available` bytes. `mapped_max` is `RLIMIT_DATA`, which also counts
-    /// memory that is mapped and never used: a fixed amount, and up to a third more than the data.
+    /// Divides the memory of `host`. `client_threads` is `nio.numSelectorThreads`. `RLIMIT_DATA` also counts memory that is mapped
+    /// and never used: a fixed amount, and up to a third more than the data.
     #[must_use]
-    pub fn new(config: &MemoryConfig, available: u64, mapped_max: Option<u64>) -> Self {
-        let total = config.memory_bytes_max.unwrap_or(available);
+    pub fn new(config: &MemoryConfig, client_threads: Option<usize>, host: &HostResources) -> Self {
+        let (total, mapped_max) = (host.memory_bytes, host.limits.data);
         let mappable = |eighths: u64| {
             mapped_max.map_or(u64::MAX, |max| (max.saturating_sub(MAPPED_BASE_BYTES) / 8 * eighths).max(max / 5))
         };
         let half = (total / 2).min(mappable(5));
-        let rest = half.saturating_sub(BASE_BYTES).max(total / 8);
+        let threads = ThreadPlan::new(client_threads, host);
+        let rest = half.saturating_sub(BASE_BYTES + threads.bytes).max(total / 8);
         let share = |percent: u64, most: u64| usize::try_from((rest / 100 * percent).min(most)).unwrap_or(usize::MAX);
         let elastic = |percent: u64, divisor, most| ElasticShare { least: rest / 100 * percent, most, half, divisor };
         let unless_off = |share| if config.data == DataLimitSetting::Off { ElasticShare::UNLIMITED } else { share };
         Self {
             total,
+            threads,
+            threads_fit: client_threads.is_none()
+                || threads.bytes <= (half.saturating_sub(BASE_BYTES) / 2).max(total / 8),
             data: match config.data {
                 DataLimitSetting::Auto => DataLimit { usual: half, raised: (half + rest / 5 * 3).min(mappable(6)) },
                 DataLimitSetting::Bytes(bytes) => DataLimit::fixed(bytes),
@@ -205,18 +213,32 @@ pub(super) fn error_code(value: &mut ValueText<'_>) -> ValueResult<LimitErrorCod
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::MappingLimits;
+
+    fn host(memory_bytes: u64, data: Option<u64>) -> HostResources {
+        HostResources { cores: 2, memory_bytes, limits: MappingLimits { data, address_space: None } }
+    }
+
+    #[test]
+    fn threads_that_the_setting_asks_for_can_be_too_many() {
+        let fit = |count| MemoryBudget::new(&MemoryConfig::default(), Some(count), &host(256 * MIB, None)).threads_fit;
+        assert_eq!([1, 8, 13, 14, 64].map(fit), [true, true, true, false, false]);
+    }
 
     #[test]
     fn the_shares_fit_into_the_memory() {
-        for total in [192 * MIB, 256 * MIB, 1024 * MIB, 1 << 40] {
-            let budget = MemoryBudget::new(&MemoryConfig::default(), total, None);
+        let hosts = [192 * MIB, 256 * MIB, 1024 * MIB, 1 << 40].map(|total| [(2, total), (256, total)]);
+        for (cores, total) in hosts.into_iter().flatten() {
+            let budget =
+                MemoryBudget::new(&MemoryConfig::default(), None, &HostResources { cores, ..host(total, None) });
             let MemoryBudget { learner_queues, log_backlog, history, requests, writes, .. } = budget;
             let queues = (learner_queues + log_backlog + history + 2 * requests + 5 * writes) as u64;
             assert_eq!(budget.data.for_tree(0), total / 2);
             for tree in [0, total / 4, total / 2 + total / 32] {
                 let [old, watches, unread] =
                     [budget.old_versions, budget.watches, budget.unread].map(|share| share.beside(tree));
-                assert!(BASE_BYTES + tree + old + watches / 4 * 5 + unread + queues <= total, "{tree} in {budget:?}");
+                let fixed = BASE_BYTES + budget.threads.bytes;
+                assert!(fixed + tree + old + watches / 4 * 5 + unread + queues <= total, "{tree} in {budget:?}");
             }
         }
     }
@@ -224,7 +246,7 @@ mod tests {
     #[test]
     fn rlimit_data_leaves_room_for_what_is_only_mapped() {
         let limits = |mib| {
-            let data = MemoryBudget::new(&MemoryConfig::default(), mib * MIB, Some(mib * MIB)).data;
+            let data = MemoryBudget::new(&MemoryConfig::default(), None, &host(mib * MIB, Some(mib * MIB))).data;
             (data.usual / MIB, data.raised / MIB)
         };
         assert_eq!([128, 256, 512].map(limits), [(25, 25), (100, 120), (256, 312)]);
@@ -234,7 +256,7 @@ mod tests {
     fn only_a_tree_that_a_leak_cannot_explain_raises_the_default_limit() {
         let limit = |data, tree_mib| {
             let config = MemoryConfig { data, ..MemoryConfig::default() };
-            MemoryBudget::new(&config, 512 * MIB, None).data.for_tree(tree_mib * MIB) / MIB
+            MemoryBudget::new(&config, None, &host(512 * MIB, None)).data.for_tree(tree_mib * MIB) / MIB
         };
         assert_eq!([130, 268, 269, 450].map(|tree| limit(DataLimitSetting::Auto, tree)), [256, 256, 395, 395]);
         assert_eq!(limit(DataLimitSetting::Bytes(100 * MIB), 300), 100);

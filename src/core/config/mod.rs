@@ -36,6 +36,7 @@ mod setting_effects;
 mod shared;
 mod subject;
 mod table;
+mod threads;
 mod throttle;
 mod tls;
 mod tomlfile;
@@ -72,6 +73,7 @@ pub use setting_effects::SettingEffect;
 pub use shared::SharedSettings;
 pub use subject::java_attribute;
 pub use table::*;
+pub use threads::{HostResources, MappingLimits, ThreadPlan};
 pub use throttle::SessionWeights;
 pub use tls::{CIPHER_SUITES, ClientAuth, ClientIdentity, ConfiguredFile, Secret, StoreType, TlsVersion};
 pub use values::{

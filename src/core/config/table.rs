@@ -71,8 +71,8 @@ settings! {
         client_keep_alive: bool = key("clientTcpKeepAlive", "false", flag);
         /// Time that a new connection has to request a session, in ms. Also the timeout for [large reports](admin-api.md#large-reports).
         sessionless_ms: u64 = key("nio.sessionlessCnxnTimeout", "10000", positive);
-        /// Number of threads that serve client connections. Apache's only poll, and default to √(cores/2).
-        client_threads: Option<usize> = optional("nio.numSelectorThreads", "half the CPU cores", |v| number(v, 1..=1024));
+        /// Number of [threads that serve client connections](overload.md#threads). Apache's only poll, and default to √(cores/2).
+        client_threads: Option<usize> = optional("nio.numSelectorThreads", "half the CPU cores, at most 32, and at most one per 128 MiB of memory", |v| number(v, 1..=1024));
         /// Maximum number of concurrent TLS handshakes. Further connections are closed. -1 means unlimited.
         handshakes_max: Option<u64> = key("netty.server.outstandingHandshake.limit", "-1", |v| scaled_limit(v, 1)).shared();
         /// Limits on memory.

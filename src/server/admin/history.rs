@@ -33,6 +33,7 @@ pub(super) struct HistorySample {
     /// Also counts the requests: unlike the count of packets, it is not reset by an election.
     latencies: Times,
     flushes: Times,
+    event_loop_busy: Duration,
     clients: u64,
     outstanding: i64,
     sessions: usize,
@@ -51,6 +52,7 @@ impl HistorySample {
             steady_ms: now.steady_ms,
             latencies: Times::from(view.statistics.latencies()),
             flushes: Times::from((flushes.count(), flushes.sum())),
+            event_loop_busy: view.event_loop.busy_time(),
             clients,
             outstanding,
             sessions: database.sessions().len(),
@@ -66,14 +68,16 @@ impl HistorySample {
     }
 
     /// The figures of the charts, by name. Rates and means are those since `before`; `None` is "not known".
-    fn figures(&self, before: &Self) -> [(&'static str, Option<f64>); 9] {
+    fn figures(&self, before: &Self) -> [(&'static str, Option<f64>); 10] {
         let ms = self.steady_ms.saturating_sub(before.steady_ms);
         let requests = self.latencies.count.checked_sub(before.latencies.count).filter(|_| ms >= RATE_MS_MIN);
+        let busy = self.event_loop_busy.saturating_sub(before.event_loop_busy);
         let rounded = |value: f64| (value * 100.0).round() / 100.0;
         [
             ("requests", requests.map(|requests| rounded(requests as f64 * 1000.0 / ms as f64))),
             ("latency_ms", self.latencies.mean_since(before.latencies).map(rounded)),
             ("flush_ms", self.flushes.mean_since(before.flushes).map(rounded)),
+            ("event_loop_percent", (ms >= RATE_MS_MIN).then(|| busy_percent(busy, ms) as f64)),
             ("clients", Some(self.clients as f64)),
             ("outstanding", Some(self.outstanding as f64)),
             ("sessions", Some(self.sessions as f64)),
@@ -82,6 +86,11 @@ impl HistorySample {
             ("data_bytes", Some(self.data_bytes as f64)),
         ]
     }
+}
+
+/// Which part of `ms` the event loop was busy. Work is counted when it ends, so it can have begun earlier.
+pub(super) fn busy_percent(busy: Duration, ms: u64) -> u64 {
+    (busy.as_millis() * 100 / u128::from(ms.max(1))).min(100) as u64
 }
 
 /// How many durations were measured, and their sum in ms.
@@ -186,6 +195,7 @@ mod tests {
             wall_ms: step * STEP_MS + 3,
             steady_ms: step * STEP_MS,
             sessions: 3,
+            event_loop_busy: STEP / 4 * step as u32,
             latencies: times(2),
             flushes: times(7),
             ..HistorySample::default()
@@ -202,6 +212,7 @@ mod tests {
         let requests = &series["requests"];
         assert_eq!((requests.len(), requests[0], series["sessions"][359]), (360, Some(50.0), Some(3.0)));
         assert_eq!(history.current(&sample(500))["requests"], Some(50.0));
+        assert_eq!(series["event_loop_percent"][359], Some(25.0));
     }
 
     #[test]

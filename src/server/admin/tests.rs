@@ -39,6 +39,10 @@ impl EventLoopQueries for FixedExpirySets {
         None
     }
 
+    fn busy_time(&self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     fn reset(&self) {}
 }
 
@@ -97,6 +101,7 @@ pub(super) fn view_of(
         snapshot_dir: "/nowhere/version-2".into(),
         log_dir: "/nowhere/version-2".into(),
         started_ms: 0,
+        client_threads: 1,
         my_id,
     };
     let metrics = Arc::<Metrics>::default();

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BinaryHeap, HashMap};
 use std::sync::Arc;
 
 use super::connections::socket_address;
+use super::history::busy_percent;
 use super::json::{Fields, Json, field};
 use super::path_reader::PathReader;
 use super::top_cache::{ClientCounts, ClientRates, LargeZnodes};
@@ -45,6 +46,7 @@ pub(super) fn top(view: &ServerView, reader: PathReader<'_>) -> Fields {
     let rates = client_rates(view, &connections, now_ms);
     vec![
         field("requests", rates.total.map_or(Json::Null, Json::from)),
+        field("event_loop_percent", rates.event_loop_percent.map_or(Json::Null, Json::from)),
         field("clients", rates.busiest.into_iter().collect::<Json>()),
         field("paths", paths(busy.paths)),
         field("prefixes", paths(busy.prefixes)),
@@ -112,11 +114,14 @@ fn client_rates(view: &ServerView, connections: &[Arc<ClientConnection>], now_ms
         object(fields)
     };
     let received = view.statistics.packets_received();
+    let event_loop_busy = view.event_loop.busy_time();
+    let event_loop_percent = (before.as_ref())
+        .map(|before| busy_percent(event_loop_busy.saturating_sub(before.event_loop_busy), now_ms - before.at_ms));
     // `stat_reset` sets the count back to zero.
     let total =
         before.and_then(|before| (received.checked_sub(before.received)? * 1000).checked_div(now_ms - before.at_ms));
-    let rates = ClientRates { busiest: busiest.into_sorted_vec().iter().map(row).collect(), total };
-    *state = Some(ClientCounts { at_ms: now_ms, requests, received, rates: rates.clone() });
+    let rates = ClientRates { busiest: busiest.into_sorted_vec().iter().map(row).collect(), total, event_loop_percent };
+    *state = Some(ClientCounts { at_ms: now_ms, requests, received, event_loop_busy, rates: rates.clone() });
     rates
 }
 

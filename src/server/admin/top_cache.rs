@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -23,6 +24,7 @@ pub(super) struct ClientCounts {
     pub(super) requests: HashMap<ConnectionId, (u64, u64)>,
     /// The requests of all clients, including those that have disconnected.
     pub(super) received: u64,
+    pub(super) event_loop_busy: Duration,
     pub(super) rates: ClientRates,
 }
 
@@ -33,6 +35,8 @@ pub(super) struct ClientRates {
     pub(super) busiest: Vec<Json>,
     /// Requests per second of all clients. `None` if there was no recent call to compare with.
     pub(super) total: Option<u64>,
+    /// How busy they keep the event loop. `None` in the same case.
+    pub(super) event_loop_percent: Option<u64>,
 }
 
 /// The znodes with the most data and with the most children, as sizes and paths.

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicI32, AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::RwLock;
 
@@ -34,6 +35,8 @@ pub struct ServerInfo {
     pub log_dir: PathBuf,
     /// When the server started, steady clock, ms.
     pub started_ms: u64,
+    /// How many threads serve clients.
+    pub client_threads: usize,
     /// `myid`; `None` for a standalone server.
     pub my_id: Option<Sid>,
 }
@@ -51,6 +54,8 @@ pub trait EventLoopQueries: Send + Sync {
     fn expiry_sets(&self) -> ExpirySets;
     /// Why the voters of `next` have no room for the tree, if that is known.
     fn too_small_voter(&self, next: Ensemble) -> Option<VoterTooSmall>;
+    /// How long the event loop's thread has worked since the start, rather than waited for work. It does not ask the event loop.
+    fn busy_time(&self) -> Duration;
     /// Resets the counts that `srst` resets.
     fn reset(&self);
 }

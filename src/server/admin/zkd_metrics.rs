@@ -16,7 +16,7 @@ pub(super) fn names() -> Vec<&'static str> {
 }
 
 #[cfg(test)]
-const NAMES: [&str; 12] = [
+const NAMES: [&str; 14] = [
     "failures_tolerated",
     "serving",
     "last_processed_zxid",
@@ -29,6 +29,8 @@ const NAMES: [&str; 12] = [
     "last_backup_timestamp_seconds",
     "log_lines_dropped",
     "followers",
+    "event_loop_busy_ms",
+    "client_threads",
 ];
 
 /// The names and values of these gauges; `None` where a value is not available.
@@ -51,6 +53,8 @@ pub(super) fn zkd_gauges(view: &ServerView) -> Vec<(&'static str, Option<Json>)>
         ("certificate_seconds_left", expiry_s.map(|expiry_s| (expiry_s - wall_s).into())),
         ("last_backup_timestamp_seconds", view.backup.end(wall_ms).map(|end| (end.time_ms / 1000).into())),
         ("log_lines_dropped", Some(dropped_lines().into())),
+        ("event_loop_busy_ms", Some((view.event_loop.busy_time().as_millis() as u64).into())),
+        ("client_threads", Some(view.info.client_threads.into())),
         ("failures_tolerated", role_status.failures_tolerated().map(Json::from)),
         // Apache dropped this name in 3.6. ClickHouse recognises the leader by it.
         ("followers", (role_status.mode == Mode::Leader).then(|| followers.into())),

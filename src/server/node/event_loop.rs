@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::channel;
 use std::task::Waker;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use tokio::runtime::{Handle, RuntimeMetrics};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::yield_now;
 
@@ -60,14 +61,15 @@ enum Message {
 #[derive(Clone, Debug)]
 pub struct EventLoopHandle {
     sender: UnboundedSender<Message>,
+    thread: RuntimeMetrics,
 }
 
 impl EventLoopHandle {
-    /// Returns a handle and the queue that the event loop reads.
+    /// Returns a handle and the queue that the event loop reads. It will run on `thread`.
     #[must_use]
-    pub fn new() -> (Self, EventLoopInbox) {
+    pub fn new(thread: &Handle) -> (Self, EventLoopInbox) {
         let (sender, receiver) = unbounded_channel();
-        (Self { sender }, EventLoopInbox { receiver })
+        (Self { sender, thread: thread.metrics() }, EventLoopInbox { receiver })
     }
 
     /// Sends the peer an input. After the event loop has stopped, this does nothing.
@@ -154,6 +156,10 @@ impl EventLoopQueries for EventLoopHandle {
 
     fn too_small_voter(&self, next: Ensemble) -> Option<VoterTooSmall> {
         self.inspect(move |peer| peer.check_voter_sizes(&next))?.err()
+    }
+
+    fn busy_time(&self) -> Duration {
+        self.thread.worker_total_busy_duration(0)
     }
 
     fn reset(&self) {

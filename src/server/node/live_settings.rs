@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::event_loop::EventLoopHandle;
 use super::peer_config::peer_limits;
 use super::settings::{ServerSettings, SettingsError};
-use crate::config::{AcceptedLogins, Config, DynamicConfig, QuorumSaslConfig, SharedSettings};
+use crate::config::{AcceptedLogins, Config, DynamicConfig, HostResources, QuorumSaslConfig, SharedSettings};
 use crate::database::auth::SettingsZnode;
 use crate::database::auth::sasl::{SaslLogins, SaslMechanism};
 use crate::net::{ClientContext, ClientLimits};
@@ -19,8 +19,9 @@ pub struct LiveSettings {
     pub(super) view: ServerView,
     pub(super) clients: Arc<ClientContext>,
     pub(super) event_loop: EventLoopHandle,
-    /// The memory that the server has divided at its start, bytes.
-    pub(super) memory_bytes: u64,
+    /// What the server has divided at its start, and what has set that limit. The limits of the cgroup may have changed since, but
+    /// the threads and the queues keep their shares.
+    pub(super) host: (HostResources, &'static str),
 }
 
 impl LiveSettings {
@@ -50,12 +51,10 @@ impl LiveSettings {
     /// See [`SettingsError`].
     pub fn translate(&self, config: &Config) -> Result<ServerSettings, SettingsError> {
         let (in_effect, mut config) = (Arc::new(config.clone()), config.clone());
-        // The limit of the cgroup may have changed, but the queues keep their shares.
-        config.memory.memory_bytes_max = Some(self.memory_bytes);
         // These cannot change, and an unreadable keytab must not keep a new password from applying.
         config.sasl.quorum = QuorumSaslConfig::default();
         config.sasl.logins.take_if(|logins| matches!(logins, AcceptedLogins::Kerberos(_)));
-        Ok(ServerSettings { config: in_effect, ..ServerSettings::from_config(&config)? })
+        Ok(ServerSettings { config: in_effect, ..ServerSettings::on_host(&config, self.host)? })
     }
 
     /// Applies the settings. It waits for the event loop, so it must not be called on the event loop's thread.

@@ -1,41 +1,104 @@
-//! Tunes the allocators, and returns free memory to the system.
+//! The allocator: its options, its large blocks, and returning free memory to the system.
 
+use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::{c_int, c_long};
 use std::hint::black_box;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-// Links mimalloc's functions below.
-use mimalloc as _;
+use mimalloc::MiMalloc;
+
+use crate::config::{HostResources, ThreadPlan};
 
 /// mimalloc's `mi_option_purge_delay`, and its default: how long free memory is kept, ms.
 const PURGE_DELAY: c_int = 15;
 const DEFAULT_DELAY_MS: c_long = 1000;
-/// With less memory than this, a server cannot afford to keep what a second of large writes has freed.
-const SMALL_MEMORY_BYTES: u64 = 1 << 30;
+/// With little memory, a server cannot afford to keep what a second of large writes has freed.
 const SHORT_DELAY_MS: c_long = 10;
 /// mimalloc's `mi_option_arena_reserve`, in KiB: how much address space it reserves at once.
 const ARENA_RESERVE: c_int = 23;
 /// The default of that option.
 pub(super) const DEFAULT_ARENA_BYTES: u64 = 1 << 30;
+/// mimalloc keeps larger blocks in pages of 4 MiB. Each thread has such pages for a dozen sizes, and one block in use pins a page.
+const MEDIUM_BYTES_MAX: usize = 80 << 10;
 
-// SAFETY: these are the signatures in mimalloc.h and malloc.h. Each function checks the number of the option, and reads or stores
-// one integer.
+/// [`ThreadPlan::maps_large_blocks`]. It never becomes false again.
+static MAPS_LARGE_BLOCKS: AtomicBool = AtomicBool::new(false);
+
+// SAFETY: these are the signatures in mimalloc.h and malloc.h. The functions for options check the number of the option, and read
+// or store one integer. `mi_is_in_heap_region` looks up any address in a table, and does not dereference it.
 #[expect(unsafe_code, reason = "the allocators have no safe way to set an option")]
 unsafe extern "C" {
     safe fn mi_option_get(option: c_int) -> c_long;
     safe fn mi_option_set(option: c_int, value: c_long);
+    safe fn mi_is_in_heap_region(address: *const u8) -> bool;
     #[cfg(target_env = "gnu")]
     safe fn mallopt(option: c_int, value: c_int) -> c_int;
 }
 
+/// mimalloc, except that the C library maps large blocks one by one if memory is scarce.
+#[derive(Debug)]
+pub struct Allocator;
+
+#[inline]
+fn is_mapped(bytes: usize) -> bool {
+    bytes > MEDIUM_BYTES_MAX && MAPS_LARGE_BLOCKS.load(Relaxed)
+}
+
+/// mimalloc still has the large blocks from before the server knew its memory.
+#[inline]
+fn is_of_system(block: *mut u8, layout: Layout) -> bool {
+    is_mapped(layout.size()) && !mi_is_in_heap_region(block)
+}
+
+// SAFETY: each call goes unchanged to one of two allocators, and a block goes back to the one that it came from. A block of the
+// system is large, and was allocated after `MAPS_LARGE_BLOCKS` was set, which whoever has received the block therefore sees.
+#[expect(unsafe_code, reason = "the trait is unsafe")]
+unsafe impl GlobalAlloc for Allocator {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        unsafe { if is_mapped(layout.size()) { System.alloc(layout) } else { MiMalloc.alloc(layout) } }
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        unsafe { if is_mapped(layout.size()) { System.alloc_zeroed(layout) } else { MiMalloc.alloc_zeroed(layout) } }
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        unsafe {
+            if is_of_system(block, layout) { System.dealloc(block, layout) } else { MiMalloc.dealloc(block, layout) }
+        }
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
+        match (is_of_system(block, layout), is_mapped(bytes)) {
+            (false, false) => unsafe { MiMalloc.realloc(block, layout, bytes) },
+            (true, true) => unsafe { System.realloc(block, layout, bytes) },
+            // SAFETY: the caller guarantees that `bytes` and the alignment are a valid layout. Both blocks have the copied length.
+            _ => unsafe {
+                let moved = self.alloc(Layout::from_size_align_unchecked(bytes, layout.align()));
+                if !moved.is_null() {
+                    moved.copy_from_nonoverlapping(block, layout.size().min(bytes));
+                    self.dealloc(block, layout);
+                }
+                moved
+            },
+        }
+    }
+}
+
 /// Rust's runtime allocates before `main`, and would get an arena of the default size.
-// SAFETY: the section holds pointers to C functions. This one makes a system call and stores an integer, and needs no runtime.
+// SAFETY: the section holds pointers to C functions. This one makes system calls and stores an integer, and needs no runtime.
 #[cfg(target_os = "linux")]
 #[expect(unsafe_code, reason = "there is no safe way to run before the first allocation")]
 #[unsafe(link_section = ".init_array")]
 #[used]
 static BEFORE_MAIN: extern "C" fn() = {
     extern "C" fn postpone_arenas() {
-        if super::address_space::limit().is_some() {
+        let limits = super::memory_limit::mapping_limits();
+        if limits.address_space.is_some() || limits.forbid_arenas() {
             set_arena_bytes(0);
         }
     }
@@ -47,7 +110,7 @@ pub(super) fn set_arena_bytes(bytes: u64) {
     mi_option_set(ARENA_RESERVE, c_long::try_from(bytes >> 10).unwrap_or(c_long::MAX));
 }
 
-/// Keeps glibc's allocator, which only C code uses, from reserving 64 MiB of address space for each thread.
+/// Keeps glibc's allocator from reserving 64 MiB of address space for each thread.
 pub(super) fn share_one_malloc_arena() {
     #[cfg(target_env = "gnu")]
     {
@@ -57,9 +120,19 @@ pub(super) fn share_one_malloc_arena() {
 }
 
 /// Makes the allocator return free memory soon if the server has little, unless `MIMALLOC_PURGE_DELAY` has set another delay.
-pub(super) fn fit_allocator_to(memory_bytes: u64) {
-    if memory_bytes < SMALL_MEMORY_BYTES && mi_option_get(PURGE_DELAY) == DEFAULT_DELAY_MS {
+pub(super) fn fit_allocator_to(host: &HostResources, threads: ThreadPlan) {
+    if host.has_little_memory() && mi_option_get(PURGE_DELAY) == DEFAULT_DELAY_MS {
         mi_option_set(PURGE_DELAY, SHORT_DELAY_MS);
+    }
+    if threads.maps_large_blocks {
+        #[cfg(target_env = "gnu")]
+        {
+            // Otherwise glibc raises its threshold to the size of each mapping that is freed.
+            const M_MMAP_THRESHOLD: c_int = -3;
+            mallopt(M_MMAP_THRESHOLD, MEDIUM_BYTES_MAX as c_int);
+        }
+        share_one_malloc_arena();
+        MAPS_LARGE_BLOCKS.store(true, Relaxed);
     }
 }
 
@@ -69,10 +142,20 @@ const BLOCK_BYTES: usize = 16 << 20;
 /// The allocator returns memory that has been free for a second, but checks for it only when a large block is allocated or freed.
 /// After many clients with large responses that may not happen for hours. So this function allocates and frees a large block,
 /// without writing to it.
+#[expect(unsafe_code, reason = "a `Vec` of this size may come from the other allocator")]
 pub(super) fn return_free_memory() {
-    let mut block = Vec::<u8>::new();
-    let _if_there_is_room = block.try_reserve_exact(BLOCK_BYTES);
-    drop(black_box(block));
+    // Without arenas, mimalloc keeps no free memory.
+    if mi_option_get(ARENA_RESERVE) == 0 {
+        return;
+    }
+    const BLOCK: Layout = Layout::new::<[u8; BLOCK_BYTES]>();
+    // SAFETY: the layout is not empty, and the block goes back to its allocator.
+    unsafe {
+        let block = black_box(MiMalloc.alloc(BLOCK));
+        if !block.is_null() {
+            MiMalloc.dealloc(block, BLOCK);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -84,12 +167,33 @@ mod tests {
         assert_eq!(u64::try_from(mi_option_get(ARENA_RESERVE)), Ok(DEFAULT_ARENA_BYTES >> 10));
     }
 
-    /// Fails if a new version of mimalloc numbers its options differently.
+    fn fit_to(memory_bytes: u64) {
+        let host = HostResources { cores: 2, memory_bytes, limits: Default::default() };
+        fit_allocator_to(&host, ThreadPlan::new(None, &host));
+    }
+
+    /// Also fails if a new version of mimalloc numbers its options differently.
     #[test]
-    fn the_option_is_the_purge_delay() {
-        fit_allocator_to(SMALL_MEMORY_BYTES);
+    #[expect(unsafe_code, reason = "the tests run with another global allocator")]
+    fn with_little_memory_large_blocks_move_to_the_system_with_their_content() {
+        let layout = |bytes| Layout::from_size_align(bytes, 8).expect("valid");
+        fit_to(1 << 30);
         assert_eq!(mi_option_get(PURGE_DELAY), DEFAULT_DELAY_MS);
-        fit_allocator_to(128 << 20);
-        assert_eq!(mi_option_get(PURGE_DELAY), SHORT_DELAY_MS);
+        let mut size = 200_000;
+        // SAFETY: the block is only used within its current size.
+        unsafe {
+            let mut block = Allocator.alloc(layout(size));
+            block.write_bytes(7, size);
+            fit_to(128 << 20);
+            assert_eq!((mi_option_get(PURGE_DELAY), mi_is_in_heap_region(block)), (SHORT_DELAY_MS, true));
+            for next in [300_000, 5_000_000, MEDIUM_BYTES_MAX + 1, MEDIUM_BYTES_MAX, 100, 100_000] {
+                block = Allocator.realloc(block, layout(size), next);
+                assert_eq!(mi_is_in_heap_region(block), next <= MEDIUM_BYTES_MAX, "{next}");
+                assert!(std::slice::from_raw_parts(block, size.min(next)).iter().all(|byte| *byte == 7), "{next}");
+                block.write_bytes(7, next);
+                size = next;
+            }
+            Allocator.dealloc(block, layout(size));
+        }
     }
 }

@@ -1,16 +1,23 @@
-//! Finds out how much memory this process may use: from its cgroups, its resource limits and the machine.
+//! Finds out how many cores and how much memory this process may use: from its cgroups, its resource limits and the machine.
 
 use std::path::{Path, PathBuf};
 
 use rustix::process::{Resource, getrlimit};
 
-use crate::config::MemoryConfig;
+use crate::config::{HostResources, MappingLimits, MemoryConfig};
 
 /// Assumed if the system tells nothing.
 const FALLBACK_BYTES: u64 = 8 << 30;
 
+/// What this process may use, and what sets the limit on its memory.
+pub(super) fn host_resources(config: &MemoryConfig) -> (HostResources, &'static str) {
+    let (memory_bytes, source) = memory_limit(config);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    (HostResources { cores, memory_bytes, limits: mapping_limits() }, source)
+}
+
 /// The lowest limit on this process's memory in bytes, and what sets it.
-pub(super) fn memory_limit(config: &MemoryConfig) -> (u64, &'static str) {
+fn memory_limit(config: &MemoryConfig) -> (u64, &'static str) {
     if let Some(bytes) = config.memory_bytes_max {
         return (bytes, "memoryMaxBytes");
     }
@@ -18,16 +25,15 @@ pub(super) fn memory_limit(config: &MemoryConfig) -> (u64, &'static str) {
     let limits = [
         (machine_bytes(&read), "the machine"),
         (cgroup_bytes(&read), "cgroup"),
-        (mapped_bytes_max(), "RLIMIT_DATA"),
+        (mapping_limits().data, "RLIMIT_DATA"),
         (super::address_space::usable_bytes(), "RLIMIT_AS"),
     ];
     let known = limits.into_iter().filter_map(|(bytes, source)| Some((bytes?, source)));
     known.min_by_key(|(bytes, _)| *bytes).unwrap_or((FALLBACK_BYTES, "a default"))
 }
 
-/// `RLIMIT_DATA`.
-pub(super) fn mapped_bytes_max() -> Option<u64> {
-    getrlimit(Resource::Data).current
+pub(super) fn mapping_limits() -> MappingLimits {
+    MappingLimits { data: getrlimit(Resource::Data).current, address_space: getrlimit(Resource::As).current }
 }
 
 type ReadFile<'a> = &'a dyn Fn(&Path) -> Option<String>;

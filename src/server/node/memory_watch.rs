@@ -37,7 +37,15 @@ pub(super) fn watch_memory(
     let budget = settings.budget;
     let data_max =
         Some(budget.data.for_tree(view.database.read().tree().memory_bytes())).filter(|bytes| *bytes != u64::MAX);
-    tracing::info!(bytes = budget.total, set_by = settings.memory_source, data_max, "memory limit");
+    let client_threads = budget.threads.count;
+    tracing::info!(bytes = budget.total, set_by = settings.memory_source, data_max, client_threads, "memory limit");
+    if !budget.threads_fit {
+        tracing::warn!(
+            client_threads,
+            bytes = budget.threads.bytes,
+            "the threads of nio.numSelectorThreads can make this server exceed its memory; remove the setting, or add memory"
+        );
+    }
     let (event_loop, mut watch) = (event_loop.clone(), MemoryWatch::new(view.clone(), budget.total));
     let work = move || {
         loop {

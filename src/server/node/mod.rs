@@ -47,6 +47,7 @@ pub use clock::SystemClock;
 pub use event_loop::EventLoopHandle;
 pub(crate) use kerberos_keys::{KerberosKeys, KerberosKeysError, LoadedKeytab};
 pub use live_settings::LiveSettings;
+pub use memory::Allocator;
 pub use recovery_advice::recovery_advice;
 pub use restart_files::read_committed_zxid;
 pub use server::Server;

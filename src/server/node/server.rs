@@ -69,18 +69,18 @@ impl Server {
         let (metrics, clock) = (Arc::<Metrics>::default(), Arc::<SystemClock>::default());
         let started_ms = clock.now().steady_ms;
 
-        fit_allocator_to(settings.budget.total);
+        fit_allocator_to(&settings.host, settings.budget.threads);
         let tls_keys = TlsKeys::load(settings)?;
         let http_ports = HttpPorts::open(settings, &tls_keys)?;
         let disk = lock_data_directories(settings)?;
-        let threads = Threads::start(settings.config.client_threads)?;
+        let threads = Threads::start(settings.budget.threads.count)?;
         check_client_ports_free(settings, &threads)?;
         let (data, recovered, repair) =
             ServerData::recover(settings, disk, &metrics, random_seed(&*clock), clock.now())?;
         let peer = new_peer(settings, &data, recovered, &metrics, &*clock).with_repair_state(clock.now(), repair);
 
         // From here on, requests and packets may come in. They wait in `inbox` until the event loop runs.
-        let (event_loop, inbox) = EventLoopHandle::new();
+        let (event_loop, inbox) = EventLoopHandle::new(&threads.event_loop);
         let (failure_sender, failures) = mpsc::channel(1);
         let ensemble_ports = EnsemblePorts::open(settings, &tls_keys, &data, &event_loop, &threads)?;
         let mut view = server_view(settings, started_ms, &data.database, metrics, clock, &event_loop, tls_keys.all());
@@ -104,7 +104,7 @@ impl Server {
             view: view.clone(),
             clients: Arc::clone(&clients),
             event_loop: event_loop.clone(),
-            memory_bytes: settings.budget.total,
+            host: (settings.host, settings.memory_source),
         };
         let backups = ServerBackups::new(settings, &data, &view, &event_loop);
         let executor = OutputExecutor {

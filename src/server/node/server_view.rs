@@ -92,6 +92,7 @@ fn first_role_status(settings: &ServerSettings) -> SharedRoleStatus {
 
 fn server_info(settings: &ServerSettings, started_ms: u64) -> ServerInfo {
     ServerInfo {
+        client_threads: settings.budget.threads.count,
         client_address: settings.client_address.clone(),
         admin_url: None,
         snapshot_dir: absolute(&settings.config.data_dir).join(VERSION_DIR),

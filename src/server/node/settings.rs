@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::kerberos_keys::{KerberosKeys, KerberosKeysError};
-use super::memory_limit::{mapped_bytes_max, memory_limit};
-use crate::config::{AcceptedLogins, Config, HostPort, MemoryBudget, OwnLogin};
+use super::memory_limit::host_resources;
+use crate::config::{AcceptedLogins, Config, HostPort, HostResources, MemoryBudget, OwnLogin};
 use crate::database::auth::sasl::{ClientLoginConfig, NonceGenerator, SaslLogins, SaslMechanism};
 use crate::database::auth::{AuthConfig, Confinement, EnsembleNames, Identity};
 use crate::database::pipeline::DatabaseLimits;
@@ -31,6 +31,8 @@ pub struct ServerSettings {
     pub client_address: Option<HostPort>,
     /// `secureClientPortAddress` and `secureClientPort`.
     pub secure_address: Option<HostPort>,
+    /// The cores and the memory at the start.
+    pub host: HostResources,
     /// The limits that follow from the memory.
     pub budget: MemoryBudget,
     /// What sets the limit on memory, for the log.
@@ -92,6 +94,13 @@ impl ServerSettings {
     /// # Errors
     /// See [`SettingsError`].
     pub fn from_config(config: &Config) -> Result<Self, SettingsError> {
+        Self::on_host(config, host_resources(&config.memory))
+    }
+
+    pub(super) fn on_host(
+        config: &Config,
+        (host, memory_source): (HostResources, &'static str),
+    ) -> Result<Self, SettingsError> {
         let client_address = config.client_port.map(|port| HostPort::new(config.client_host.as_deref(), port));
         let secure_address = config.tls.client_port.map(|port| HostPort::new(config.tls.client_host.as_deref(), port));
         if client_address.is_none() && secure_address.is_none() && !config.is_distributed() {
@@ -99,13 +108,13 @@ impl ServerSettings {
         }
         let mut kerberos = KerberosKeys::load(config)?;
         let auth = auth(config, &mut kerberos)?;
-        let (available, memory_source) = memory_limit(&config.memory);
-        let budget = MemoryBudget::new(&config.memory, available, mapped_bytes_max());
+        let budget = MemoryBudget::new(&config.memory, config.client_threads, &host);
         let ensemble = config.is_distributed().then(|| ensemble(config, &budget, &mut kerberos)).transpose()?;
         Ok(Self {
             client_address,
             secure_address,
             config: Arc::new(config.clone()),
+            host,
             budget,
             memory_source,
             auth,

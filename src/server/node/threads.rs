@@ -22,15 +22,14 @@ pub(super) struct Threads {
 }
 
 impl Threads {
-    /// Starts `clients` threads for clients (`nio.numSelectorThreads`), or a number that fits the cores. If one thread is enough,
-    /// it is the event loop's, which also accepts connections: then only a write needs a switch between threads, to the log
-    /// thread and back.
+    /// Starts `clients` threads for clients. If one thread is enough, it is the event loop's, which also accepts connections: then
+    /// only a write needs a switch between threads, to the log thread and back.
     ///
     /// # Errors
     /// If a thread cannot be started.
-    pub(super) fn start(clients: Option<usize>) -> io::Result<Self> {
+    pub(super) fn start(clients: usize) -> io::Result<Self> {
         let event_loop = start("owner".to_owned())?;
-        let (clients, accepting) = match clients.unwrap_or_else(client_threads) {
+        let (clients, accepting) = match clients {
             0 | 1 => (vec![event_loop.clone()], event_loop.clone()),
             count => {
                 let clients = (0..count).map(|number| start(format!("clients-{number}"))).collect::<io::Result<_>>()?;
@@ -39,12 +38,6 @@ impl Threads {
         };
         Ok(Self { event_loop, clients, accepting })
     }
-}
-
-/// Half of the cores: the event loop, the log thread and the kernel's network code need the others. With one client thread for
-/// each core, the threads of a loaded server compete for the cores, and clients wait for threads that do not serve them.
-pub(super) fn client_threads() -> usize {
-    thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))
 }
 
 /// Starts a thread that runs the tasks spawned on its handle.

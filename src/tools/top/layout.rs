@@ -6,13 +6,14 @@ use super::columns::{Column, Room, clip, table};
 use super::lists::{LISTS, ListSpec, MEMBER, TopRow};
 use crate::terminal::safe_text::Safe;
 
-const MEMBER_COLUMNS: [Column; 6] = [
+const MEMBER_COLUMNS: [Column; 7] = [
     Column::new("id", "MEMBER", Room::Whole),
     Column::new("address", "ADDRESS", Room::OptionalText(1)),
     Column::new("role", "ROLE", Room::Optional(3)),
     Column::new("clients", "CLIENTS", Room::Optional(2)),
     Column::new("requests", "REQUESTS/S", Room::Whole),
     Column::new("latency_ms", "LATENCY MS", Room::Optional(0)),
+    Column::new("event_loop_percent", "LOOP %", Room::Optional(1)),
 ];
 const KEYS: &str = "q quit   1-9 one list   Tab next list   0 all lists";
 /// A list takes a blank line, its title, the titles of its columns, and its rows.
@@ -163,8 +164,8 @@ mod tests {
         view.lists[0] =
             rows(1, &json!({ "address": "10.0.0.1:5", "session": "0x1", "requests": 812, "latency_ms": 3 }));
         view.lists[4] = rows(2, &json!({ "path": "/a\u{1b}[2J", "bytes": 9 }));
-        let expected = r"MEMBER  ADDRESS  ROLE  CLIENTS  REQUESTS/S  LATENCY MS
--       zk:2181  -     -        9           -
+        let expected = r"MEMBER  ADDRESS  ROLE  CLIENTS  REQUESTS/S  LATENCY MS  LOOP %
+-       zk:2181  -     -        9           -           -
 
 Busiest clients
 CLIENT      SESSION  USER  REQUESTS/S  LATENCY MS

@@ -114,6 +114,7 @@ impl TopSample {
             ("clients", json!(info.map(|info| info.clients))),
             ("requests", json!(document.ok().map(|document| &document["requests"]))),
             ("latency_ms", json!(info.map(|info| (info.latency_ms * 10.0).round() / 10.0))),
+            ("event_loop_percent", json!(document.ok().map(|document| &document["event_loop_percent"]))),
             ("error", json!(document.err())),
         ];
         fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()

@@ -30,6 +30,8 @@ NOT_SERVING = b"This ZooKeeper instance is not currently serving requests\n"
 QUICK_START_VARIABLE = "ZKD_TEST_QUICK_JVM"
 QUICK_START = ("-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-XX:+UnlockDiagnosticVMOptions",
                "-XX:-BytecodeVerificationRemote")
+# The number of zkd's threads for clients, or "auto" for zkd's own choice.
+THREADS_VARIABLE = "ZKD_TEST_CLIENT_THREADS"
 
 # Apache turns each unknown key of zoo.cfg into the system property zookeeper.<key>. These it reads without that prefix, so
 # they have to be on the command line.
@@ -180,6 +182,11 @@ class Zkd(Server):
     def __init__(self, binary, **kwargs):
         super().__init__(**kwargs)
         self.binary = os.path.abspath(binary)
+
+    def config(self):
+        # Nearly every host has several threads for clients, so the tests have them too, however few cores they run on.
+        threads = os.environ.get(THREADS_VARIABLE, "3")
+        return super().config() if threads == "auto" else {"nio.numSelectorThreads": threads, **super().config()}
 
     def command(self, config_file):
         return [self.binary, "--config", config_file]

@@ -68,6 +68,7 @@ impl Server {
         writeln!(text, "clientPortAddress={}\nclientPort={}", self.address, self.client_port).expect("a string");
         writeln!(text, "admin.serverAddress={}\nadmin.serverPort={}", self.address, self.admin_port).expect("a string");
         text.push_str("admin.enableServer=false\n4lw.commands.whitelist=*\n");
+        text.extend(client_threads().map(|count| format!("nio.numSelectorThreads={count}\n")));
         fs::write(self.config_file(), text + lines).expect("zoo.cfg is written");
     }
 
@@ -221,6 +222,11 @@ impl Drop for Server {
             eprintln!("---- log of the server at {} ----\n{}", self.client_address(), self.log());
         }
     }
+}
+
+/// Nearly every host has several threads for clients, so the tests have them too, however few cores they run on.
+fn client_threads() -> Option<String> {
+    Some(std::env::var("ZKD_TEST_CLIENT_THREADS").unwrap_or_else(|_| "3".to_owned())).filter(|count| count != "auto")
 }
 
 /// A loopback address for one server. On Linux, all of 127.0.0.0/8 belongs to this machine. A server with its own

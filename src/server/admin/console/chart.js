@@ -4,7 +4,7 @@ import { greyIfStale, redraw } from "./feed.js";
 import { HOUR_MS, history } from "./history.js";
 import { colourOf, nameOf, swatch } from "./overview.js";
 import uPlot from "./vendor/uplot/uPlot.esm.js";
-import { bytes, clock, milliseconds, number, rate } from "./words.js";
+import { bytes, clock, milliseconds, number, percent, rate } from "./words.js";
 
 /** @typedef {import("./history.js").Figure} Figure */
 /** @typedef {import("./history.js").Past} Past */
@@ -20,6 +20,7 @@ const FIGURES = {
   requests: ["Requests per second", rate],
   latency_ms: ["Mean latency", milliseconds],
   flush_ms: ["Mean time of a log flush", milliseconds],
+  event_loop_percent: ["Event loop busy", percent],
   clients: ["Client connections", number],
   outstanding: ["Outstanding requests", number],
   sessions: ["Sessions", number],

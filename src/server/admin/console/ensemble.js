@@ -37,7 +37,7 @@ const COLUMNS = [
 /** @type {import("./main.js").PageMaker} */
 export function ensemblePage(visit) {
   const [banner, totals, list, events] = ["verdict", "totals", "members", "events"].map((id) => element("section", { id }));
-  const plots = charts(["requests", "latency_ms", "clients", "flush_ms", "outstanding", "watches"], () => true, visit.left);
+  const plots = charts(["requests", "latency_ms", "clients", "flush_ms", "event_loop_percent", "outstanding", "watches"], () => true, visit.left);
   const lists = topLists(visit);
   function draw() {
     const { title, tone, text } = verdict();

@@ -3,7 +3,7 @@ import { read } from "./api.js";
 import { Feed } from "./feed.js";
 
 /**
- * @typedef {"requests" | "latency_ms" | "flush_ms" | "clients" | "outstanding" | "sessions" | "watches" | "znodes" | "data_bytes"} Figure
+ * @typedef {"requests" | "latency_ms" | "flush_ms" | "event_loop_percent" | "clients" | "outstanding" | "sessions" | "watches" | "znodes" | "data_bytes"} Figure
  * @typedef {Partial<Record<Figure, number | null>>} Figures
  * @typedef {import("./types").RecentEvent} ServerEvent
  * @typedef {{ step_seconds: number, end_ms: number, series: Record<Figure, (number | null)[]>, current: Figures, events: ServerEvent[] }} Report

@@ -9,7 +9,7 @@ import { history, pastOf } from "./history.js";
 import { pageAddress } from "./links.js";
 import { memberLink, members, nameOf, overview, stateBadge } from "./overview.js";
 import { topLists } from "./top.js";
-import { bytes, counted, duration, milliseconds, number, rate, sentence } from "./words.js";
+import { bytes, counted, duration, milliseconds, number, percent, rate, sentence } from "./words.js";
 
 /** @typedef {import("./overview.js").Member} Member */
 
@@ -17,7 +17,8 @@ import { bytes, counted, duration, milliseconds, number, rate, sentence } from "
 export function memberPage(visit) {
   const id = /^\/\d+$/.test(visit.rest) ? Number(visit.rest.slice(1)) : null;
   const [summary, events] = ["member", "events"].map((name) => element("section", { id: name }));
-  const plots = charts(["requests", "latency_ms", "flush_ms", "clients", "outstanding", "watches", "sessions", "znodes", "data_bytes"],
+  const plots = charts(
+    ["requests", "latency_ms", "flush_ms", "event_loop_percent", "clients", "outstanding", "watches", "sessions", "znodes", "data_bytes"],
     (past) => past.id === id, visit.left);
   const lists = topLists(visit, id);
   function draw() {
@@ -45,6 +46,7 @@ function describe(member, visit) {
       tile("Requests/s", rate(current(member, "requests"))),
       tile("Latency", milliseconds(latency(member))),
       tile("Log flush", milliseconds(current(member, "flush_ms"))),
+      tile("Event loop busy", percent(current(member, "event_loop_percent"))),
       tile("Clients", number(member.clients), sessions),
       tile("Outstanding", number(member.outstanding)),
       tile("Disk free", bytes(free), total != null && `of ${bytes(total)}`)),

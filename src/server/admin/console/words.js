@@ -13,6 +13,9 @@ export function bytes(count) {
   return `${count.toFixed(power && count < 10 ? 1 : 0)} ${BYTES[power]}`;
 }
 
+/** @param {number | null | undefined} value */
+export const percent = (value) => (value == null ? "" : `${Math.round(value)}%`);
+
 /** In the units of settings and options, which are powers of 1024. @param {number} count */
 export function size(count) {
   let power = [4, 3, 2, 1].find((power) => count >= 1024 ** power) ?? 0;
