@@ -20,7 +20,7 @@ use zkd::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
 use zkd::database::storage::txn_log::{BODY_BYTES_MAX_DEFAULT, LogReader, LogStep, put_header, put_record};
 use zkd::database::storage::{Dir, Disk};
 use zkd::database::tree::StoredStat;
-use zkd::disk::{Directories, LogOptions, LogReport, LogWriter, RealDisk};
+use zkd::disk::{Directories, LogOptions, LogReport, LogWriter, RealDisk, WriterThread};
 use zkd::wire::ids::{SessionId, Zxid};
 use zkd::wire::proto::{AclBytes, OPEN_ACL, OpCode};
 use zkd::wire::txn::{LogEntry, SetDataTxn, Txn, TxnDigest, TxnHeader};
@@ -152,7 +152,12 @@ fn snapshot(disk: &RealDisk, compression: Compression) -> anyhow::Result<()> {
 fn log_writing(disk: &RealDisk, in_flight: i64, count: i64) -> anyhow::Result<()> {
     let (sender, reports) = channel();
     let report = Box::new(move |report| drop(sender.send(report)));
-    let writer = LogWriter::start(disk.log_dir().to_owned(), LogOptions::of(&Default::default()), report)?;
+    let writer = LogWriter::start(
+        &WriterThread::start()?,
+        disk.log_dir().to_owned(),
+        LogOptions::of(&Default::default()),
+        report,
+    )?;
     let bodies: Vec<Bytes> = (1..=count).map(|zxid| body(zxid).into()).collect();
     let bytes = bodies.iter().map(|body| body.len() as u64).sum();
     let started = Instant::now();

@@ -15,5 +15,6 @@ pub mod server;
 mod sockets;
 mod terminal;
 pub mod tools;
+mod workers;
 
 pub use zkd_core::{config, database, events, metrics, operations, replication, wire};

@@ -30,6 +30,7 @@ const LAYERS: &[&str] = &[
     "replication::peer",
     "operations",
     FIRST_WITH_IO,
+    "workers",
     "sockets",
     "security",
     "disk",

@@ -21,6 +21,7 @@ use super::watches::{ClientWatchKind, Watches};
 use super::writable_server::find_writable;
 use super::{LocalServer, Options, Security, SessionState};
 use crate::security::Stream;
+use crate::sockets::resolve::locate;
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::jute::{JuteWrite, int, text};
 use crate::wire::proto::{
@@ -561,7 +562,7 @@ async fn open(
         let opening = Connection::open(Stream::Local(Box::new(socket)), &request);
         return timeout(time_limit, opening).await.unwrap_or(Err(ConnectionError::Silent));
     }
-    let addresses = tokio::net::lookup_host((host, port)).await.map_err(ConnectionError::socket("look up the host"))?;
+    let addresses = locate(host, port).await.map_err(ConnectionError::socket("look up the host"))?;
     security.prepare_login(host).await?;
     let mut last = ConnectionError::Silent;
     for address in addresses {

@@ -1,5 +1,6 @@
 //! Looks for a server with a quorum while the client is connected to a read-only one.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -7,6 +8,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::Security;
+use crate::sockets::resolve::locate;
 
 /// The first and the longest pause between two polls. The pause doubles each time, as in Apache's client.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -20,7 +22,8 @@ pub(super) async fn find_writable(servers: Vec<(String, u16)>, security: Securit
     for (host, port) in servers.iter().cycle() {
         sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
-        if let Ok(Some(true)) = timeout(RESPONSE_TIMEOUT, is_writable(host, *port, &security)).await {
+        let Ok(addresses) = locate(host, *port).await else { continue };
+        if let Ok(Some(true)) = timeout(RESPONSE_TIMEOUT, is_writable(host, &addresses, &security)).await {
             return (host.clone(), *port);
         }
     }
@@ -29,8 +32,8 @@ pub(super) async fn find_writable(servers: Vec<(String, u16)>, security: Securit
 }
 
 /// Sends the command `isro`, which only servers with a read-only mode answer. `None` if there is no response.
-async fn is_writable(host: &str, port: u16, security: &Security) -> Option<bool> {
-    let socket = TcpStream::connect((host, port)).await.ok()?;
+async fn is_writable(host: &str, addresses: &[SocketAddr], security: &Security) -> Option<bool> {
+    let socket = TcpStream::connect(addresses).await.ok()?;
     let mut stream = security.secure(socket, host).await.ok()?;
     stream.write_all(b"isro").await.ok()?;
     stream.flush().await.ok()?;

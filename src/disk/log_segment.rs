@@ -74,6 +74,10 @@ impl LogBatch {
         self.bytes.len() - self.padding - HEADER_LENGTH
     }
 
+    pub(super) fn first(&self) -> Zxid {
+        self.first
+    }
+
     pub(super) fn last(&self) -> Zxid {
         self.last
     }

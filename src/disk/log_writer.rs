@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::thread::{self, JoinHandle};
+use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -81,8 +81,8 @@ pub enum LogReport {
         took: Duration,
         /// Whether this time was above `fsync_warning_ms`.
         slow: bool,
-        /// Whether the batch is the first one of a file.
-        begins_file: bool,
+        /// The first txn of the batch, if it has begun a file.
+        new_file: Option<Zxid>,
         /// How long the txns waited before that.
         waited: Vec<WaitedTxns>,
         /// The position of its first txn. Only one batch in each MiB of a file reports it.
@@ -125,10 +125,29 @@ pub struct LogWriter {
     commands: Sender<LogCommand>,
     waiting_bytes: Arc<AtomicUsize>,
     stopping: Arc<AtomicBool>,
-    thread: JoinHandle<()>,
-    /// Disconnected when the thread ends.
+    thread: WriterThread,
+    /// Disconnected when the thread has finished with this writer.
     running: Receiver<Infallible>,
     stop_max: Duration,
+}
+
+/// The thread that runs one [`LogWriter`] after the other. So a server needs no new thread to truncate its log, which the system
+/// might refuse. It ends with its last clone.
+#[derive(Clone, Debug)]
+pub struct WriterThread {
+    writers: Sender<(LogThread, Sender<Infallible>)>,
+    thread: Thread,
+}
+
+impl WriterThread {
+    /// # Errors
+    /// If the thread cannot be started.
+    pub fn start() -> std::io::Result<Self> {
+        let (writers, queue) = channel::<(LogThread, Sender<Infallible>)>();
+        let work = move || queue.iter().for_each(|(writer, _runs)| writer.run());
+        let thread = thread::Builder::new().name("txn-log".to_owned()).spawn(work)?.thread().clone();
+        Ok(Self { writers, thread })
+    }
 }
 
 /// The retry interval and the timeout of the log writer.
@@ -143,21 +162,23 @@ struct WaitTimes {
 }
 
 impl LogWriter {
-    /// Starts the thread. The first txn begins a new file: after a restart no existing file is appended to.
+    /// Starts a writer on `thread`. The first txn begins a new file: after a restart no existing file is appended to.
     ///
     /// # Errors
-    /// If there is no such directory, or the thread cannot be started.
+    /// If there is no such directory.
     pub fn start(
+        thread: &WriterThread,
         dir: PathBuf,
         options: LogOptions,
         report: Box<dyn Fn(LogReport) + Send>,
     ) -> std::io::Result<LogWriter> {
         // Direct writes only help if every batch is flushed and space is allocated in advance.
         let direct = options.force_sync && options.prealloc_bytes >= BLOCK_BYTES as u64;
-        Self::start_in(Box::new(RealLogDir::open(dir, direct)?), options, WAIT_TIMES, report)
+        Self::start_in(thread.clone(), Box::new(RealLogDir::open(dir, direct)?), options, WAIT_TIMES, report)
     }
 
     fn start_in(
+        thread: WriterThread,
         dir: Box<dyn LogDir>,
         options: LogOptions,
         WaitTimes { full_retry, full_grace, stop_max }: WaitTimes,
@@ -181,10 +202,7 @@ impl LogWriter {
             flushed: Instant::now(),
             report,
         };
-        let thread = thread::Builder::new().name("txn-log".to_owned()).spawn(move || {
-            let _runs = runs;
-            log_thread.run();
-        })?;
+        thread.writers.send((log_thread, runs)).map_err(|_| std::io::Error::other(LogWriterStopped))?;
         Ok(LogWriter { commands, waiting_bytes, stopping, thread, running, stop_max })
     }
 
@@ -218,18 +236,15 @@ impl LogWriter {
         self.waiting_bytes.load(Ordering::Relaxed)
     }
 
-    /// Writes all waiting txns, closes the file and ends the thread. Does not wait for space on a full disk, nor for a
+    /// Writes all waiting txns and closes the file. Does not wait for space on a full disk, nor for a
     /// disk that does not respond: no txn that waits was acknowledged.
     pub fn stop(self) {
         self.stopping.store(true, Ordering::Release);
-        self.thread.thread().unpark();
-        // Sending and joining fail only if the thread has ended, and then it has reported why.
+        self.thread.thread.unpark();
+        // Sending fails only if the writer has ended, and then it has reported why.
         let _ = self.commands.send(LogCommand::Stop);
-        match self.running.recv_timeout(self.stop_max) {
-            Err(RecvTimeoutError::Disconnected) => drop(self.thread.join()),
-            Err(RecvTimeoutError::Timeout) => {
-                tracing::error!("the disk of the txn log does not respond; the server stops without waiting for it")
-            }
+        if self.running.recv_timeout(self.stop_max) == Err(RecvTimeoutError::Timeout) {
+            tracing::error!("the disk of the txn log does not respond; the server stops without waiting for it");
         }
     }
 }
@@ -325,10 +340,11 @@ impl LogThread {
             appended.map(|(at, txns)| WaitedTxns { txns, time: started.saturating_duration_since(at) }).collect();
         let passes_mark = self.segments.end() % POSITION_EVERY_BYTES < bytes as u64;
         let position = passes_mark.then(|| self.segments.position_of(&self.batch)).flatten();
+        let new_file = begins_file.then(|| self.batch.first());
         self.batch.clear(self.segments.end());
         self.waiting_bytes.fetch_sub(std::mem::take(&mut self.taken_bytes), Ordering::Relaxed);
         self.flushed = Instant::now();
-        (self.report)(LogReport::Durable { durable, txns, bytes, took, slow, begins_file, waited, position });
+        (self.report)(LogReport::Durable { durable, txns, bytes, took, slow, new_file, waited, position });
         if self.options.size_limit_bytes.is_some_and(|limit| size > limit) && !self.size_limit_reported {
             self.size_limit_reported = true;
             (self.report)(LogReport::SizeLimit(size));

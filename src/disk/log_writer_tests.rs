@@ -45,7 +45,10 @@ fn reporter() -> (Box<dyn Fn(LogReport) + Send>, Reports) {
 
 fn start(dir: &Path, options: LogOptions) -> (LogWriter, Reports) {
     let (report, reports) = reporter();
-    (LogWriter::start(dir.to_owned(), options, report).expect("a thread"), reports)
+    (
+        LogWriter::start(&WriterThread::start().expect("a thread"), dir.to_owned(), options, report).expect("a thread"),
+        reports,
+    )
 }
 
 fn start_faulty(fault: &Faulty, options: LogOptions) -> (LogWriter, Reports) {
@@ -55,7 +58,17 @@ fn start_faulty(fault: &Faulty, options: LogOptions) -> (LogWriter, Reports) {
 fn start_impatient(fault: &Faulty, options: LogOptions, stop_max: Duration) -> (LogWriter, Reports) {
     let (report, reports) = reporter();
     let wait_times = WaitTimes { full_retry: Duration::from_millis(1), full_grace: Duration::ZERO, stop_max };
-    (LogWriter::start_in(Box::new(fault.clone()), options, wait_times, report).expect("a thread"), reports)
+    (
+        LogWriter::start_in(
+            WriterThread::start().expect("a thread"),
+            Box::new(fault.clone()),
+            options,
+            wait_times,
+            report,
+        )
+        .expect("a thread"),
+        reports,
+    )
 }
 
 /// Waits until `zxid` is durable. Returns all reports before that one.
@@ -470,8 +483,8 @@ fn on_a_small_volume_files_and_their_preallocation_are_small() {
     let mut first_txns = Vec::new();
     for zxid in 1..=60 {
         writer.append(vec![large_txn(zxid, 100_000)]).expect("room");
-        let Ok(LogReport::Durable { begins_file, .. }) = reports.recv() else { panic!("not written") };
-        first_txns.extend(begins_file.then(|| format!("log.{zxid:x}")));
+        let Ok(LogReport::Durable { new_file, .. }) = reports.recv() else { panic!("not written") };
+        first_txns.extend(new_file.map(|first| format!("log.{:x}", first.0)));
     }
     let state = faulty.state();
     assert!(first_txns.len() > 1 && state.files.keys().eq(&first_txns), "{first_txns:?}");
@@ -502,7 +515,14 @@ fn a_disk_is_not_reported_as_full_if_a_purge_makes_room_in_time() {
     faulty.state().purged_per_look = 2000;
     let (report, reports) = reporter();
     let wait_times = WaitTimes { full_grace: Duration::from_secs(60), ..WAIT_TIMES };
-    let writer = LogWriter::start_in(Box::new(faulty.clone()), small(), wait_times, report).expect("a thread");
+    let writer = LogWriter::start_in(
+        WriterThread::start().expect("a thread"),
+        Box::new(faulty.clone()),
+        small(),
+        wait_times,
+        report,
+    )
+    .expect("a thread");
     writer.append(vec![txn(1)]).expect("room");
     assert_eq!(until_durable(&reports, 1), []);
     assert!(faulty.state().room > Some(6000), "the batch has waited");

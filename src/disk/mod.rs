@@ -29,7 +29,7 @@ pub use disk_usage::DiskUsage;
 pub use load_database::{load_database, load_database_timed, load_database_until};
 pub use loader_threads::LoaderThreads;
 pub use log_padding::free_padding;
-pub use log_writer::{FlushConfig, LogOptions, LogReport, LogWriter, LogWriterStopped, WaitedTxns};
+pub use log_writer::{FlushConfig, LogOptions, LogReport, LogWriter, LogWriterStopped, WaitedTxns, WriterThread};
 pub use read_only_disk::ReadOnlyDisk;
 pub use real_disk::{Directories, OpenError, RealDisk};
 pub(crate) use real_disk::{VERSION_DIR, is_same};

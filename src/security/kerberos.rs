@@ -237,11 +237,7 @@ pub(super) fn warn_of_old_ticket(service: &Principal, error: &TicketError) {
 /// Runs `work` on this thread, which must have no runtime.
 pub(super) fn run_blocking<T>(work: impl Future<Output = T>) -> Result<T, TicketError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| TicketError::System(error.to_string()))?;
-    let result = runtime.block_on(work);
-    // The name of another KDC may still be waiting for DNS.
-    runtime.shutdown_background();
-    Ok(result)
+    Ok(runtime.map_err(|error| TicketError::System(error.to_string()))?.block_on(work))
 }
 
 /// Milliseconds since the Unix epoch.

@@ -116,7 +116,7 @@ fn serve(
             audit_server(&user_name(), "serverStart", "failure");
         }
     })?;
-    let ended = runtime.block_on(async {
+    runtime.block_on(async {
         let mut signals = Signals::listen(hang_up)?;
         drop(early);
         socket::listen(server.view().clone());
@@ -133,8 +133,5 @@ fn serve(
             service_manager.stopping();
         };
         server.run(asked_to_stop).await
-    });
-    // A reload that waits for a file must not delay the exit.
-    runtime.shutdown_background();
-    ended
+    })
 }

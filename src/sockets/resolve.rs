@@ -3,53 +3,78 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::net::lookup_host;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::workers::WorkerPool;
 
 /// For this time after a lookup has begun, callers wait for it although the name is cached. A healthy name server is faster, so a
 /// new address is used at once.
 const FRESH_WAIT: Duration = Duration::from_millis(20);
+/// How long a request waits for the first lookup of a name. By default, the C library waits 5 s for a name server that is down, and
+/// does so for each search domain.
+const FIRST_WAIT: Duration = Duration::from_secs(40);
+/// How long a request waits for a name whose lookups have all failed.
+const RETRY_WAIT: Duration = Duration::from_secs(1);
 /// The maximum number of cached names. No ensemble has this many.
 const CACHED_NAMES_MAX: usize = 1024;
 
 static CACHE: NameCache = NameCache(Mutex::new(BTreeMap::new()));
+/// A lookup cannot be cancelled, so it holds its thread until the C library gives up.
+static LOOKUPS: WorkerPool = WorkerPool::new("lookup", 16, || ());
 
-/// Resolves `host:port`.
+/// Resolves `host:port`. IPv4 addresses come first, as in Java.
 pub(crate) async fn resolve(address: String) -> io::Result<Vec<SocketAddr>> {
-    if let Ok(address) = address.parse() {
-        return Ok(vec![address]);
-    }
     let (host, port) = address.rsplit_once(':').unwrap_or((&address, ""));
     let port = port.parse().map_err(|_| io::Error::other(format!("there is no port in {address}")))?;
-    if host.contains('%') {
-        // An IPv6 address with its interface, as in `fe80::1%eth0`. It is not cached: the cache would lose the interface.
-        return lookup_host((host.trim_matches(['[', ']']), port)).await.map(Iterator::collect);
-    }
-    let found = CACHE.resolve(look_up(host.to_owned()), host, |_| true).await;
-    let hosts = found.map_err(|error| io::Error::new(error.kind(), format!("cannot resolve {address}: {error}")))?;
-    Ok(hosts.into_iter().map(|host| SocketAddr::new(host, port)).collect())
+    let mut found = with_port(CACHE.resolve(look_up, host, |_| true).await, &address, port)?;
+    found.sort_by_key(SocketAddr::is_ipv6);
+    Ok(found)
+}
+
+/// The addresses for a request to a server, in the system's order. Call it before the timeout for the response begins: a slow name
+/// server says nothing about that server. Only the first request to a host waits long.
+pub(crate) async fn locate(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    let time_limit = if CACHE.has_failed(host) { RETRY_WAIT } else { FIRST_WAIT };
+    let found = timeout(time_limit, CACHE.resolve(look_up, host, |_| true)).await;
+    with_port(found.unwrap_or_else(|_| CACHE.cached(host)), host, port)
 }
 
 /// Whether a host has this address. It waits for DNS only if the cache says no.
 pub(crate) async fn has_address(host: String, ip: IpAddr) -> bool {
-    let has = |addresses: &[IpAddr]| addresses.iter().any(|address| address.to_canonical() == ip);
-    CACHE.resolve(look_up(host.clone()), &host, has).await.is_ok_and(|found| has(&found))
+    let has = |addresses: &[SocketAddr]| addresses.iter().any(|address| address.ip().to_canonical() == ip);
+    CACHE.resolve(look_up, &host, has).await.is_ok_and(|found| has(&found))
 }
 
 /// Caches the addresses of a host, so that it can be reached later without DNS.
 pub(crate) async fn cache_addresses(host: String) {
-    let _ignored = CACHE.resolve(look_up(host.clone()), &host, |_| true).await;
+    let _ignored = CACHE.resolve(look_up, &host, |_| true).await;
 }
 
-/// Asks DNS. IPv4 addresses come first, as in Java.
-async fn look_up(host: String) -> io::Result<Vec<IpAddr>> {
-    let mut found: Vec<_> = lookup_host((host.trim_matches(['[', ']']), 0)).await?.map(|found| found.ip()).collect();
-    found.sort_by_key(IpAddr::is_ipv6);
+/// Makes an HTTP client use the cache.
+#[derive(Debug)]
+pub(crate) struct CachingResolver;
+
+impl reqwest::dns::Resolve for CachingResolver {
+    fn resolve(&self, name: reqwest::dns::Name) -> reqwest::dns::Resolving {
+        Box::pin(async move { Ok(Box::new(locate(name.as_str(), 0).await?.into_iter()) as reqwest::dns::Addrs) })
+    }
+}
+
+fn with_port(found: io::Result<Vec<SocketAddr>>, name: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    let mut found = found.map_err(|error| io::Error::new(error.kind(), format!("cannot resolve {name}: {error}")))?;
+    found.iter_mut().for_each(|address| address.set_port(port));
+    Ok(found)
+}
+
+/// Asks the C library, which blocks unless `host` is an address. The result has the port 0, and keeps the interface of an address
+/// such as `fe80::1%eth0`.
+pub(super) fn look_up(host: &str) -> io::Result<Vec<SocketAddr>> {
+    let found: Vec<_> = (host.trim_matches(['[', ']']), 0).to_socket_addrs()?.collect();
     if found.is_empty() { Err(no_address()) } else { Ok(found) }
 }
 
@@ -59,7 +84,7 @@ struct NameCache(Mutex<BTreeMap<String, CachedName>>);
 #[derive(Default)]
 struct CachedName {
     /// Its last addresses; empty if it has never had any.
-    addresses: Vec<IpAddr>,
+    addresses: Vec<SocketAddr>,
     /// Why the last lookup has failed.
     error: Option<io::Error>,
     /// When the last lookup began, and a channel that closes when it ends. A name has one lookup at a time.
@@ -70,12 +95,16 @@ impl NameCache {
     /// `suffices` says whether the caller can use these cached addresses instead of waiting for `look_up`.
     async fn resolve(
         &'static self,
-        look_up: impl Future<Output = io::Result<Vec<IpAddr>>> + Send + 'static,
+        look_up: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
         host: &str,
-        suffices: impl Fn(&[IpAddr]) -> bool,
-    ) -> io::Result<Vec<IpAddr>> {
+        suffices: impl Fn(&[SocketAddr]) -> bool,
+    ) -> io::Result<Vec<SocketAddr>> {
+        if let Ok(ip) = host.trim_matches(['[', ']']).parse() {
+            return Ok(vec![SocketAddr::new(ip, 0)]);
+        }
         if !self.has_room_for(host) {
-            return look_up.await;
+            let host = host.to_owned();
+            return LOOKUPS.run(move || look_up(&host)).await?;
         }
         let (began, mut ended) = self.refresh(look_up, host);
         if self.cached(host).is_ok_and(|cached| suffices(&cached)) {
@@ -91,35 +120,42 @@ impl NameCache {
         names.len() < CACHED_NAMES_MAX || names.contains_key(host)
     }
 
-    fn cached(&self, host: &str) -> io::Result<Vec<IpAddr>> {
+    fn has_failed(&self, host: &str) -> bool {
+        self.0.lock().get(host).is_some_and(|name| name.error.is_some())
+    }
+
+    fn cached(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
         match self.0.lock().get(host) {
             Some(name) if !name.addresses.is_empty() => Ok(name.addresses.clone()),
             Some(CachedName { error: Some(error), .. }) => Err(io::Error::new(error.kind(), error.to_string())),
-            Some(_) | None => Err(no_address()),
+            Some(_) | None => Err(io::Error::new(io::ErrorKind::TimedOut, "the name servers do not respond")),
         }
     }
 
-    /// Begins a lookup, unless one is running.
+    /// Begins a lookup, unless one is running. It does not depend on the caller's runtime, which may end or stand still.
     fn refresh(
         &'static self,
-        look_up: impl Future<Output = io::Result<Vec<IpAddr>>> + Send + 'static,
+        look_up: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
         host: &str,
     ) -> (Instant, watch::Receiver<()>) {
         let mut names = self.0.lock();
-        let lookup = &mut names.entry(host.to_owned()).or_default().lookup;
-        lookup.take_if(|(_, ended)| ended.has_changed().is_err());
+        let name = names.entry(host.to_owned()).or_default();
+        name.lookup.take_if(|(_, ended)| ended.has_changed().is_err());
         let begin = || {
             let ((running, ended), host) = (watch::channel(()), host.to_owned());
-            tokio::spawn(async move {
-                self.note(&host, look_up.await);
+            let begun = LOOKUPS.begin(move || {
+                self.note(&host, look_up(&host));
                 drop(running);
             });
+            if let Err(error) = begun {
+                name.error = Some(error);
+            }
             (Instant::now(), ended)
         };
-        lookup.get_or_insert_with(begin).clone()
+        name.lookup.get_or_insert_with(begin).clone()
     }
 
-    fn note(&self, host: &str, found: io::Result<Vec<IpAddr>>) {
+    fn note(&self, host: &str, found: io::Result<Vec<SocketAddr>>) {
         let mut names = self.0.lock();
         let Some(name) = names.get_mut(host) else { return };
         match found {
@@ -130,7 +166,7 @@ impl NameCache {
                     tracing::warn!(
                         host,
                         %error,
-                        addresses = ?name.addresses,
+                        addresses = ?name.addresses.iter().map(SocketAddr::ip).collect::<Vec<_>>(),
                         "cannot resolve a host name; using its last known addresses. Check DNS and /etc/hosts"
                     );
                 }
@@ -151,22 +187,30 @@ mod tests {
     #[tokio::test]
     async fn a_name_keeps_its_addresses_when_the_name_service_fails() {
         let cache: &'static NameCache = Box::leak(Box::new(NameCache(Mutex::default())));
-        let [old, new] = ["192.0.2.1", "192.0.2.2"].map(|ip| vec![ip.parse::<IpAddr>().expect("an address")]);
-        let resolve = |found: Option<&Vec<IpAddr>>| {
-            let answer = std::future::ready(found.cloned().ok_or_else(no_address));
-            cache.resolve(answer, "zk1", |_| true)
+        let [old, new] = ["192.0.2.1:0", "192.0.2.2:0"].map(|ip| vec![ip.parse::<SocketAddr>().expect("an address")]);
+        // No cached address suffices, so it waits for the lookup.
+        let resolve = |found: Option<&Vec<SocketAddr>>| {
+            let answer = found.cloned().ok_or_else(no_address);
+            cache.resolve(|_| answer, "zk1", |_| false)
         };
         assert!(resolve(None).await.is_err(), "it was never resolved");
         assert_eq!(resolve(Some(&old)).await.expect("found"), old);
         assert_eq!(resolve(None).await.expect("cached"), old);
-        let (answer, late) = tokio::sync::oneshot::channel();
-        let slow = async { late.await.map_err(io::Error::other) };
+        let (answer, late) = std::sync::mpsc::channel();
+        let slow = move |_: &str| late.recv().map_err(io::Error::other);
         assert_eq!(cache.resolve(slow, "zk1", |_| true).await.expect("cached"), old);
-        assert_eq!(resolve(Some(&new)).await.expect("cached"), old, "there is no second lookup meanwhile");
+        let second = |_: &str| panic!("there is no second lookup meanwhile");
+        assert_eq!(cache.resolve(second, "zk1", |_| true).await.expect("cached"), old);
         answer.send(new.clone()).expect("the lookup still runs");
-        assert_eq!(cache.resolve(std::future::pending(), "zk1", |cached| cached == new).await.expect("awaited"), new);
-        assert_eq!(resolve(None).await.expect("cached since"), new);
-        let other = cache.resolve(std::future::ready(Err(no_address())), "zk2", |_| true).await;
-        assert!(other.is_err());
+        assert_eq!(resolve(None).await.expect("awaited"), new);
+        assert!(cache.resolve(|_| Err(no_address()), "zk2", |_| true).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn an_address_needs_no_lookup_and_keeps_its_interface() {
+        for text in ["192.0.2.1:2181", "[::1]:2181", "[fe80::1%1]:2181"] {
+            assert_eq!(resolve(text.to_owned()).await.expect("an address"), [text.parse().expect("valid")]);
+        }
+        assert!(!CACHE.0.lock().contains_key("192.0.2.1"));
     }
 }

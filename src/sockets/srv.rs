@@ -1,7 +1,7 @@
 //! Looks up DNS SRV records (RFC 2782) at the name servers of `/etc/resolv.conf`. The C library's `getaddrinfo` cannot do that.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use simple_dns::rdata::{RData, SRV};
@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::connect::connect_udp;
+use super::resolve::look_up;
 
 const DNS_PORT: u16 = 53;
 /// The C library uses no more name servers either.
@@ -26,7 +27,10 @@ pub(crate) fn system_name_servers() -> Vec<SocketAddr> {
 fn name_servers(resolv_conf: &[u8]) -> Vec<SocketAddr> {
     let (conf, _unknown_lines) = resolv_conf::Config::parse_with_errors(resolv_conf);
     let servers = conf.get_nameservers_or_local().into_iter().take(NAME_SERVERS_MAX);
-    servers.map(|server| SocketAddr::new(IpAddr::from(server), DNS_PORT)).collect()
+    // These are addresses, which need no DNS. A link-local one has the name of its interface.
+    let mut servers: Vec<_> = servers.filter_map(|server| look_up(&server.to_string()).ok()?.pop()).collect();
+    servers.iter_mut().for_each(|server| server.set_port(DNS_PORT));
+    servers
 }
 
 /// The servers that offer the service `name`, each as `host:port`, in the order in which to try them. Empty if DNS says that there
@@ -201,5 +205,6 @@ pub(crate) mod tests {
     fn unknown_lines_of_resolv_conf_are_skipped() {
         let servers = name_servers(b"options new-option\nnameserver 127.0.0.53\nwhat\nnameserver ::1\n");
         assert_eq!(servers.iter().map(ToString::to_string).collect::<Vec<_>>(), ["127.0.0.53:53", "[::1]:53"]);
+        assert_eq!(name_servers(b"nameserver fe80::1%1\n")[0].to_string(), "[fe80::1%1]:53");
     }
 }

@@ -12,7 +12,6 @@ use clap::{Args, value_parser};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::connect_args::ConnectArgs;
@@ -27,6 +26,7 @@ use crate::terminal::interrupt::Interrupt;
 use crate::terminal::safe_text::{Safe, json_line};
 use crate::terminal::{align, display_width, print_error_line};
 use crate::wire::ids::SessionId;
+use crate::workers::BLOCKING;
 
 const EXAMPLES: &str = "\
 Each line is one operation on one path; a multi has a line for each of its parts. BYTES is the size of the data written, or of the \
@@ -159,7 +159,7 @@ async fn print(output: &RefCell<TraceOutput>, has_ended: &Cell<bool>) {
             let mut out = io::stdout().lock();
             out.write_all(text.as_bytes()).and_then(|()| out.flush())
         };
-        let written = spawn_blocking(write).await;
+        let written = BLOCKING.run(write).await;
         output.borrow_mut().is_closed = !matches!(written, Ok(Ok(())));
     }
 }

@@ -1,5 +1,6 @@
 //! The admin server: backups, closing connections, and protection from other clients.
 
+use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 
 use crate::support::{ADMIN_SERVER, Client, Server, admin_address, ask_admin, eventually};
@@ -74,4 +75,16 @@ fn a_failed_restore_returns_the_reason_and_does_not_use_up_the_rate_limit() {
     let (status, answer) = ask(address, "POST", "restore", &snapshot);
     let answer = String::from_utf8(answer).expect("text");
     assert!(status == 429 && answer.contains("admin.rateLimiterIntervalInMS"), "{status}: {answer}");
+}
+
+#[test]
+fn a_caller_that_closes_its_sending_side_gets_the_whole_response() {
+    let server = Server::standalone(ADMIN_SERVER);
+    for command in ["ruok", "mntr", "cons", "dump", "top"].repeat(10) {
+        let mut stream = TcpStream::connect(admin_address(&server)).expect("connected");
+        write!(stream, "GET /commands/{command} HTTP/1.1\r\nHost: x\r\n\r\n").expect("sent");
+        stream.shutdown(std::net::Shutdown::Write).expect("closed");
+        let answer = std::io::read_to_string(stream).expect("an answer");
+        assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("\"error\""), "{command}: {answer}");
+    }
 }

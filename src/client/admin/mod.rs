@@ -18,7 +18,7 @@ use tokio::time::timeout;
 pub use credentials::{Credentials, DIGEST_IN_BASE64};
 pub use url::{ADMIN_PORT, AdminUrl};
 
-use super::overview::{Endpoint, NoResponse, open};
+use super::overview::{Endpoint, NoResponse, addresses_of, open};
 use crate::config::{TlsConfig, TlsSettings, is_loopback};
 use crate::security::{ClientTls, TlsError};
 
@@ -276,6 +276,8 @@ async fn exchange(
 ) -> Result<Response<Incoming>, AdminError> {
     let other = |error: &dyn std::fmt::Display| NoResponse::Other(error.to_string());
     let request = request.header(HOST, url.address()).body(Empty::<Bytes>::new());
+    let failed = |why| AdminError::Connection { url: url.clone(), why };
+    let addresses = addresses_of(&url.host, url.port).await.map_err(failed)?;
     let exchange = async {
         let request = request.map_err(|error| other(&error))?;
         let tls = match (url.secure, &connector.admin_tls) {
@@ -285,14 +287,14 @@ async fn exchange(
         };
         let endpoint = Endpoint { host: url.host.clone(), port: url.port, tls };
         let limit = time_limit.min(connector.admin_timeout());
-        let stream = timeout(limit, open(&endpoint)).await.unwrap_or(Err(NoResponse::Late(limit)))?;
+        let stream = timeout(limit, open(&endpoint, &addresses)).await.unwrap_or(Err(NoResponse::Late(limit)))?;
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|error| lost(&error))?;
         tokio::spawn(connection);
         sender.send_request(request).await.map_err(|error| lost(&error))
     };
     let response = timeout(time_limit, exchange).await.unwrap_or(Err(NoResponse::Late(time_limit)));
-    response.map_err(|why| AdminError::Connection { url: url.clone(), why })
+    response.map_err(failed)
 }
 
 /// Appends the next bytes of a response. Returns `false` at its end.

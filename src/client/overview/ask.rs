@@ -1,6 +1,7 @@
 //! Queries the state of one server, on its client port or its admin port.
 
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -12,6 +13,7 @@ use super::{Endpoint, MemberInfo, Route};
 use crate::client::admin::{AdminError, AdminUrl, Connector};
 use crate::replication::peer::Mode;
 use crate::security::{Stream, explain_for_user, is_not_tls, is_tls_error};
+use crate::sockets::resolve::locate;
 
 /// By default, a server that does not respond within this time is reported as unreachable.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -175,9 +177,14 @@ impl From<AdminError> for NoResponse {
     }
 }
 
+/// The addresses of a host, for [`open`]. This is not part of the timeout for a response.
+pub(in crate::client) async fn addresses_of(host: &str, port: u16) -> Result<Vec<SocketAddr>, NoResponse> {
+    locate(host, port).await.map_err(|error| NoResponse::Unreachable(reason(&error)))
+}
+
 /// Connects, and makes the TLS handshake if the port needs one.
-pub(in crate::client) async fn open(endpoint: &Endpoint) -> Result<Stream, NoResponse> {
-    let socket = TcpStream::connect((&*endpoint.host, endpoint.port)).await.map_err(|error| match error.kind() {
+pub(in crate::client) async fn open(endpoint: &Endpoint, addresses: &[SocketAddr]) -> Result<Stream, NoResponse> {
+    let socket = TcpStream::connect(addresses).await.map_err(|error| match error.kind() {
         ErrorKind::ConnectionRefused => NoResponse::Refused,
         _ => NoResponse::Unreachable(reason(&error)),
     })?;
@@ -190,14 +197,15 @@ pub(in crate::client) async fn open(endpoint: &Endpoint) -> Result<Stream, NoRes
     })
 }
 
-/// Sends a four-letter word and returns the response. The whole exchange may take as long as `time_limit`.
+/// Sends a four-letter word and returns the response. After the host is found, the exchange may take as long as `time_limit`.
 ///
 /// # Errors
 /// Why there is no response.
 pub async fn four_letter_word(endpoint: &Endpoint, word: &[u8], time_limit: Duration) -> Result<String, NoResponse> {
+    let addresses = addresses_of(&endpoint.host, endpoint.port).await?;
     let exchange = async {
         let lost = |error| NoResponse::of_exchange(&error);
-        let mut stream = open(endpoint).await?;
+        let mut stream = open(endpoint, &addresses).await?;
         stream.write_all(word).await.map_err(lost)?;
         stream.flush().await.map_err(lost)?;
         let mut answer = Vec::new();

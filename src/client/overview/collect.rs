@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use tokio::net::lookup_host;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::ask::{NoResponse, Reached, ask};
 use super::verdict::judge_named;
@@ -15,11 +14,10 @@ use super::{Absence, Endpoint, KnownMember, Member, MemberInfo, MemberPorts, Ove
 use crate::client::admin::{AdminUrl, Connector};
 use crate::config::{is_loopback, is_wildcard};
 use crate::replication::peer::Mode;
+use crate::sockets::resolve::locate;
 
 /// How much later the next port of a server is tried.
 const NEXT_ROUTE_DELAY: Duration = Duration::from_millis(150);
-/// How long the lookup of a name may take, if it only serves to compare addresses.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// A zxid is not compared with those that were reported this much later, after waiting for a silent server.
 const COMPARABLE_WITHIN: Duration = Duration::from_millis(900);
 
@@ -233,8 +231,7 @@ async fn sockets(routes: &[Route]) -> Vec<(String, u16)> {
 }
 
 async fn addresses(host: &str) -> Vec<IpAddr> {
-    let found = timeout(LOOKUP_TIMEOUT, lookup_host((host, 0))).await;
-    found.into_iter().flatten().flatten().map(|socket| socket.ip()).collect()
+    locate(host, 0).await.into_iter().flatten().map(|socket| socket.ip()).collect()
 }
 
 /// One entry for each member, by id, then servers that belong to no ensemble.

@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use ask::open;
 pub use ask::{NoResponse, Reached, ask, four_letter_word};
+pub(super) use ask::{addresses_of, open};
 pub use collect::{collect, collect_around};
 pub(crate) use differences::{differing_settings, server_names};
 pub use endpoint::Endpoint;

@@ -1,12 +1,12 @@
 //! Decides whether a server replaces the certificate in use by that in a changed file.
 
-use std::net::ToSocketAddrs;
-
 use super::certificate_names::{hosts, is_for_host};
 use super::certificate_path::ShownBy;
 use super::key_selection::StoredKeys;
 use super::own_certificates::fault_of;
 use crate::config::{ClientAuth, TlsConfig, TlsSettings};
+use crate::security::kerberos::run_blocking;
+use crate::sockets::resolve::locate;
 
 /// What the other members demand of this one's certificate, if they have its settings.
 #[derive(Debug, Default)]
@@ -47,8 +47,8 @@ impl PeerDemands {
         let own = || keys.chains().filter_map(|chain| chain.first());
         let is_for = |host: &str| own().any(|certificate| is_for_host(certificate, host));
         // This runs on the thread that watches the files, which may wait for a name server.
-        let is_for_address =
-            |host: &str| (host, 0).to_socket_addrs().into_iter().flatten().any(|at| is_for(&at.ip().to_string()));
+        let addresses = |host: &str| run_blocking(locate(host, 0)).into_iter().flatten().flatten();
+        let is_for_address = |host: &str| addresses(host).any(|at| is_for(&at.ip().to_string()));
         let host =
             self.hosts.first().filter(|_| !self.hosts.iter().any(|host| is_for(host) || is_for_address(host)))?;
         Some(format!("it is for {}, not for {host}", hosts(own().next()?)))

@@ -26,6 +26,7 @@ use self::list::RevocationList;
 use self::ocsp::{CertificateStatus, StatusQuestion};
 use super::certificate_names;
 use crate::config::TlsSettings;
+use crate::workers::BLOCKING;
 
 /// The allowed clock skew between a CA and this server. Java has the same limit.
 const CLOCK_SKEW_S: i64 = 900;
@@ -190,7 +191,7 @@ impl RevocationChecks {
                 (FetchResponse::New { body, modified }, _) => {
                     // Parsing a large CRL is slow, and this thread serves clients.
                     let read = move || RevocationList::read(&body, &signer, &algorithms, now_s(), modified);
-                    let read = tokio::task::spawn_blocking(read).await;
+                    let read = BLOCKING.run(read).await;
                     read.map_err(|error| error.to_string())?.map(Arc::new)
                 }
                 (FetchResponse::Unchanged, Some(old)) => Ok(old),

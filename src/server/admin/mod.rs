@@ -28,6 +28,7 @@ mod top;
 mod top_cache;
 mod view;
 mod watches;
+mod workers;
 mod zkd_metrics;
 
 pub use actions::backup::BackupRecord;

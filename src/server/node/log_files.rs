@@ -24,7 +24,7 @@ use crate::database::storage::snapshot_files::list_snapshots;
 use crate::database::storage::truncate::{carry_out, plan_cleanup_after_snapshot, plan_truncation};
 use crate::database::storage::{Dir, Disk, Durable};
 use crate::database::tree::TreeOptions;
-use crate::disk::{LogOptions, LogReport, LogWriter, RealDisk, WaitedTxns, load_database};
+use crate::disk::{LogOptions, LogReport, LogWriter, RealDisk, WaitedTxns, WriterThread, load_database};
 use crate::metrics::{AdvancedSummary, BasicSummary};
 use crate::replication::peer::{DatabaseLoader, Input, ReloadedDatabase};
 use crate::server::admin::ServerView;
@@ -55,7 +55,8 @@ pub(super) struct LogFiles {
     budget: MemoryBudget,
     reports: LogReports,
     scrub: ScrubTrigger,
-    /// `None` while the thread is stopped.
+    thread: WriterThread,
+    /// `None` while the writer is stopped.
     writer: Option<LogWriter>,
 }
 
@@ -81,6 +82,7 @@ impl LogFiles {
             budget: settings.budget,
             reports,
             scrub,
+            thread: WriterThread::start()?,
             writer: None,
         };
         log.start_writer()?;
@@ -90,7 +92,7 @@ impl LogFiles {
     fn start_writer(&mut self) -> io::Result<()> {
         let reports = Arc::clone(&self.reports);
         let reports = Box::new(move |report| reports(report));
-        self.writer = Some(LogWriter::start(self.disk.log_dir().to_owned(), self.options, reports)?);
+        self.writer = Some(LogWriter::start(&self.thread, self.disk.log_dir().to_owned(), self.options, reports)?);
         Ok(())
     }
 
@@ -239,13 +241,13 @@ pub(super) fn log_reports(
     let (last_logged, index) = (Arc::clone(&data.last_logged), Arc::clone(&data.log_index));
     let (event_loop, failures) = (event_loop.clone(), failures.clone());
     Arc::new(move |report| match report {
-        LogReport::Durable { durable, txns, bytes, took, begins_file, waited, position, .. } => {
+        LogReport::Durable { durable, txns, bytes, took, new_file, waited, position, .. } => {
             if let Some(position) = position {
                 index.note_written(position);
             }
             metrics.logged_bytes.fetch_add(bytes as u64, Relaxed);
             last_logged.note_logged(durable.zxid());
-            if begins_file {
+            if new_file.is_some() {
                 last_logged.write_on_thread();
             }
             metrics.sample(BasicSummary::fsynctime, millis(took));

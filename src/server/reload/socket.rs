@@ -11,12 +11,12 @@ use std::time::Duration;
 use anyhow::Context;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::client::api::ReloadReport;
 use crate::database::pipeline::audit_server;
 use crate::server::admin::ServerView;
+use crate::workers::BLOCKING;
 
 const RELOAD: u8 = b'r';
 const DRY_RUN: u8 = b'n';
@@ -72,7 +72,7 @@ async fn answer(mut stream: UnixStream, view: &ServerView) -> io::Result<()> {
             _ => return Err(io::ErrorKind::InvalidData.into()),
         };
         let (reloader, had_audit) = (Arc::clone(view.reloader.wait()), view.database.read().audits());
-        let response = spawn_blocking(move || reloader.reload(dry_run)).await?;
+        let response = BLOCKING.run(move || reloader.reload(dry_run)).await?;
         if (had_audit || view.database.read().audits()) && !dry_run {
             audit_server(&format!("uid:{caller}"), "reload", if response.is_ok() { "success" } else { "failure" });
         }

@@ -36,11 +36,8 @@ pub(super) struct BackupNotifier(Option<(Sender<BackupNotice>, JoinHandle<()>)>)
 impl BackupNotifier {
     pub(super) fn start(connector: Connector) -> io::Result<Self> {
         let ((sender, notices), runtime) = (channel(), runtime()?);
-        let thread = thread::Builder::new().name("notifier".to_owned()).spawn(move || {
-            report_all(&runtime, &connector, &notices);
-            // A lookup of a host name may still be running.
-            runtime.shutdown_background();
-        })?;
+        let work = move || report_all(&runtime, &connector, &notices);
+        let thread = thread::Builder::new().name("notifier".to_owned()).spawn(work)?;
         Ok(Self(Some((sender, thread))))
     }
 

@@ -1,6 +1,6 @@
 //! The arguments of `zkd bench`, one flat list for all modes.
 
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use super::route::BenchRoute;
 use super::shape::Shape;
 use super::znodes::Znodes;
 use crate::client::overview::Endpoint;
+use crate::sockets::resolve::locate;
 use crate::tools::client_ports::ClientPorts;
 use crate::tools::connect_args::ConnectArgs;
 use crate::tools::remote::Remote;
@@ -242,9 +243,12 @@ impl BenchArgs {
     /// When a name has no address.
     pub(super) fn aimed_at(&self, ports: &ClientPorts, remote: &Remote) -> anyhow::Result<Self> {
         let route = |endpoint: &Endpoint| {
-            let found = (&*endpoint.host, endpoint.port).to_socket_addrs();
+            let found = remote.block_on(locate(&endpoint.host, endpoint.port));
             anyhow::Ok(BenchRoute {
-                server: found.ok().and_then(|mut all| all.next()).with_context(|| format!("look up {endpoint}"))?,
+                server: found
+                    .ok()
+                    .and_then(|all| all.first().copied())
+                    .with_context(|| format!("look up {endpoint}"))?,
                 host: endpoint.host.as_str().into(),
                 source: None,
                 security: remote.security.clone().with_tls(endpoint.tls.clone()),

@@ -18,6 +18,7 @@ use super::steps::show_expiry;
 use super::templates::CLIENT_PEM;
 use crate::config::TlsSettings;
 use crate::security::{ClientTls, EXPIRY_NOTICE_S, explain_for_user};
+use crate::sockets::resolve::locate;
 use crate::terminal::signals::runtime;
 use crate::terminal::{align, print_text};
 use crate::tools::connect_args::store;
@@ -106,7 +107,8 @@ pub(super) fn tls_settings(root: &str, inventory: &Inventory) -> TlsSettings {
 
 /// `None` if this port presents the server's latest certificate.
 async fn fault(tls: &ClientTls, server: &ServerRecord, port: u16) -> Option<String> {
-    let handshake = async { tls.connect(TcpStream::connect((&*server.host, port)).await?, &server.host).await };
+    let addresses = locate(&server.host, port).await;
+    let handshake = async { tls.connect(TcpStream::connect(&*addresses?).await?, &server.host).await };
     match timeout(HANDSHAKE_TIMEOUT, handshake).await {
         Ok(Ok(stream)) => {
             let serial = stream.certificate_serial().unwrap_or_default();

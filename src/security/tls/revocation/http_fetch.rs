@@ -10,6 +10,8 @@ use reqwest::header::{CONTENT_TYPE, HeaderValue, IF_MODIFIED_SINCE, LAST_MODIFIE
 use reqwest::redirect::Policy;
 use reqwest::{Body, Client, StatusCode, Url};
 
+use crate::sockets::resolve::CachingResolver;
+
 /// What to request from a URL.
 pub(super) enum FetchRequest {
     /// A file, unless it still has this modification time.
@@ -73,7 +75,7 @@ fn http_url(address: &str) -> Option<Url> {
 fn client() -> reqwest::Result<Client> {
     let builder = Client::builder().no_proxy().redirect(Policy::none()).tls_certs_only([]).pool_max_idle_per_host(0);
     // reqwest's default would end a stalled connection before the caller's time limit.
-    crate::platform::without_unacknowledged_timeout(builder).build()
+    crate::platform::without_unacknowledged_timeout(builder).dns_resolver(CachingResolver).build()
 }
 
 /// The innermost error, which has the details. The outer ones only name reqwest's layers.

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use tokio::task::spawn_blocking;
-
 use super::settings::{failed, set, set_checked, unset};
 use super::{ActionCall, ApiError, ApiResult};
 use crate::client::api::{AddApp, RemoveApp, SetSetting, SettingsChanged, UnsetSetting};
@@ -13,6 +11,7 @@ use crate::database::auth::Identity;
 use crate::database::tree::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits};
 use crate::net::OwnRights;
 use crate::server::admin::own_client::own_client;
+use crate::server::admin::workers::ADMIN_WORK;
 use crate::wire::path::{QUOTA_ROOT, covers};
 use crate::wire::proto::ErrorCode;
 
@@ -67,7 +66,7 @@ pub(in super::super) async fn add(call: &ActionCall, request: AddApp) -> ApiResu
     if !dry_run {
         let client = own_client(&call.view, OwnRights::Super { user: call.user.clone() }).map_err(failed)?;
         let paths = rule.paths.clone();
-        let created = spawn_blocking(move || {
+        let created = ADMIN_WORK.run(move || {
             let created = paths.iter().try_for_each(|path| create_subtree(&client, path, [max_znodes, max_bytes]));
             client.close();
             created

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tokio::task::spawn_blocking;
 
 use super::{ActionCall, ApiError, ApiResult};
 use crate::client::api::{Acknowledged, ReportBackup};
 use crate::database::storage::last_backup::{BackupEnd, LAST_BACKUP_FILE};
 use crate::disk::{NewFile, ReadOnlyDisk};
+use crate::server::admin::workers::ADMIN_WORK;
 
 /// A backup that seems to end further in the future than this was recorded before the clock was set back, ms.
 const AHEAD_MAX_MS: i64 = 60_000;
@@ -63,7 +63,7 @@ pub(in super::super) async fn run(
     }
     *record.end.lock() = Some(BackupEnd { time_ms, zxid });
     let dir = call.view.info.snapshot_dir.clone();
-    let saved = spawn_blocking(move || record.save(&dir)).await.unwrap_or_else(|error| Err(io::Error::other(error)));
+    let saved = ADMIN_WORK.run(move || record.save(&dir)).await.flatten();
     saved.map_err(|error| {
         ApiError::failed(format!("the backup is known only until a restart: cannot write {LAST_BACKUP_FILE}: {error}"))
     })?;

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use tokio::task::spawn_blocking;
-
 use super::{ActionCall, ApiError, ApiResult};
 use crate::client::api::{ConfigReloaded, ReloadConfig, ReloadReport};
 use crate::config::Config;
+use crate::server::admin::workers::ADMIN_WORK;
 
 /// Reloads the configuration of a running server.
 pub trait ConfigReloader: Send + Sync {
@@ -25,7 +24,7 @@ pub(in super::super) async fn run(
     ReloadConfig { dry_run }: ReloadConfig,
 ) -> ApiResult<ConfigReloaded> {
     let reloader = Arc::clone(&call.view.reloader);
-    let reloaded = spawn_blocking(move || reloader.wait().reload(dry_run)).await;
+    let reloaded = ADMIN_WORK.run(move || reloader.wait().reload(dry_run)).await;
     let report = reloaded.map_err(|error| ApiError::failed(error.to_string()))?.map_err(ApiError::refused)?;
     let done = if dry_run { "The configuration is valid" } else { "Reloaded the configuration" };
     Ok(ConfigReloaded { message: format!("{done}: {}.", report.summary(dry_run)), report })

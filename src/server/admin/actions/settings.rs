@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::{ActionCall, ApiError, ApiResult};
@@ -21,6 +20,7 @@ use crate::events::Event;
 use crate::net::OwnRights;
 use crate::server::admin::own_client::own_client;
 use crate::server::admin::view::ServerView;
+use crate::server::admin::workers::ADMIN_WORK;
 use crate::wire::ids::Zxid;
 use crate::wire::proto::{AclBytes, ErrorCode};
 
@@ -34,7 +34,7 @@ const PLANTED_MAX: usize = 1000;
 
 async fn own_config(call: &ActionCall) -> ApiResult<Config> {
     let reloader = Arc::clone(&call.view.reloader);
-    spawn_blocking(move || reloader.wait().own()).await.map_err(failed)
+    ADMIN_WORK.run(move || reloader.wait().own()).await.map_err(failed)
 }
 
 fn shown(config: &Config, key: &str) -> ShownSetting {
@@ -134,7 +134,7 @@ async fn change(
     let (own, audits) = (own_config(call).await?.value(key), call.view.database.read().audits());
     let client = own_client(&call.view, OwnRights::Super { user: call.user.clone() }).map_err(failed)?;
     let (view, edit) = (call.view.clone(), (key.to_owned(), value.clone()));
-    let written = spawn_blocking(move || {
+    let written = ADMIN_WORK.run(move || {
         let changed = write(&view, &client, (&edit.0, edit.1.as_ref()), dry_run);
         client.close();
         changed

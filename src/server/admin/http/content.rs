@@ -15,11 +15,12 @@ use std::time::Instant;
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::sync::mpsc::{Receiver, channel};
-use tokio::task::{JoinHandle, spawn_blocking, yield_now};
+use tokio::task::yield_now;
 use tokio::time::{Sleep, sleep};
 
 use super::super::sliced::SlicedReport;
 use crate::disk::BackgroundPace;
+use crate::server::admin::workers::ADMIN_WORK;
 
 /// Files are read and sent in pieces of this size, bytes.
 const PIECE_BYTES: u64 = 32 * 1024;
@@ -49,6 +50,8 @@ pub(super) enum Content {
     },
 }
 
+type PieceRead = Pin<Box<dyn Future<Output = io::Result<io::Result<Bytes>>> + Send + Sync>>;
+
 /// Parts of files, one after the other.
 pub(super) struct FileContent {
     /// Bytes that are sent before the files.
@@ -56,7 +59,7 @@ pub(super) struct FileContent {
     parts: VecDeque<FilePart>,
     /// How many bytes are still to be sent.
     left: u64,
-    reading: Option<JoinHandle<io::Result<Bytes>>>,
+    reading: Option<PieceRead>,
     pace: BackgroundPace,
     rest: Option<Pin<Box<Sleep>>>,
 }
@@ -109,9 +112,9 @@ impl FileContent {
         }
         let reading = self.reading.get_or_insert_with(|| {
             let part = part.clone();
-            spawn_blocking(move || read_piece(&part))
+            Box::pin(ADMIN_WORK.run(move || read_piece(&part)))
         });
-        let piece = ready!(Pin::new(reading).poll(cx)).unwrap_or_else(|error| Err(io::Error::other(error)));
+        let piece = ready!(reading.as_mut().poll(cx)).flatten();
         self.reading = None;
         if let Ok(piece) = &piece {
             part.start += piece.len() as u64;

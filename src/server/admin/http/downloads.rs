@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use hyper::header::{ACCEPT_RANGES, CONTENT_RANGE, CONTENT_TYPE, HeaderName, HeaderValue, RANGE};
 use hyper::{Request, Response, StatusCode};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
 use super::backups::{BackupCommandError, BackupService, StoredSnapshot, StoredTxns};
@@ -14,6 +13,7 @@ use super::content::{Content, FilePart};
 use super::port::{parameter, reply};
 use crate::database::storage::txn_log::put_header;
 use crate::disk::{BackgroundPace, BackgroundSpeed};
+use crate::server::admin::workers::ADMIN_WORK;
 use crate::wire::ids::Zxid;
 
 /// The longest that a request may wait for the next txn.
@@ -130,7 +130,7 @@ async fn run<T: Send + 'static>(
     act: impl FnOnce(&dyn BackupService) -> Result<T, BackupCommandError> + Send + 'static,
 ) -> Result<T, BackupCommandError> {
     let backups = Arc::clone(backups);
-    let done = spawn_blocking(move || act(&*backups)).await;
+    let done = ADMIN_WORK.run(move || act(&*backups)).await;
     done.unwrap_or_else(|error| Err(BackupCommandError::Failed(error.to_string())))
 }
 

@@ -35,10 +35,6 @@ use crate::sockets::listen::listen_on;
 const BACKLOG: i32 = 128;
 /// The maximum size of a request without its body, bytes.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
-/// The threads that read files for downloads.
-const BLOCKING_THREADS: usize = 4;
-/// The priority of these threads. On a busy machine they get about a tenth of the processor time of other threads.
-const NICENESS: i32 = 10;
 /// How often the certificate of an open connection is checked.
 const REVOCATION_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait after an accept error: usually the process is out of file descriptors.
@@ -108,9 +104,7 @@ impl HttpPort {
     /// # Errors
     /// The port cannot be opened.
     pub(super) fn open(address: &str, tls_mode: TlsMode, idle: Duration) -> io::Result<Self> {
-        let mut builder = tokio::runtime::Builder::new_current_thread();
-        builder.enable_all().max_blocking_threads(BLOCKING_THREADS).on_thread_start(lower_priority);
-        let runtime = builder.build()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let listener = runtime.block_on(listen_on(address, BACKLOG))?;
         Ok(Self { runtime, listener, tls_mode, idle })
     }
@@ -128,12 +122,6 @@ impl HttpPort {
         let Self { runtime, listener, tls_mode, idle } = self;
         let serve = move || runtime.block_on(accept(&listener, &Arc::new(tls_mode), idle, &handler));
         thread::Builder::new().name(name.to_owned()).spawn(serve).map(drop)
-    }
-}
-
-fn lower_priority() {
-    if let Err(error) = crate::platform::set_thread_niceness(NICENESS) {
-        tracing::debug!(%error, "cannot lower the priority of a thread of an HTTP port");
     }
 }
 
@@ -205,7 +193,9 @@ async fn serve_connection(
             Ok::<_, std::convert::Infallible>(response.map(|content| TrackedBody { content, _busy: busy }))
         }
     });
+    // `nc` and its kind close their sending side after the request. So only a failed write shows that a caller is gone.
     let connection = http1::Builder::new()
+        .half_close(true)
         .timer(TokioTimer::new())
         .header_read_timeout(idle)
         .max_buf_size(HEAD_BYTES_MAX)

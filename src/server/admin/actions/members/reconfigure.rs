@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::super::survey::{committed, liveness};
@@ -17,6 +16,7 @@ use crate::operations::member_steps::{ChangeStep, ChangeSteps};
 use crate::replication::peer::Mode;
 use crate::replication::zab::Ensemble;
 use crate::server::admin::own_client::own_client;
+use crate::server::admin::workers::ADMIN_WORK;
 use crate::wire::ids::Sid;
 use crate::wire::proto::ErrorCode;
 
@@ -82,7 +82,8 @@ pub(super) async fn carry_out(
                 sleep(POLL_INTERVAL).await;
                 let (view, next) = (call.view.clone(), change.applied_to(&current));
                 if next != current
-                    && let Ok(Some(reason)) = spawn_blocking(move || view.event_loop.too_small_voter(next)).await
+                    && let Some(reason) = (ADMIN_WORK.run(move || view.event_loop.too_small_voter(next)).await)
+                        .map_err(|error| halted(format!("{error}; {CONTINUE}")))?
                 {
                     return Err(halted(format!("{reason}; then {CONTINUE}")));
                 }
@@ -157,7 +158,7 @@ async fn reconfigure(call: &ActionCall, current: &Ensemble, next: &Ensemble) -> 
 async fn request(call: &ActionCall, next: &Ensemble, version: i64) -> Result<Vec<u8>, ClientError> {
     let client = own_client(&call.view, OwnRights::Super { user: call.user.clone() })?;
     let members = entries(next).join(",");
-    let sent = spawn_blocking(move || {
+    let sent = ADMIN_WORK.run(move || {
         let response = client.reconfigure(None, None, Some(&members), version).wait();
         client.close();
         Ok(response?.0.unwrap_or_default())

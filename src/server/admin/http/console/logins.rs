@@ -17,6 +17,7 @@ use crate::client::admin::Credentials;
 use crate::database::auth::{AuthConfig, Identity};
 use crate::net::OwnRights;
 use crate::security::secret_bytes;
+use crate::server::admin::workers::ADMIN_WORK;
 use crate::wire::proto::Auth;
 
 /// A user is logged out after this time without a request.
@@ -55,7 +56,7 @@ impl Visitor {
         }
         let (login, view) = (Arc::clone(self.console_login()?), view.clone());
         let rights = OwnRights::Client(self.ip, self.certificate_id.clone());
-        let done = tokio::task::spawn_blocking(move || act(&*login.client(&view, rights)?)).await;
+        let done = ADMIN_WORK.run(move || act(&*login.client(&view, rights)?)).await;
         done.unwrap_or_else(|error| Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())))
     }
 }

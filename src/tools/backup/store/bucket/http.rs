@@ -3,6 +3,7 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -11,13 +12,14 @@ use hyper::StatusCode;
 use hyper::body::{Body, Frame, SizeHint};
 use jiff::SignedDuration;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
-    ReqwestConnector,
+    DnsFuture, DnsResolver, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
+    HttpResponseBody, HttpService, ReqwestConnector,
 };
 use object_store::{Certificate, ClientOptions, RetryConfig};
 use tokio::time::{Sleep, sleep, timeout};
 
 use super::invalid;
+use crate::sockets::resolve::{CachingResolver, locate};
 
 /// The environment variable for the timeout.
 const TIMEOUT_VARIABLE: &str = "ZKD_BACKUP_STORAGE_TIMEOUT";
@@ -60,10 +62,22 @@ impl StorageConnector {
 
 impl HttpConnector for StorageConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let options = options.clone().with_timeout_disabled();
+        let options = options.clone().with_timeout_disabled().with_dns_resolver(Arc::new(CachingResolver));
         let options = self.certificates.iter().cloned().fold(options, ClientOptions::with_root_certificate);
         let client = ReqwestConnector::default().connect(&options)?;
         Ok(HttpClient::new(StorageClient { client, timeout: self.timeout }))
+    }
+}
+
+impl DnsResolver for CachingResolver {
+    /// Shuffles the addresses to spread the load, as the library does by default.
+    fn resolve(&self, host: &str) -> DnsFuture {
+        let host = host.to_owned();
+        Box::pin(async move {
+            let mut found: Vec<_> = locate(&host, 0).await?.iter().map(|address| address.ip()).collect();
+            fastrand::shuffle(&mut found);
+            Ok(found)
+        })
     }
 }
 
