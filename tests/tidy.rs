@@ -38,6 +38,7 @@ const LAYERS: &[&str] = &[
     "client",
     "terminal",
     "server::recent_events",
+    "server::journal_limit",
     "server::log_queue",
     "server::logging",
     "server::admin",
@@ -82,6 +83,15 @@ const ONLY_ON_LINUX: [&str; 10] = [
     "rustix::thread",
     "tcp_user_timeout",
     "thread_priority::",
+];
+
+/// Calls that panic if the system refuses a thread, or that resolve a name past the cache, and what to use instead.
+const BYPASSES: [(&str, &str); 5] = [
+    ("spawn_blocking", "a `WorkerPool`"),
+    ("tokio::fs", "a `WorkerPool`"),
+    ("thread::spawn(", "`thread::Builder`"),
+    ("lookup_host", "`sockets::resolve`"),
+    ("to_socket_addrs", "`sockets::resolve`"),
 ];
 
 const LINES_MAX: usize = 700;
@@ -245,6 +255,19 @@ fn only_the_platform_module_uses_calls_of_linux() {
         }
     }
     complain("calls that belong into src/platform, with a fallback", &complaints);
+}
+
+#[test]
+fn threads_and_lookups_go_through_their_modules() {
+    let mut complaints = Vec::new();
+    for source in sources().iter().filter(|source| !source.is_test() && source.module != "sockets::resolve") {
+        for (number, line) in source.lines() {
+            for (word, instead) in BYPASSES.iter().filter(|(word, _)| line.contains(word)) {
+                complaints.push(format!("{}:{number}: {word}; use {instead}", source.path.display()));
+            }
+        }
+    }
+    complain("calls that can end the server, or wait for DNS", &complaints);
 }
 
 #[test]

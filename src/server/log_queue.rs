@@ -5,18 +5,41 @@
 
 use std::io::{self, Write};
 use std::sync::Arc;
-use std::thread;
+use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-/// Beyond this many queued bytes, lines are dropped.
-const QUEUED_BYTES_MAX: usize = 4 << 20;
+use super::journal_limit::JournalLimit;
+
+/// How often lines beyond journald's limit are reported.
+const JOURNAL_WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// Callers wait at most this long in each [`PERIOD`], and not at all for a write that has already taken longer.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 const PERIOD: Duration = Duration::from_secs(1);
 /// How long a process that exits waits for its last lines.
 const FLUSH_MAX: Duration = Duration::from_secs(2);
+
+/// A flood of less important lines leaves room in the queue for the others.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Importance {
+    /// Audit entries and debug lines, of which there can be one for each request.
+    Bulk,
+    Info,
+    /// Warnings and errors.
+    Problem,
+}
+
+impl Importance {
+    /// Beyond this many queued bytes, such lines are dropped.
+    const fn queued_bytes_max(self) -> usize {
+        match self {
+            Self::Bulk => 4096 << 10,
+            Self::Info => 4352 << 10,
+            Self::Problem => 4608 << 10,
+        }
+    }
+}
 
 #[derive(Default)]
 pub(super) struct LogQueue {
@@ -28,11 +51,15 @@ pub(super) struct LogQueue {
 #[derive(Default)]
 struct QueueState {
     lines: Vec<u8>,
+    writer: Option<ThreadId>,
     writing_since: Option<Instant>,
     /// When the period began, and how long callers have waited in it.
     period: Option<Instant>,
     waited: Duration,
+    /// Lines that the queue or the output has not taken.
     dropped: u64,
+    /// Lines that journald may have dropped.
+    beyond_journal_limit: u64,
 }
 
 impl QueueState {
@@ -43,16 +70,16 @@ impl QueueState {
 
 impl LogQueue {
     /// Starts the thread. It lives as long as the process.
-    pub(super) fn start(output: impl Write + Send + 'static) -> io::Result<Arc<Self>> {
+    pub(super) fn start(output: impl Write + Send + 'static, journal: Option<JournalLimit>) -> io::Result<Arc<Self>> {
         let queue = Arc::<Self>::default();
         let writer = Arc::clone(&queue);
-        thread::Builder::new().name("log-output".to_owned()).spawn(move || writer.write_for_ever(output))?;
+        thread::Builder::new().name("log-output".to_owned()).spawn(move || writer.write_for_ever(output, journal))?;
         Ok(queue)
     }
 
-    pub(super) fn push(&self, line: &[u8]) {
+    pub(super) fn push(&self, line: &[u8], importance: Importance) {
         let (mut state, now) = (self.state.lock(), Instant::now());
-        if state.lines.len() >= QUEUED_BYTES_MAX {
+        if state.lines.len() >= importance.queued_bytes_max() {
             state.dropped += 1;
             return;
         }
@@ -60,6 +87,10 @@ impl LogQueue {
         self.has_lines.notify_one();
         if state.period.is_none_or(|began| now >= began + PERIOD) {
             (state.period, state.waited) = (Some(now), Duration::ZERO);
+        }
+        // The thread that writes has warnings of its own, and cannot wait for itself.
+        if state.writer == Some(thread::current().id()) {
+            return;
         }
         let until = (now + WAIT_MAX.saturating_sub(state.waited)).min(state.writing_since.unwrap_or(now) + WAIT_MAX);
         if until > now {
@@ -73,34 +104,58 @@ impl LogQueue {
         self.is_written.wait_while_for(&mut self.state.lock(), QueueState::is_busy, FLUSH_MAX);
     }
 
-    /// How many lines were dropped.
+    /// How many lines were dropped, or may have been by journald.
     pub(super) fn dropped(&self) -> u64 {
-        self.state.lock().dropped
+        let state = self.state.lock();
+        state.dropped + state.beyond_journal_limit
     }
 
-    fn write_for_ever(&self, mut output: impl Write) {
-        let mut reported = 0;
+    fn write_for_ever(&self, mut output: impl Write, mut journal: Option<JournalLimit>) {
+        self.state.lock().writer = Some(thread::current().id());
+        let (mut reported, mut journal_warned) = (0, None::<Instant>);
         loop {
-            let (lines, dropped) = {
+            let lines = self.take_lines();
+            let (mut refused, mut beyond_limit) = (0, 0);
+            // One write for each line keeps lines whole in a pipe that other processes share.
+            for line in lines.split_inclusive(|byte| *byte == b'\n') {
+                if output.write_all(line).is_err() {
+                    refused += 1;
+                } else if journal.as_mut().is_some_and(|limit| !limit.admits(line, Instant::now())) {
+                    beyond_limit += 1;
+                }
+            }
+            let dropped = {
                 let mut state = self.state.lock();
-                state.writing_since = None;
-                self.is_written.notify_all();
-                self.has_lines.wait_while(&mut state, |state| state.lines.is_empty());
-                state.writing_since = Some(Instant::now());
-                (std::mem::take(&mut state.lines), state.dropped)
+                state.dropped += refused;
+                state.beyond_journal_limit += beyond_limit;
+                state.dropped
             };
-            if dropped > reported {
+            // An output that refuses lines would refuse the warning too.
+            if dropped > reported && refused == 0 {
                 let lines = dropped - std::mem::replace(&mut reported, dropped);
                 tracing::warn!(
                     lines,
                     "log lines were dropped because the output did not keep up; check the log collector"
                 );
             }
-            // One write for each line keeps lines whole in a pipe that other processes share.
-            for line in lines.split_inclusive(|byte| *byte == b'\n') {
-                let _an_error_could_not_be_written_either = output.write_all(line);
+            if beyond_limit > 0 && journal_warned.is_none_or(|at| at.elapsed() >= JOURNAL_WARNING_INTERVAL) {
+                journal_warned = Some(Instant::now());
+                tracing::warn!(
+                    "log lines exceed journald's rate limit, so it may drop them, audit entries too; set \
+                     LogRateLimitIntervalSec=1s and LogRateLimitBurst=10000000 in this server's unit"
+                );
             }
         }
+    }
+
+    /// Waits for the next lines.
+    fn take_lines(&self) -> Vec<u8> {
+        let mut state = self.state.lock();
+        state.writing_since = None;
+        self.is_written.notify_all();
+        self.has_lines.wait_while(&mut state, |state| state.lines.is_empty());
+        state.writing_since = Some(Instant::now());
+        std::mem::take(&mut state.lines)
     }
 }
 
@@ -113,8 +168,8 @@ mod tests {
     /// Logs numbered lines of 1 KiB before anybody reads. Returns the numbers that arrive, and how many lines were dropped.
     fn log_unread(count: usize) -> (Vec<usize>, usize) {
         let (reader, writer) = io::pipe().expect("a pipe");
-        let queue = LogQueue::start(writer).expect("a thread");
-        (0..count).for_each(|number| queue.push(format!("{number:01023}\n").as_bytes()));
+        let queue = LogQueue::start(writer, None).expect("a thread");
+        (0..count).for_each(|number| queue.push(format!("{number:01023}\n").as_bytes(), Importance::Bulk));
         let dropped = queue.dropped() as usize;
         let lines = BufReader::new(reader).lines().take(count - dropped);
         (lines.map(|line| line.expect("a line").parse().expect("a number")).collect(), dropped)
@@ -123,6 +178,28 @@ mod tests {
     #[test]
     fn a_reader_that_pauses_loses_nothing() {
         assert_eq!(log_unread(4000), ((0..4000).collect(), 0));
+    }
+
+    #[test]
+    fn a_flood_leaves_room_for_an_error() {
+        let (reader, writer) = io::pipe().expect("a pipe");
+        let queue = LogQueue::start(writer, None).expect("a thread");
+        for (line, importance) in [("a".repeat(999), Importance::Bulk), ("i".repeat(999), Importance::Info)] {
+            (0..12_000).for_each(|_| queue.push(format!("{line}\n").as_bytes(), importance));
+        }
+        let dropped = queue.dropped();
+        queue.push(b"error\n", Importance::Problem);
+        assert_eq!(queue.dropped(), dropped);
+        assert!(BufReader::new(reader).lines().any(|line| line.expect("a line") == "error"));
+    }
+
+    #[test]
+    fn lines_that_the_output_refuses_are_counted() {
+        let (_, writer) = io::pipe().expect("a pipe");
+        let queue = LogQueue::start(writer, None).expect("a thread");
+        queue.push(b"one\ntwo\n", Importance::Bulk);
+        queue.flush();
+        assert_eq!(queue.dropped(), 2);
     }
 
     #[test]

@@ -16,8 +16,10 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
 use crate::config::{LOG_FILTERS, log_filter};
 use crate::events::TIMELINE;
-use crate::server::log_queue::LogQueue;
+use crate::server::journal_limit::JournalLimit;
+use crate::server::log_queue::{Importance, LogQueue};
 use crate::server::recent_events::{RecentEvents, is_kept};
+use crate::terminal::journal::{is_journal, priority_prefix};
 use crate::terminal::safe_text::{Safe, is_harmful};
 
 /// The target of the audit log, whose fields are separated by tabs.
@@ -90,7 +92,8 @@ pub(crate) fn start(args: &LoggingArgs) {
 
 /// From now on logging does not block. [`flush`] has to follow before the process exits.
 pub(super) fn queue_lines() -> io::Result<()> {
-    let _first_call = QUEUE.set(LogQueue::start(io::stderr())?);
+    let journal = is_journal().then(JournalLimit::of_own_unit).flatten();
+    let _first_call = QUEUE.set(LogQueue::start(io::stderr(), journal)?);
     Ok(())
 }
 
@@ -99,7 +102,7 @@ pub(super) fn flush() {
     QUEUE.get().into_iter().for_each(|queue| queue.flush());
 }
 
-/// How many lines were dropped because standard error did not take them.
+/// How many lines were dropped because standard error did not take them, or journald may not have.
 pub(super) fn dropped_lines() -> u64 {
     QUEUE.get().map_or(0, |queue| queue.dropped())
 }
@@ -120,7 +123,8 @@ struct LogOutput {
 /// Writes one event, which the formatter passes in a single call.
 struct EventWriter {
     format: LogFormat,
-    keeps_tabs: bool,
+    level: Level,
+    is_audit: bool,
     /// The parameter of the escape sequence that colours the line.
     colour: Option<u8>,
 }
@@ -129,7 +133,7 @@ impl MakeWriter<'_> for LogOutput {
     type Writer = EventWriter;
 
     fn make_writer(&self) -> EventWriter {
-        EventWriter { format: self.format, keeps_tabs: false, colour: None }
+        EventWriter { format: self.format, level: Level::INFO, is_audit: false, colour: None }
     }
 
     fn make_writer_for(&self, event: &Metadata<'_>) -> EventWriter {
@@ -139,17 +143,26 @@ impl MakeWriter<'_> for LogOutput {
             _ => None,
         };
         let colour = colour.filter(|_| self.is_terminal && self.format == LogFormat::Text);
-        EventWriter { format: self.format, keeps_tabs: event.target() == AUDIT, colour }
+        EventWriter { format: self.format, level: *event.level(), is_audit: event.target() == AUDIT, colour }
     }
 }
 
 impl EventWriter {
+    fn importance(&self) -> Importance {
+        match self.level {
+            Level::ERROR | Level::WARN => Importance::Problem,
+            Level::INFO if !self.is_audit => Importance::Info,
+            _ => Importance::Bulk,
+        }
+    }
+
     fn line(&self, event: &str) -> String {
         let event = event.strip_suffix('\n').unwrap_or(event);
-        let mut line = String::with_capacity(event.len() + 1);
+        let priority = priority_prefix(self.level);
+        let mut line = String::with_capacity(priority.len() + event.len() + 1) + priority;
         for c in event.chars() {
             let _infallible = match self.format {
-                _ if !is_harmful(c) || (c == '\t' && self.keeps_tabs) => line.write_char(c),
+                _ if !is_harmful(c) || (c == '\t' && self.is_audit) => line.write_char(c),
                 LogFormat::Text => write!(line, "{}", Safe(c.encode_utf8(&mut [0; 4]))),
                 // In JSON they can only be inside strings.
                 LogFormat::Json => {
@@ -168,7 +181,7 @@ impl Write for EventWriter {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
         let line = self.line(&String::from_utf8_lossy(event));
         match QUEUE.get() {
-            Some(queue) => queue.push(line.as_bytes()),
+            Some(queue) => queue.push(line.as_bytes(), self.importance()),
             None => io::stderr().write_all(line.as_bytes())?,
         }
         Ok(event.len())
@@ -183,8 +196,8 @@ impl Write for EventWriter {
 mod tests {
     use super::*;
 
-    fn line(format: LogFormat, keeps_tabs: bool, event: &str) -> String {
-        EventWriter { format, keeps_tabs, colour: None }.line(event)
+    fn line(format: LogFormat, is_audit: bool, event: &str) -> String {
+        EventWriter { format, level: Level::INFO, is_audit, colour: None }.line(event)
     }
 
     #[test]

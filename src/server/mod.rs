@@ -3,6 +3,7 @@
 pub mod admin;
 pub(crate) mod config_files;
 pub(crate) mod hidden_settings;
+mod journal_limit;
 mod log_queue;
 pub(crate) mod logging;
 mod misread_directories;

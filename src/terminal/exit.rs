@@ -3,7 +3,10 @@
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+use tracing::Level;
+
 use super::interrupt;
+use super::journal::priority_prefix;
 use super::safe_text::SafeLines;
 
 /// The exit status for an invalid command line or configuration (CF-01).
@@ -18,7 +21,9 @@ pub(crate) fn exit_code(outcome: anyhow::Result<ExitCode>) -> ExitCode {
 
 /// Prints an error for the user. Standard error may be closed.
 pub(crate) fn report_error(error: &anyhow::Error) {
-    let _closed = writeln!(io::stderr(), "{}", error_text(error));
+    let (text, priority) = (error_text(error), priority_prefix(Level::ERROR));
+    let lines: String = text.split('\n').flat_map(|line| [priority, line, "\n"]).collect();
+    let _closed = io::stderr().write_all(lines.as_bytes());
 }
 
 /// An error can quote clients, servers and files. So it is escaped, and further lines are indented: they cannot pass for another

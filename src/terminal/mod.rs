@@ -2,6 +2,7 @@
 
 mod exit;
 pub(crate) mod interrupt;
+pub(crate) mod journal;
 mod print;
 pub(crate) mod progress;
 pub(crate) mod safe_text;
