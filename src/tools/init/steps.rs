@@ -91,15 +91,16 @@ impl OperatorSteps {
 fn copy_to_host(server: &ServerRecord, all: &[&ServerRecord], root: &str) -> (String, String) {
     let is_alone = all.iter().filter(|other| other.host == server.host).count() == 1;
     let copy = if is_alone { "zkd-server".to_owned() } else { format!("zkd-server-{}", server.id) };
-    let target = quoted(&format!("{}:{copy}", bracketed(&server.host)));
-    (format!("scp -rp {} {target}", quoted(&join(root, &server.directory))), copy)
+    let (host, target) = (quoted(&server.host), quoted(&format!("{}:{copy}", bracketed(&server.host))));
+    // If an earlier copy is still there, scp puts the new one inside it.
+    (format!("ssh {host} rm -rf {copy} && scp -rp {} {target}", quoted(&join(root, &server.directory))), copy)
 }
 
 pub(super) fn install_script(server: &ServerRecord) -> String {
     let (installed, data) = (quoted(&server.install_dir), quoted(&server.data_dir));
     let start = match &*server.install_dir {
         SERVICE_INSTALL_DIR => "sudo systemctl enable zkd\nsudo systemctl restart zkd".to_owned(),
-        _ => format!("cd /\nsudo -b -u zookeeper zkd --config {installed}/zoo.cfg"),
+        _ => start_without_service(server.id, &installed, &data),
     };
     let (id, myid) = (server.id, if server.has_data_inside() { "data/myid" } else { "myid" });
     format!(
@@ -107,12 +108,40 @@ pub(super) fn install_script(server: &ServerRecord) -> String {
 # Installs the files of server {id} from this directory, and starts zkd.
 set -eu
 cd \"$(dirname \"$0\")\"
+# root needs no sudo.
+command -v sudo >/dev/null && as_user=sudo || {{ as_user=runuser; sudo() {{ \"$@\"; }}; }}
 {INSTALL} -d {installed}
 {INSTALL} -m 600 --backup=numbered zoo.cfg ./*.pem {installed}
 {INSTALL} -m 750 -d {data}
 {INSTALL} -m 644 {myid} {data}
 {start}
 "
+    )
+}
+
+/// Starts a server so that it outlasts the terminal and the login, and fails if it does not start. systemd may kill whatever a login
+/// leaves behind (`KillUserProcesses`), so there it becomes a transient service.
+fn start_without_service(id: u8, installed: &str, data: &str) -> String {
+    format!(
+        r#"cd /
+# On some systems, sudo does not search /usr/local/bin.
+zkd=$(PATH=$PATH:/usr/local/bin; command -v zkd) || zkd=zkd
+if [ -d /run/systemd/system ]; then
+    sudo systemctl stop zkd-{id} 2>/dev/null || true
+    sudo systemd-run --quiet --collect --unit zkd-{id} --uid zookeeper -p Type=notify -p Restart=on-failure -p RestartSec=5 \
+        -p LogRateLimitIntervalSec=1s -p LogRateLimitBurst=10000000 "$zkd" --config {installed}/zoo.cfg
+    echo "Server {id} runs as the service zkd-{id} until the next reboot. Its log: journalctl -u zkd-{id}"
+else
+    $as_user -u zookeeper -- env ZOO_LOG_DIR={installed}/logs "$zkd" server --config {installed} restart ||
+        {{ sudo sh -c 'tail -n 5 "$0"/logs/*.out' {installed} >&2; exit 1; }}
+    # That command watches the server for only a second. With a quiet logLevel, half a minute without an exit has to do.
+    sudo sh -c 'for second in $(seq 30); do
+        grep -qs . "/proc/$(cat "$1/zookeeper_server.pid" || echo none)/cmdline" || {{ tail -n 5 "$0"/logs/*.out >&2; exit 1; }}
+        ! grep -qs "listening for clients" "$0"/logs/*.out || break
+        sleep 1
+    done' {installed} {data}
+    echo "Server {id} runs until the next reboot. Its log is in" {installed}/logs
+fi"#
     )
 }
 
