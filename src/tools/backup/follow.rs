@@ -22,8 +22,6 @@ const PAUSE_REFUSED: Duration = Duration::from_secs(15);
 const RETRIES_MAX: u32 = 3;
 /// The same problem is logged again after this time.
 const REPEAT_AFTER: Duration = Duration::from_secs(600);
-/// How often the members are looked up while nothing fails, so that new ones are known before they are needed.
-const DISCOVER_EVERY: Duration = Duration::from_secs(600);
 const NO_LOG: &str =
     "the servers cannot send their log, so snapshots can be restored, but no point in time between them";
 /// A response with fewer bytes of txns than this contains all committed txns.
@@ -147,6 +145,7 @@ pub(super) fn follow(
     log_every: Duration,
     keep: &RetentionConfig,
 ) -> anyhow::Result<()> {
+    let members = copier.servers.watch_members()?;
     let mut follower = Follower {
         copier,
         snapshot_every,
@@ -157,16 +156,16 @@ pub(super) fn follow(
         last_snapshot: None,
     };
     let mut failures: Option<FailureStreak> = None;
-    let (mut discovered, mut has_leftovers) = (Instant::now(), true);
+    let mut has_leftovers = true;
     let mut source = None;
     loop {
         // A member that has stopped sending may have been replaced.
         let has_moved = std::mem::replace(&mut source, follower.copier.source()).is_some_and(|old| Some(old) != source);
-        if failures.is_some() || has_moved || discovered.elapsed() >= DISCOVER_EVERY {
-            discovered = Instant::now();
-            if let Err(error) = follower.copier.servers.discover() {
-                tracing::debug!("cannot find the current members: {error:#}");
-            }
+        let has_changed = members.take_change().map(|new| follower.copier.servers.remember(new)).is_some();
+        if (failures.is_some() || has_moved || has_changed)
+            && let Err(error) = follower.copier.servers.discover()
+        {
+            tracing::debug!("cannot find the current members: {error:#}");
         }
         let step = follower.step();
         if follower.copier.servers.check_interrupt().is_err() {

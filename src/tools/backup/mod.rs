@@ -7,6 +7,7 @@ mod discovery;
 mod follow;
 pub(super) mod key_args;
 mod list;
+mod member_watch;
 mod notifier;
 mod retention;
 mod servers;

@@ -14,8 +14,9 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use super::discovery::admin_servers;
+use super::member_watch::MemberWatch;
 use crate::client::admin::AdminUrl;
-use crate::client::overview::{MemberInfo, NoResponse};
+use crate::client::overview::{KnownMember, MemberInfo, NoResponse};
 use crate::terminal::interrupt::{Interrupt, Interrupted};
 use crate::terminal::safe_text::Safe;
 use crate::tools::remote::Remote;
@@ -97,6 +98,16 @@ impl Servers {
         self.remote.targets = targets;
         self.refusing.clear();
         Ok(())
+    }
+
+    /// Begins to watch for changes of the members.
+    pub(super) fn watch_members(&self) -> io::Result<MemberWatch> {
+        MemberWatch::start(self.remote.connector.clone(), self.remote.targets.clone())
+    }
+
+    /// The next [`discover`](Self::discover) also asks these members.
+    pub(super) fn remember(&mut self, members: Vec<KnownMember>) {
+        self.remote.targets.configured = members;
     }
 
     pub(super) fn urls(&self) -> &[AdminUrl] {
