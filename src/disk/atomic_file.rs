@@ -1,7 +1,7 @@
 //! Writes whole files. After a crash either the old or the new file is there, never a part of one.
 
 use std::ffi::OsStr;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Once;
@@ -9,6 +9,7 @@ use std::sync::Once;
 use rustix::io::Errno;
 
 use super::direct_io::DirectWriter;
+use super::own_files::{create_file, create_file_like};
 use crate::database::storage::disk::temporary_name;
 
 /// See [`Disk::replace`](crate::database::storage::Disk::replace).
@@ -17,10 +18,13 @@ pub(super) fn replace(
     name: &str,
     fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<u64> {
-    replace_with(dir, name, None, fill)
+    let mut file = NewFile::create(dir, name)?;
+    fill(&mut file)?;
+    file.finish()
 }
 
-/// Replaces a file `path` that does not belong to the database. It gets the permissions of the file `like`.
+/// Replaces a file `path` that does not belong to the database. It gets the permissions of the file `like`, and also its
+/// owner if root writes it.
 ///
 /// # Errors
 /// File system errors.
@@ -28,22 +32,10 @@ pub fn replace_file(path: &Path, like: &Path, bytes: &[u8]) -> io::Result<()> {
     let (Some(dir), Some(name)) = (path.parent(), path.file_name().and_then(OsStr::to_str)) else {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a valid file name"));
     };
-    let permissions = fs::metadata(like)?.permissions();
-    replace_with(dir, name, Some(permissions), &mut |out| out.write_all(bytes)).map(drop)
-}
-
-fn replace_with(
-    dir: &Path,
-    name: &str,
-    permissions: Option<Permissions>,
-    fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
-) -> io::Result<u64> {
-    let mut file = NewFile::create(dir, name)?;
-    if let (Some(permissions), Some(out)) = (permissions, &file.out) {
-        out.file().set_permissions(permissions)?;
-    }
-    fill(&mut file)?;
-    file.finish()
+    let like = fs::metadata(like)?;
+    let mut file = NewFile::create_by(dir, name, |path| create_file_like(path, &like))?;
+    file.write_all(bytes)?;
+    file.finish().map(drop)
 }
 
 /// A file that is being written. It gets its final name when it is complete. If this value is dropped first, the file is
@@ -63,8 +55,12 @@ impl NewFile {
     /// # Errors
     /// File system errors.
     pub fn create(dir: &Path, name: &str) -> io::Result<Self> {
+        Self::create_by(dir, name, create_file)
+    }
+
+    fn create_by(dir: &Path, name: &str, create: impl FnOnce(&Path) -> io::Result<File>) -> io::Result<Self> {
         let temporary = dir.join(temporary_name(name));
-        let out = Some(DirectWriter::new(File::create(&temporary)?));
+        let out = Some(DirectWriter::new(create(&temporary)?));
         Ok(Self { dir: dir.to_owned(), name: name.to_owned(), temporary, out })
     }
 

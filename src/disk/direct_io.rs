@@ -54,10 +54,6 @@ impl DirectWriter {
         Self { file, staged: AlignedBuffer::default(), filled: 0, written: 0 }
     }
 
-    pub(super) const fn file(&self) -> &File {
-        &self.file
-    }
-
     fn write_piece(&mut self) -> io::Result<()> {
         if self.written == 0 {
             set_direct(&self.file, true).or_else(tolerate)?;

@@ -14,6 +14,7 @@ mod loader_threads;
 mod log_padding;
 mod log_segment;
 mod log_writer;
+mod own_files;
 mod read_ahead;
 mod read_only_disk;
 mod real_disk;
@@ -30,6 +31,7 @@ pub use load_database::{load_database, load_database_timed, load_database_until}
 pub use loader_threads::LoaderThreads;
 pub use log_padding::free_padding;
 pub use log_writer::{FlushConfig, LogOptions, LogReport, LogWriter, LogWriterStopped, WaitedTxns, WriterThread};
+pub use own_files::{create_directory, open_unshared};
 pub use read_only_disk::ReadOnlyDisk;
 pub use real_disk::{Directories, OpenError, RealDisk};
 pub(crate) use real_disk::{VERSION_DIR, is_same};

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use super::atomic_file::{replace, sync_dir};
+use super::own_files::{create_directory, open_unshared};
 use super::read_ahead::PrefetchingReader;
 use super::snapshot_reserve::{SnapshotReserve, SpendingWriter};
 use super::volume::is_out_of_space;
@@ -65,7 +66,7 @@ pub struct RealDisk {
     data_root: PathBuf,
     log_root: PathBuf,
     reserve: SnapshotReserve,
-    _locks: Vec<File>,
+    locks: Vec<Option<File>>,
 }
 
 impl RealDisk {
@@ -96,7 +97,13 @@ impl RealDisk {
         }
         let (data_root, log_root) = (directories.data_dir.clone(), directories.data_log_dir.clone());
         let reserve = SnapshotReserve::new(snapshots.clone());
-        Ok(Self { snapshots, logs, data_root, log_root, reserve, _locks: locks })
+        Ok(Self { snapshots, logs, data_root, log_root, reserve, locks })
+    }
+
+    /// False if a file system has no locks. Then nothing keeps another process from using the directories.
+    #[must_use]
+    pub fn is_locked(&self) -> bool {
+        self.locks.iter().all(Option::is_some)
     }
 
     /// The directory in which the [`LogWriter`](super::LogWriter) writes.
@@ -164,7 +171,12 @@ impl Disk for RealDisk {
     }
 
     fn overwrite(&self, dir: Dir, name: &str, bytes: &[u8]) -> io::Result<()> {
-        File::options().write(true).create(true).truncate(false).open(self.path(dir, name))?.write_all(bytes)
+        open_unshared(&self.path(dir, name), u64::MAX)?.write_all(bytes)
+    }
+
+    fn can_overwrite(&self, dir: Dir, name: &str) -> bool {
+        let file = OpenOptions::new().write(true).open(self.path(dir, name));
+        file.and_then(|file| file.metadata()).is_ok_and(|metadata| metadata.nlink() <= 1)
     }
 
     fn identity(&self, dir: Dir, name: &str) -> io::Result<u64> {
@@ -203,7 +215,13 @@ impl Disk for RealDisk {
     }
 
     fn truncate(&self, dir: Dir, name: &str, size: u64) -> io::Result<()> {
-        let file = OpenOptions::new().write(true).open(self.path(dir, name))?;
+        let path = self.path(dir, name);
+        fs::metadata(&path)?;
+        let file = match open_unshared(&path, size) {
+            // Serving comes before a linked copy, which loses only what this server has found to be torn or uncommitted.
+            Err(error) if is_out_of_space(&error) => OpenOptions::new().write(true).open(&path)?,
+            opened => opened?,
+        };
         file.set_len(size)?;
         file.sync_all()
     }
@@ -224,22 +242,17 @@ fn ensure(dir: &Path, autocreate: bool) -> Result<(), OpenError> {
     if !autocreate {
         return Err(OpenError::Missing(dir.to_owned()));
     }
-    let absent: Vec<_> = dir.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists()).collect();
-    fs::create_dir_all(dir).map_err(io_at(dir))?;
-    for parent in absent.into_iter().filter_map(Path::parent) {
-        let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
-        sync_dir(parent).map_err(io_at(parent))?;
-    }
-    Ok(())
+    create_directory(dir).map_err(io_at(dir))
 }
 
-/// Locks the directory itself. So there is no lock file that could disturb an Apache server.
-fn lock(dir: &Path) -> Result<File, OpenError> {
+/// Locks the directory itself. So there is no lock file that could disturb an Apache server. Returns `None` if the file system has
+/// no locks, as some network file systems do: Apache needs none.
+fn lock(dir: &Path) -> Result<Option<File>, OpenError> {
     let file = File::open(dir).map_err(io_at(dir))?;
     match file.try_lock() {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(Some(file)),
         Err(TryLockError::WouldBlock) => Err(OpenError::Locked(dir.to_owned())),
-        Err(TryLockError::Error(source)) => Err(OpenError::Io { path: dir.to_owned(), source }),
+        Err(TryLockError::Error(_)) => Ok(None),
     }
 }
 

@@ -16,6 +16,7 @@ use rustix::io::{Errno, pwritev, retry_on_intr};
 use super::atomic_file::sync_open_dir;
 use super::direct_io::{AlignedBuffer, BLOCK_BYTES, is_unsupported};
 use super::log_segment::{LogDir, OpenLogFile};
+use super::own_files::create_file;
 use super::volume::Volume;
 use crate::platform::{self, set_direct};
 
@@ -41,7 +42,7 @@ impl RealLogDir {
 
 impl LogDir for RealLogDir {
     fn create(&mut self, name: &str) -> io::Result<Box<dyn OpenLogFile>> {
-        let file = File::create(self.path.join(name))?;
+        let file = create_file(&self.path.join(name))?;
         // The lock keeps `free_padding` away. If the file system has no locks, that function cannot get one either.
         let _if_supported = file.try_lock();
         if self.direct {
@@ -126,12 +127,13 @@ impl RealLogFile {
 /// Extends a file, with allocated space if possible.
 fn preallocate(file: &File, from: u64, to: u64) -> io::Result<()> {
     match retry_on_intr(|| platform::allocate(file, from, to - from)) {
-        // Extends the file without allocating space, as Apache always does.
-        Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.set_len(to),
+        Ok(()) => Ok(()),
         // There may be enough space for the txns themselves. The small part that was allocated is given back, because other
         // files need it.
         Err(Errno::NOSPC | Errno::DQUOT) => file.set_len(from).and_then(|()| file.set_len(to)),
-        allocated => Ok(allocated?),
+        // Extends the file without allocating space, as Apache always does. File systems and sandboxes that lack the call report
+        // that with many errors, and a broken disk also fails the next write.
+        Err(_) => file.set_len(to),
     }
 }
 

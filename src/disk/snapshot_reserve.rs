@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
+use super::own_files::create_file;
 use super::volume::{Volume, allocated_bytes, is_out_of_space};
 use crate::platform;
 
@@ -122,7 +123,7 @@ fn grow(file: &File, from: u64, to: u64) -> rustix::io::Result<()> {
 
 fn unnamed_file(dir: &Path) -> io::Result<File> {
     let path = dir.join(FILE_NAME);
-    let file = File::create(&path)?;
+    let file = create_file(&path)?;
     fs::remove_file(path)?;
     Ok(file)
 }

@@ -7,6 +7,8 @@ use std::path::Path;
 
 /// The most that is left free for small files, bytes.
 const FLOOR_BYTES_MAX: u64 = 2 << 20;
+/// With fewer free inodes a volume is short of them, unless they are a tenth of all.
+const INODES_MIN: u64 = 100;
 
 /// A file system at one moment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -17,11 +19,13 @@ pub struct Volume {
     pub total: u64,
     /// Its device number.
     pub device: u64,
+    /// How many more files can be created, if that number is limited and nearly used up.
+    pub last_inodes: Option<u64>,
 }
 
 impl Volume {
     /// Stands in for a file system that does not report its size. It never runs short.
-    const UNLIMITED: Self = Self { free: 1 << 56, total: 1 << 56, device: 0 };
+    const UNLIMITED: Self = Self { free: 1 << 56, total: 1 << 56, device: 0, last_inodes: None };
 
     /// The volume that holds `dir`.
     #[must_use]
@@ -31,9 +35,11 @@ impl Volume {
         let is_root = rustix::process::geteuid().is_root();
         let free =
             if is_root { blocks_for_root(stats.f_blocks, stats.f_bfree, stats.f_bavail) } else { stats.f_bavail };
+        // File systems without a limit report 0 inodes.
+        let last_inodes = Some(stats.f_favail).filter(|free| *free < INODES_MIN.min(stats.f_files.div_ceil(10)));
         match bytes(stats.f_blocks) {
             0 => Self::UNLIMITED,
-            total => Self { free: bytes(free), total, device: metadata.dev() },
+            total => Self { free: bytes(free), total, device: metadata.dev(), last_inodes },
         }
     }
 

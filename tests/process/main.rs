@@ -41,6 +41,7 @@ mod monitoring;
 mod offline_reports;
 mod operation_counts;
 mod operator_rights;
+mod other_programs;
 mod overload;
 mod releases;
 mod reload;

@@ -7,6 +7,7 @@ use std::thread;
 use serde_json::{Value, json};
 use zkd::wire::ids::Sid;
 
+use crate::backup::{Continuous, text};
 use crate::support::{
     ADMIN_SERVER, EPHEMERAL, Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, ask_admin, eventually, zkd,
 };
@@ -229,4 +230,50 @@ fn a_server_gets_a_vote_only_if_the_data_fit_into_its_limit() {
     new.connect();
     expect(&at, &["add", &entry], 0, "");
     assert_eq!(voters(&at), [1, 2, 3, 4]);
+}
+
+#[test]
+fn a_member_that_cannot_save_a_change_says_so_until_it_can() {
+    let ensemble = Ensemble::start(4, &format!("{RECONFIG}{ADMIN_SERVER}"));
+    let (at, config) = (ensemble[Sid(1)].client_address().to_string(), ensemble[Sid(2)].config_file());
+    let is_dynamic = || fs::read_to_string(&config).expect("reads").contains("dynamicConfigFile");
+    eventually("the first configuration is saved", || is_dynamic().then_some(()));
+    // Unlike permissions, this also stops root.
+    let obstacle = config.with_added_extension("tmp");
+    fs::create_dir(&obstacle).expect("creates");
+    let status = || String::from_utf8(zkd(&["status", &at]).stdout).expect("text");
+    member(&at, &["remove", "4"]);
+    assert_eq!(voters(&at), [1, 2, 3]);
+    eventually("status warns", || status().contains("Server 2 cannot save the current members").then_some(()));
+    assert!(!status().contains("Healthy"));
+    let entry = ensemble[Sid(4)].member_line(Sid(4));
+    let said = expect(&at, &["add", &entry, "--observer"], 1, "Server 2 cannot save the members");
+    assert!(said.contains("The change is in effect"), "{said}");
+
+    fs::remove_dir(&obstacle).expect("removes");
+    eventually("the warning ends", || (!status().contains("cannot save")).then_some(()));
+    let version = list(&at)["config_version"].as_str().expect("a text").replace("0x", ".dynamic.");
+    assert!(fs::read_to_string(&config).expect("reads").contains(&version));
+}
+
+#[test]
+fn a_continuous_backup_follows_the_ensemble_to_a_new_member() {
+    let lines = format!("{RECONFIG}{ADMIN_SERVER}standaloneEnabled=false\nadmin.rateLimiterIntervalInMS=0\n");
+    let (mut ensemble, mut new) = (Ensemble::start(1, &lines), Server::new(""));
+    let directory = tempfile::tempdir().expect("a directory");
+    let (location, at) = (directory.path().join("backups"), ensemble[Sid(1)].client_address().to_string());
+    let _backup = Continuous::start(&admin_address(&ensemble[Sid(1)]).to_string(), &location);
+    let knows_backup =
+        |server: &Server| server.four_letter_word("mntr").ok().filter(|text| text.contains("last_backup"));
+    eventually("the backup has begun", || knows_backup(&ensemble[Sid(1)]));
+    let entry = new.member_line(Sid(2));
+    launch_as_told(&mut new, 2, &lines, &expect(&at, &["add", &entry, "--wait", "0"], 1, "remains an observer"));
+    expect(&at, &["add", &entry], 0, "is a voter");
+    eventually("the backup knows the new member", || knows_backup(&new));
+    expect(&new.client_address().to_string(), &["remove", "1", "--force"], 0, "was removed");
+    ensemble[Sid(1)].kill();
+    new.wait_until_serving();
+    new.connect().create("/after-the-move", "").expect("created");
+    let log = || String::from_utf8(zkd(&["log", text(&location)]).stdout).expect("text");
+    eventually("the write is in the backup", || log().contains("/after-the-move").then_some(()));
 }

@@ -10,9 +10,9 @@ use anyhow::Context;
 use clap::Args;
 use indicatif::HumanBytes;
 
-use super::java_only;
 use super::logins::{check_certificates, check_sasl};
 use super::report::{Data, KeysByEffect, MigrationReport};
+use super::{cron_jobs, java_only};
 use crate::apache::script::settings_beside;
 use crate::config::{
     Config, DataLimit, HIDDEN, JavaProperties, Key, MatchBy, NoteLevel, ServerRole, SettingEffect, SharedSettings,
@@ -127,6 +127,7 @@ fn check_server(config: &Config, report: &mut MigrationReport) {
         Err(error) => return report.problems.push(format!("{:#}", anyhow::Error::from(error))),
     };
     report.server = Some(describe_server(config));
+    report.warnings.extend(cron_jobs::warnings(Path::new("/"), &[&config.data_dir, config.log_dir()]));
     let secrets = config.secrets_to_match().into_keys().map(|key| (key, HIDDEN.to_owned()));
     report.same_everywhere =
         secrets.chain(config.texts_to_match(|by| !matches!(by, MatchBy::Fingerprint(_)))).collect();

@@ -1,6 +1,7 @@
 //! `zkd migrate`: helps to replace Apache ZooKeeper servers.
 
 mod check;
+mod cron_jobs;
 mod java_only;
 mod logins;
 mod report;

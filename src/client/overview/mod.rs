@@ -193,6 +193,13 @@ pub struct MemberInfo {
     pub disk_total_bytes: Option<u64>,
     /// Whether writes are blocked because the disk is full.
     pub disk_full: bool,
+    /// Whether its disk has no free inodes, which makes it full whatever space is left.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_inodes: bool,
+    /// Why it cannot write the current members to its configuration files. `warnings` says so too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(skip))]
+    pub unsaved_members: Option<String>,
     /// How long the process has run.
     pub uptime_seconds: u64,
     /// The software and its version.

@@ -63,6 +63,9 @@ fn judge(members: &[Member], is_complete: bool) -> Verdict {
         (Some(_), _) if members.len() > 1 => {
             (Level::Unknown, "Cannot tell: these servers are not one ensemble, because at least one is standalone.")
         }
+        (Some(info), _) | (None, Some(info)) if info.disk_full && info.lacks_inodes => {
+            (Level::Failed, "Writes are blocked until there are free inodes.")
+        }
         (Some(info), _) | (None, Some(info)) if info.disk_full => {
             (Level::Failed, "Writes are blocked until there is free disk space.")
         }
@@ -249,7 +252,7 @@ fn problems(member: &Member, leader: Option<&MemberInfo>) -> Vec<String> {
         say("is draining; `zkd member drain` says whether it may be stopped".to_owned());
     }
     info.warnings.iter().cloned().for_each(&mut say);
-    if info.disk_full {
+    if info.disk_full && !info.lacks_inodes {
         say("has no space left on its disk".to_owned());
     }
     if let Some(behind) = member.behind.filter(|behind| *behind > BEHIND_MAX && info.serves) {

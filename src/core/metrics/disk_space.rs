@@ -3,6 +3,8 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use parking_lot::Mutex;
+
 use super::Warning;
 
 /// What a server reports about the space on its volumes.
@@ -22,6 +24,8 @@ pub struct DiskSpaceMetrics {
     pub retains_fewer: AtomicBool,
     /// The log is waiting for space, or soon will be.
     pub is_short: AtomicBool,
+    /// How many more files can be created, if a volume has nearly used up its inodes.
+    pub last_inodes: Mutex<Option<u64>>,
 }
 
 impl DiskSpaceMetrics {
@@ -33,6 +37,7 @@ impl DiskSpaceMetrics {
             ("disk_needs_purge", self.needs_purge.load(Relaxed).into()),
             ("disk_lacks_snapshot_room", self.lacks_snapshot_room.load(Relaxed).into()),
             ("disk_retains_fewer_snapshots", self.retains_fewer.load(Relaxed).into()),
+            ("disk_short_of_inodes", self.last_inodes.lock().is_some().into()),
             ("disk_snapshots_given_up", self.snapshots_given_up.load(Relaxed)),
         ]
     }
@@ -45,7 +50,8 @@ impl DiskSpaceMetrics {
             (&self.lacks_snapshot_room, Warning::NoRoomForSnapshot),
             (&self.retains_fewer, Warning::RetainsFewerSnapshots),
         ];
-        warnings.into_iter().filter(|(holds, _)| holds.load(Relaxed)).map(|(_, warning)| warning).collect()
+        let warnings = warnings.into_iter().filter(|(holds, _)| holds.load(Relaxed)).map(|(_, warning)| warning);
+        warnings.chain(self.last_inodes.lock().map(|free| Warning::ShortOfInodes { free })).collect()
     }
 
     /// Whether a snapshot must go on at full speed, now that `logged_bytes` were logged since it began. Until it is complete, no

@@ -15,6 +15,7 @@
 //! stays at 0: dashboards expect its name.
 
 mod disk_space;
+mod files;
 mod learners;
 mod namespaces;
 mod number;
@@ -30,6 +31,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 pub use disk_space::DiskSpaceMetrics;
+pub use files::{FileMetrics, UnsavedMembers};
 pub use learners::{LearnerMetrics, LearnersMetrics, ObserverConnection};
 pub use namespaces::{CachedNamespace, Namespace, Namespaces, namespace_of};
 pub use number::{format_java_double, format_java_rounded, round_to_4_decimals};
@@ -133,6 +135,8 @@ pub struct Metrics {
     pub disk_space: DiskSpaceMetrics,
     /// Damaged files and their repair.
     pub repair: RepairMetrics,
+    /// Files that are missing, or cannot be written.
+    pub files: FileMetrics,
     /// How many committed txns were requested by clients of this server.
     pub own_commits: AtomicU64,
     /// How many txns that close a session were created.
@@ -153,6 +157,7 @@ impl Default for Metrics {
             overload: Arc::default(),
             disk_space: DiskSpaceMetrics::default(),
             repair: RepairMetrics::default(),
+            files: FileMetrics::default(),
             own_commits: AtomicU64::new(0),
             session_ends: AtomicU64::new(0),
             logged_bytes: AtomicU64::new(0),
@@ -240,13 +245,13 @@ impl Metrics {
     /// The metrics of limits, volumes and repairs, which Apache does not have.
     #[must_use]
     pub fn protection_gauges(&self) -> Vec<(&'static str, u64)> {
-        [self.overload.gauges(), self.disk_space.gauges(), self.repair.gauges()].concat()
+        [self.overload.gauges(), self.disk_space.gauges(), self.repair.gauges(), self.files.gauges()].concat()
     }
 
     /// What needs an operator's attention.
     #[must_use]
     pub fn warnings(&self) -> Vec<Warning> {
-        [self.overload.warnings(), self.disk_space.warnings(), self.repair.warnings()].concat()
+        [self.overload.warnings(), self.disk_space.warnings(), self.repair.warnings(), self.files.warnings()].concat()
     }
 
     /// Sets all metrics to 0, for `srst`.

@@ -15,6 +15,10 @@ pub enum Warning {
     NeedsPurge,
     NoRoomForSnapshot,
     RetainsFewerSnapshots,
+    ShortOfInodes { free: u64 },
+    MissingFile { name: String },
+    MembersUnsaved { reason: String },
+    CannotSaveMembers { reason: String },
     Repairing { reason: String },
     JustRepaired { reason: String },
     Outvoted,
@@ -56,6 +60,15 @@ impl Warning {
             Self::RetainsFewerSnapshots => {
                 "keeps fewer snapshots than autopurge.snapRetainCount, because they do not fit on its disk".into()
             }
+            Self::ShortOfInodes { free: 0 } => "has no free inodes on its disk: remove files, however small".into(),
+            Self::ShortOfInodes { free } => format!("has only {free} free inodes on its disk"),
+            Self::MissingFile { name } => {
+                format!("has lost {name}, which its next start would need, and has not written a new snapshot yet")
+            }
+            Self::MembersUnsaved { reason } => {
+                format!("cannot save the current members, and would restart with the old ones ({reason})")
+            }
+            Self::CannotSaveMembers { reason } => format!("would be unable to save a change of members ({reason})"),
             Self::Repairing { reason } => {
                 format!("has a damaged database ({reason}), and does not vote until a leader has replaced it")
             }

@@ -53,7 +53,8 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         zxid: end.zxid.to_string(),
     });
     // Several ports often have the same certificate.
-    let notices = view.certificates.iter().flat_map(|tls| tls.notices(wall_ms / 1000));
+    let notices =
+        view.certificates.iter().flat_map(|tls| tls.notices(wall_ms / 1000)).chain(view.metrics.files.notice());
     let applied = *view.connections.shared_settings.lock();
     MemberInfo {
         ensemble_id: role_status.ensemble_id.map(|id| id.to_string()),
@@ -74,6 +75,8 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         disk_free_bytes: space.map(|space| space.free_bytes),
         disk_total_bytes: space.map(|space| space.total_bytes),
         disk_full: state.disk_full,
+        lacks_inodes: *view.metrics.disk_space.last_inodes.lock() == Some(0),
+        unsaved_members: view.metrics.files.outdated_members(),
         uptime_seconds: now_ms.saturating_sub(view.info.started_ms) / 1000,
         version: concat!("zkd ", env!("CARGO_PKG_VERSION")).to_owned(),
         hangs: view.metrics.pulse.hangs(now_ms),

@@ -5,7 +5,7 @@
 use std::cmp::Reverse;
 use std::fs::{self, OpenOptions};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -13,7 +13,7 @@ use crate::database::storage::Dir;
 use crate::database::storage::log_files::LogFile;
 use crate::database::storage::repair::RepairStep;
 use crate::database::storage::snapshot_files::SnapshotFile;
-use crate::disk::RealDisk;
+use crate::disk::{RealDisk, create_directory};
 
 const PREFIX: &str = "damaged.";
 /// The files of this many repairs are kept at most.
@@ -28,7 +28,7 @@ pub(super) fn carry_out_repair(disk: &RealDisk, step: &RepairStep) -> io::Result
     let name = format!("{PREFIX}{}", SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis());
     step.carry_out(disk, &mut |dir, file| {
         let dir = if dir == Dir::Logs { disk.log_dir() } else { disk.snapshot_dir() };
-        fs::create_dir_all(dir.join(&name))?;
+        create_directory(&dir.join(&name))?;
         match fs::rename(dir.join(file), dir.join(&name).join(file)) {
             // It was purged meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -108,10 +108,11 @@ fn newest_first<T: Ord + Copy>(dir: &Path, time: impl Fn(&str) -> Option<T>) -> 
     Ok(found.into_iter().map(|(_, path)| path).collect())
 }
 
-/// Cuts the preallocated zeros off a log. Returns the size of the file.
+/// Cuts the preallocated zeros off a log, unless a copy shares the file. Returns the size of the file.
 fn without_padding(path: &Path) -> io::Result<u64> {
-    let mut size = fs::metadata(path)?.len();
-    if path.file_name().and_then(|name| LogFile::parse(name.to_str()?)).is_none() {
+    let metadata = fs::metadata(path)?;
+    let mut size = metadata.len();
+    if metadata.nlink() > 1 || path.file_name().and_then(|name| LogFile::parse(name.to_str()?)).is_none() {
         return Ok(size);
     }
     let file = OpenOptions::new().read(true).write(true).open(path)?;

@@ -1,10 +1,12 @@
 //! Carries out one output of the peer that concerns files, and reports the result to the event loop.
 
 use std::fmt::Display;
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::event_loop::EventLoopHandle;
@@ -22,7 +24,7 @@ pub(super) struct FileExecutor {
     pub(super) log: LogFiles,
     pub(super) snapshots: SnapshotTask,
     /// `None` without `reconfigEnabled`.
-    pub(super) members: Option<MemberFiles>,
+    pub(super) members: Option<Arc<Mutex<MemberFiles>>>,
     pub(super) is_member: bool,
     pub(super) event_loop: EventLoopHandle,
     /// Tells the server why it has to stop.
@@ -61,7 +63,7 @@ impl FileExecutor {
             }
             Output::WriteEnsembleRecord(record) => self.wait_for_space(|| record.save(&*self.log.disk), is_full)?,
             Output::MembershipChanged(membership) => {
-                self.members.iter_mut().for_each(|files| files.update(&membership))
+                self.members.iter().for_each(|files| files.lock().update(&membership))
             }
             Output::Truncate(zxid) => {
                 let reloaded = pulse.while_loading(|| self.log.truncate(zxid))?;

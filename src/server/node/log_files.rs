@@ -13,6 +13,7 @@ use super::clock::millis;
 use super::damaged_files::carry_out_repair;
 use super::event_loop::EventLoopHandle;
 use super::last_logged::LastLoggedFile;
+use super::needed_files::NeededFiles;
 use super::scrubber::ScrubTrigger;
 use super::server_data::ServerData;
 use super::settings::ServerSettings;
@@ -45,6 +46,7 @@ type LogReports = Arc<dyn Fn(LogReport) + Send + Sync>;
 pub(super) struct LogFiles {
     pub(super) disk: Arc<RealDisk>,
     pub(super) last_logged: Arc<LastLoggedFile>,
+    needed: Arc<NeededFiles>,
     options: LogOptions,
     recovery: RecoveryOptions,
     tree: TreeOptions,
@@ -74,6 +76,7 @@ impl LogFiles {
         let mut log = Self {
             disk: Arc::clone(&data.disk),
             last_logged: Arc::clone(&data.last_logged),
+            needed: Arc::clone(&data.needed),
             options: settings.log,
             recovery: settings.recovery,
             tree: data.tree,
@@ -118,6 +121,10 @@ impl LogFiles {
         self.writer.as_ref().map_or(0, LogWriter::waiting_bytes)
     }
 
+    fn while_removing(&self, remove: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        self.needed.while_changing(&*self.disk, || self.last_logged.while_truncating(remove))
+    }
+
     /// Removes the log and the snapshots above `zxid`, after a snapshot of the leader has replaced the database there.
     pub(super) fn discard_above(&mut self, zxid: Zxid) -> io::Result<()> {
         self.stop_writer();
@@ -126,7 +133,7 @@ impl LogFiles {
             %zxid, ?plan,
             "removing logs and snapshots above this zxid: a snapshot of the leader has replaced the database"
         );
-        self.last_logged.while_truncating(|| carry_out(&*self.disk, &plan))?;
+        self.while_removing(|| carry_out(&*self.disk, &plan))?;
         self.last_logged.note_durable(zxid);
         self.last_logged.write_on_thread();
         self.start_writer()
@@ -138,7 +145,7 @@ impl LogFiles {
             return carry_out_repair(&self.disk, step);
         }
         self.stop_writer();
-        self.last_logged.while_truncating(|| carry_out_repair(&self.disk, step))?;
+        self.while_removing(|| carry_out_repair(&self.disk, step))?;
         self.start_writer()
     }
 
@@ -179,7 +186,7 @@ impl LogFiles {
         let result = match plan_truncation(&*self.disk, zxid, self.recovery.body_bytes_max)? {
             Some(plan) => {
                 tracing::info!(%zxid, ?plan, "removing txns above this zxid, which the leader does not have");
-                self.last_logged.while_truncating(|| carry_out(&*self.disk, &plan))?;
+                self.while_removing(|| carry_out(&*self.disk, &plan))?;
                 let (last, result) = then(self)?;
                 self.last_logged.note_durable(last);
                 self.last_logged.write_on_thread();
@@ -239,7 +246,7 @@ pub(super) fn log_reports(
     let slow_ms = settings.log.fsync_warning_ms;
     let (metrics, statistics) = (Arc::clone(&view.metrics), Arc::clone(&view.statistics));
     let (last_logged, index) = (Arc::clone(&data.last_logged), Arc::clone(&data.log_index));
-    let (event_loop, failures) = (event_loop.clone(), failures.clone());
+    let (event_loop, failures, needed) = (event_loop.clone(), failures.clone(), Arc::clone(&data.needed));
     Arc::new(move |report| match report {
         LogReport::Durable { durable, txns, bytes, took, new_file, waited, position, .. } => {
             if let Some(position) = position {
@@ -247,6 +254,7 @@ pub(super) fn log_reports(
             }
             metrics.logged_bytes.fetch_add(bytes as u64, Relaxed);
             last_logged.note_logged(durable.zxid());
+            needed.note_logged(durable.zxid(), new_file);
             if new_file.is_some() {
                 last_logged.write_on_thread();
             }

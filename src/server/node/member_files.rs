@@ -1,16 +1,18 @@
 //! Writes the members of the ensemble to the configuration files (storage.md 9, EN-25, EN-26): the committed members, and those
 //! of a proposed reconfiguration. A restarted server reads them there.
 //!
-//! If a file cannot be written, the server logs an error and continues, as Apache does: after a restart with old members, the
-//! other servers tell it the new ones.
+//! If a file cannot be written, the server continues, reports it, and tries again. After a restart with old members it depends on
+//! finding one of those that knows the new ones.
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::Context;
 
 use crate::config::{decode, dynamic_file_text, with_dynamic_file};
 use crate::disk::replace_file;
+use crate::metrics::{Metrics, UnsavedMembers};
 use crate::replication::zab::{Ensemble, Membership};
 use crate::wire::ids::Sid;
 
@@ -20,34 +22,80 @@ pub(super) struct MemberFiles {
     /// The absolute path of zoo.cfg.
     config: PathBuf,
     me: Sid,
-    /// The members that the files contain.
-    membership: Membership,
+    /// The members that the files should contain.
+    wanted: Membership,
+    /// The committed and the proposed members that they do contain.
+    committed: Ensemble,
+    proposed: Option<Ensemble>,
+    /// zoo.cfg itself names the members, and has no copy yet.
+    needs_copy: bool,
+    metrics: Arc<Metrics>,
 }
 
 impl MemberFiles {
     /// The files beside `config`, which contain `membership`. If zoo.cfg itself names the members, a copy of it is kept,
     /// because a reconfiguration rewrites it.
-    pub(super) fn new(config: PathBuf, me: Sid, membership: Membership, has_static_members: bool) -> Self {
-        let files = Self { config, me, membership };
-        if has_static_members {
-            log_error(files.keep_original());
-        }
+    pub(super) fn new(
+        config: PathBuf,
+        me: Sid,
+        membership: Membership,
+        has_static_members: bool,
+        metrics: Arc<Metrics>,
+    ) -> Self {
+        let (committed, proposed) = (membership.committed().clone(), membership.proposed().cloned());
+        let mut files =
+            Self { config, me, wanted: membership, committed, proposed, needs_copy: has_static_members, metrics };
+        let copied = files.keep_original();
+        files.report(copied);
         files
     }
 
     /// Writes the files that a membership change affects.
     pub(super) fn update(&mut self, membership: &Membership) {
-        let before = std::mem::replace(&mut self.membership, membership.clone());
-        if let Some(proposed) = membership.proposed()
-            && before.pending() != membership.pending()
-        {
-            log_error(self.write(&self.beside("dynamic.next"), dynamic_file_text(&proposed.text(), true).as_bytes()));
+        self.wanted = membership.clone();
+        self.save();
+    }
+
+    /// Writes what could not be written before.
+    pub(super) fn retry(&mut self) {
+        if self.metrics.files.unsaved.lock().is_some() {
+            self.save();
         }
-        if before.committed().version() != membership.committed().version() {
-            log_error(self.write_committed(membership.committed()));
+    }
+
+    fn save(&mut self) {
+        let saved = self.write_changes();
+        self.report(saved);
+    }
+
+    fn write_changes(&mut self) -> anyhow::Result<()> {
+        self.keep_original()?;
+        if let Some(proposed) = self.wanted.proposed().filter(|proposed| self.proposed.as_ref() != Some(proposed)) {
+            self.write(&self.beside("dynamic.next"), dynamic_file_text(&proposed.text(), true).as_bytes())?;
         }
-        if membership.proposed().is_none() {
-            log_error(self.forget_proposed());
+        if self.committed.version() != self.wanted.committed().version() {
+            self.write_committed(self.wanted.committed())?;
+            self.committed = self.wanted.committed().clone();
+        }
+        if self.wanted.proposed().is_none() {
+            self.forget_proposed()?;
+        }
+        self.proposed = self.wanted.proposed().cloned();
+        Ok(())
+    }
+
+    /// Logs only what is new, because a failed write is repeated every second.
+    fn report(&self, saved: anyhow::Result<()>) {
+        let is_outdated = !self.committed.servers().eq(self.wanted.committed().servers());
+        let unsaved = saved.err().map(|error| UnsavedMembers { reason: format!("{error:#}"), is_outdated });
+        if std::mem::replace(&mut *self.metrics.files.unsaved.lock(), unsaved.clone()) == unsaved {
+            return;
+        }
+        match unsaved {
+            Some(UnsavedMembers { reason, .. }) => tracing::error!(
+                "cannot save the ensemble's membership: {reason}; make the file and its directory writable for this server"
+            ),
+            None => tracing::info!("the ensemble's membership is saved now"),
         }
     }
 
@@ -64,8 +112,12 @@ impl MemberFiles {
         self.write(&self.config, text.as_bytes())
     }
 
-    fn keep_original(&self) -> anyhow::Result<()> {
-        self.write(&self.beside("bak"), &self.read()?)
+    fn keep_original(&mut self) -> anyhow::Result<()> {
+        if self.needs_copy {
+            self.write(&self.beside("bak"), &self.read()?)?;
+            self.needs_copy = false;
+        }
+        Ok(())
     }
 
     fn read(&self) -> anyhow::Result<Vec<u8>> {
@@ -97,14 +149,6 @@ fn beside(config: &Path, what: &str) -> PathBuf {
     name.into()
 }
 
-fn log_error(done: anyhow::Result<()>) {
-    if let Err(error) = done {
-        tracing::error!(
-            "cannot save the ensemble's membership: {error:#}; make the file and its directory writable for this server"
-        );
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -131,7 +175,7 @@ mod tests {
             let config = dir.path().join(name);
             fs::write(&config, text).expect("writes");
             fs::set_permissions(&config, fs::Permissions::from_mode(0o640)).expect("changes");
-            let files = MemberFiles::new(config, Sid(1), Membership::settled(ensemble(0, TWO)), true);
+            let files = MemberFiles::new(config, Sid(1), Membership::settled(ensemble(0, TWO)), true, Arc::default());
             Self { dir, files }
         }
 
@@ -210,6 +254,21 @@ mod tests {
         files.members(ensemble(5, TWO), None);
         let text = &files.all()["zoo.cfg"];
         assert_eq!(text.lines().last(), Some("dynamicConfigFile=DIR/zoo.cfg.dynamic.5"), "{text}");
+    }
+
+    #[test]
+    fn a_failed_write_is_reported_and_repeated() {
+        let mut files = Files::new("zoo.cfg", STATIC);
+        let (config, metrics) = (files.dir.path().join("zoo.cfg"), Arc::clone(&files.files.metrics));
+        let state = || (metrics.files.notice().is_some(), metrics.files.warnings().len());
+        fs::remove_file(&config).expect("removes");
+        files.members(ensemble(5, TWO), None);
+        assert_eq!(state(), (true, 0), "only the version has changed");
+        files.members(ensemble(6, THREE), None);
+        assert_eq!(state(), (false, 1));
+        fs::write(&config, STATIC).expect("writes");
+        files.files.retry();
+        assert_eq!((state(), files.all()["zoo.cfg.dynamic.6"].as_str()), ((false, 0), THREE));
     }
 
     #[test]

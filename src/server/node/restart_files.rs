@@ -1,15 +1,16 @@
 //! Two small files that a server reads after a restart: `committedZxid`, the last txn in its log that was known to be committed,
 //! and the record of its ensemble. Apache servers ignore both.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
 
 use crate::database::storage::disk::read_if_exists;
 use crate::database::storage::{Dir, Disk};
+use crate::disk::open_unshared;
 use crate::replication::zab::EnsembleRecord;
 use crate::wire::ids::{Epoch, Zxid};
 
@@ -50,6 +51,8 @@ pub fn read_committed_zxid(disk: &dyn Disk) -> io::Result<Zxid> {
 /// Returns `None` if the file is damaged.
 fn read_committed(disk: &dyn Disk) -> io::Result<Option<Zxid>> {
     let bytes = read_if_exists(disk, Dir::Snapshots, COMMITTED_FILE)?;
+    // The file is never flushed, so a power cut can leave it without its first content.
+    let bytes = bytes.filter(|bytes| bytes.iter().any(|byte| *byte != 0));
     Ok(bytes.map_or(Some(Zxid::ZERO), |bytes| String::from_utf8_lossy(&bytes).trim().parse().ok()))
 }
 
@@ -119,9 +122,11 @@ fn write_each(path: &Path, zxids: &Receiver<Zxid>) {
 }
 
 fn write_in_place(file: &mut Option<File>, path: &Path, committed: Zxid) -> io::Result<()> {
+    // Somebody may have removed the file, or linked it into a copy.
+    file.take_if(|file| file.metadata().is_ok_and(|metadata| metadata.nlink() != 1));
     let file = match file {
         Some(file) => file,
-        none => none.insert(OpenOptions::new().write(true).create(true).truncate(false).open(path)?),
+        none => none.insert(open_unshared(path, u64::MAX)?),
     };
     // The text always has the same length, so that a new zxid overwrites the old one in place.
     file.write_all_at(format!("0x{:016x}\n", committed.0).as_bytes(), 0)
@@ -160,6 +165,10 @@ mod tests {
         record.epochs.begin(crate::replication::zab::EpochStart { epoch: 1, after: Zxid::ZERO, mark: 3 });
         record.save(&disk).expect("writes");
         assert_eq!(read_restart_files(&disk, 1).expect("reads"), (Zxid::new(1, 10), Some(record)));
+        for unwritten in ["", "\0\0\0"] {
+            disk.put(Dir::Snapshots, COMMITTED_FILE, unwritten);
+            assert_eq!(read_committed(&disk).expect("reads"), Some(Zxid::ZERO));
+        }
         disk.put(Dir::Snapshots, COMMITTED_FILE, "ten");
         disk.put(Dir::Snapshots, EnsembleRecord::FILE, "\u{fffd}");
         assert_eq!(read_restart_files(&disk, 1).expect("reads"), (Zxid::ZERO, None));

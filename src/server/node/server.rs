@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -15,6 +16,7 @@ use super::ensemble_ports::EnsemblePorts;
 use super::event_loop::{EventLoop, EventLoopHandle};
 use super::file_executor::FileExecutor;
 use super::file_queue::FileQueue;
+use super::file_watch::FileWatch;
 use super::http_ports::HttpPorts;
 use super::live_settings::LiveSettings;
 use super::log_files::{LogFiles, log_reports};
@@ -48,6 +50,7 @@ pub struct Server {
     view: ServerView,
     event_loop: EventLoopHandle,
     client_port: ClientPort,
+    file_watch: FileWatch,
     client_address: Option<SocketAddr>,
     /// Ends when the event loop has stopped.
     event_loop_task: JoinHandle<()>,
@@ -90,6 +93,8 @@ impl Server {
         let log_reports = log_reports(settings, &view, &data, &event_loop, &failure_sender);
         let scrub = start_scrubbing(settings, &data.snapshots, &event_loop)?;
         let log = LogFiles::open(settings, &data, log_reports, scrub)?;
+        let members = member_files(settings, &view.metrics);
+        let file_watch = FileWatch::start(settings, &data, members.clone(), &event_loop)?;
         let clients = client_context(settings, &view, &event_loop);
         http_ports.hold_requests();
         let (client_port, listening) = listen_for_clients(settings, &tls_keys, &clients, &threads)?;
@@ -108,7 +113,7 @@ impl Server {
         };
         let backups = ServerBackups::new(settings, &data, &view, &event_loop);
         let executor = OutputExecutor {
-            files: start_file_queue(settings, &data, log, &event_loop, &failure_sender)?,
+            files: start_file_queue(settings, &data, log, members, &event_loop, &failure_sender)?,
             budget: settings.budget,
             metrics: Arc::clone(&view.metrics),
             event_loop: event_loop.clone(),
@@ -130,7 +135,7 @@ impl Server {
         http_ports.serve(view.clone(), backups)?;
         log_started(listening, began.elapsed());
         audit(&view, "serverStart", "success");
-        Ok(Self { view, event_loop, client_port, client_address: listening[0], event_loop_task, failures })
+        Ok(Self { view, event_loop, client_port, file_watch, client_address: listening[0], event_loop_task, failures })
     }
 
     /// What reports show of this server.
@@ -162,6 +167,7 @@ impl Server {
 
     async fn stop(self) {
         audit(&self.view, "serverStop", "invoked");
+        self.file_watch.settle().await;
         self.client_port.stop_all();
         self.event_loop.stop();
         if self.event_loop_task.await.is_err() {
@@ -201,18 +207,22 @@ fn new_peer(
     QuorumPeer::new(config, recovered, clock.now())
 }
 
+/// `None` without `reconfigEnabled`.
+fn member_files(settings: &ServerSettings, metrics: &Arc<Metrics>) -> Option<Arc<Mutex<MemberFiles>>> {
+    let (ensemble, config) = (settings.ensemble.as_ref()?, &settings.config);
+    let (file, membership) = (config.file.clone().filter(|_| config.reconfig)?, ensemble.config.membership.clone());
+    let files = MemberFiles::new(file, ensemble.me, membership, config.dynamic_file.is_none(), Arc::clone(metrics));
+    Some(Arc::new(Mutex::new(files)))
+}
+
 fn start_file_queue(
     settings: &ServerSettings,
     data: &ServerData,
     log: LogFiles,
+    members: Option<Arc<Mutex<MemberFiles>>>,
     event_loop: &EventLoopHandle,
     failures: &mpsc::Sender<String>,
 ) -> std::io::Result<FileQueue> {
-    let members = settings.ensemble.as_ref().and_then(|ensemble| {
-        let (file, membership) =
-            (settings.config.file.clone().filter(|_| settings.config.reconfig)?, ensemble.config.membership.clone());
-        Some(MemberFiles::new(file, ensemble.me, membership, settings.config.dynamic_file.is_none()))
-    });
     FileQueue::start(FileExecutor {
         log,
         snapshots: data.snapshots.clone(),

@@ -9,6 +9,7 @@ use parking_lot::RwLock;
 use super::clock::millis;
 use super::last_logged::LastLoggedFile;
 use super::log_index::LogIndex;
+use super::needed_files::NeededFiles;
 use super::recovery_advice::recovery_advice;
 use super::restart_files::{CommittedZxidFile, read_restart_files};
 use super::server_error::ServerError;
@@ -46,6 +47,7 @@ pub(super) struct ServerData {
     pub(super) snapshots: SnapshotTask,
     pub(super) last_logged: Arc<LastLoggedFile>,
     pub(super) log_index: Arc<LogIndex>,
+    pub(super) needed: Arc<NeededFiles>,
     pub(super) committed_zxid: CommittedZxidFile,
 }
 
@@ -59,6 +61,11 @@ impl ServerData {
         now: Now,
     ) -> Result<(Self, RecoveredState, RepairState), ServerError> {
         disk.remove_unfinished_files()?;
+        if !disk.is_locked() {
+            tracing::warn!(
+                "the file system of dataDir or dataLogDir has no locks; make sure that no second server uses these directories"
+            );
+        }
         warn_of_misnamed_files(&disk);
         let tree = settings.tree_options(hash_seed);
         forget_unused_database(settings, &*disk).map_err(ServerError::Snapshot)?;
@@ -120,7 +127,16 @@ impl ServerData {
         )?;
         let repair = RepairState { is_enabled: settings.config.self_repair, history: repairs, damage, committed };
         Ok((
-            Self { disk, tree, database, snapshots, last_logged, log_index: Arc::default(), committed_zxid },
+            Self {
+                disk,
+                tree,
+                database,
+                snapshots,
+                last_logged,
+                log_index: Arc::default(),
+                needed: Arc::default(),
+                committed_zxid,
+            },
             state,
             repair,
         ))

@@ -106,7 +106,9 @@ impl SnapshotTask {
         let logged_before = self.metrics.logged_bytes.load(Relaxed);
         let is_urgent = |written: u64| {
             let logged = self.metrics.logged_bytes.load(Relaxed).saturating_sub(logged_before);
-            logged > LOG_SLACK_BYTES + written / LOG_FACTOR || self.metrics.disk_space.snapshot_is_urgent(logged)
+            logged > LOG_SLACK_BYTES + written / LOG_FACTOR
+                || self.metrics.disk_space.snapshot_is_urgent(logged)
+                || self.metrics.files.missing.lock().is_some()
         };
         write_snapshot(&*self.disk, &file, &mut |out| {
             out.write_body(&start.head)?;

@@ -18,6 +18,7 @@ use crate::replication::zab::{Ensemble, EnsembleRecord};
 use crate::server::config_files::load;
 use crate::server::node::ServerSettings;
 use crate::terminal::interrupt::Interrupt;
+use crate::terminal::print_error_line;
 use crate::terminal::progress::{Progress, Unit};
 use crate::tools::offline::{Replacement, write_new_database};
 use crate::wire::ids::{Epoch, Zxid};
@@ -128,6 +129,12 @@ pub(crate) fn write_to_all(
     let mut progress = Progress::start("writing", Unit::Bytes, None);
     for RestoreTarget { directories, .. } in targets {
         let replacement = Replacement::begin(directories)?;
+        if !replacement.disk().is_locked() {
+            let dir = directories.data_dir.display();
+            print_error_line(format!(
+                "zkd: warning: {dir} has no file locks, so zkd cannot tell whether its server is stopped"
+            ));
+        }
         let mut step = |bytes| {
             progress.add(bytes);
             interrupt.check().map_err(io::Error::other)

@@ -62,7 +62,12 @@ pub trait Disk {
         self.replace(dir, name, &mut |out| out.write_all(bytes)).map(drop)
     }
 
-    /// A number that stays the same when the file is overwritten, and differs for a copy of it; 0 if the disk has none.
+    /// Whether the file exists, and [`overwrite`](Self::overwrite) changes it in place rather than replacing it by a copy.
+    fn can_overwrite(&self, dir: Dir, name: &str) -> bool {
+        self.size(dir, name).is_ok()
+    }
+
+    /// A number that stays the same when the file is overwritten in place, and differs for a copy of it; 0 if the disk has none.
     ///
     /// # Errors
     /// See [`names`](Self::names).

@@ -53,8 +53,10 @@ pub fn write_flushed(disk: &dyn Disk, zxid: Zxid) -> io::Result<()> {
     if zxid <= Zxid::ZERO {
         return Ok(());
     }
-    let identity = || disk.identity(Dir::Logs, FLUSHED_FILE);
-    let identity = identity().or_else(|_| disk.overwrite(Dir::Logs, FLUSHED_FILE, b"").and_then(|()| identity()))?;
+    if !disk.can_overwrite(Dir::Logs, FLUSHED_FILE) {
+        disk.overwrite(Dir::Logs, FLUSHED_FILE, b"")?;
+    }
+    let identity = disk.identity(Dir::Logs, FLUSHED_FILE)?;
     let epoch = accepted_epoch(disk)?.max(zxid.epoch());
     disk.overwrite(Dir::Logs, FLUSHED_FILE, text(zxid, epoch, identity).as_bytes())
 }

@@ -62,10 +62,22 @@ impl QuorumPeer {
         self.core.keeps_log().then(|| (self.core.provenance.known_committed, self.core.database.read().last_zxid()))
     }
 
-    /// Begins a snapshot because the log waits for space, unless the snapshot at `newest` has everything. Returns whether one
-    /// has begun.
-    pub fn snapshot_for_space(&mut self, newest: Zxid) -> bool {
-        !self.restoring() && self.core.snapshot_for_space(newest)
+    /// Begins a snapshot because the log waits for space or a file is missing, unless the snapshot at `newest` has everything.
+    /// Returns whether one has begun.
+    pub fn snapshot_after(&mut self, newest: Zxid) -> bool {
+        !self.restoring() && self.core.snapshot_after(newest)
+    }
+
+    /// Whether a snapshot file is being written.
+    #[must_use]
+    pub const fn is_writing_snapshot(&self) -> bool {
+        self.core.snapshots.is_writing_file()
+    }
+
+    /// False for an observer that keeps nothing on disk.
+    #[must_use]
+    pub fn keeps_log(&self) -> bool {
+        self.core.keeps_log()
     }
 
     /// Whether this server can write snapshots: not while it looks for a leader, and not as an observer that keeps nothing on

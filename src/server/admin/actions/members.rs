@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::survey::{committed, liveness};
 use super::{ActionCall, ApiError, ApiResult};
 use crate::client::api::{AddMember, ChangeOutcome, MembersChanged, RemoveMember, ReplaceMember};
-use crate::client::overview::differing_settings;
+use crate::client::overview::{Overview, differing_settings};
 use crate::config::ServerRole;
 use crate::operations::health::{Liveness, failures_tolerated};
 use crate::operations::member_change::{MemberChange, entries, host_of, id_list};
@@ -96,6 +96,7 @@ async fn run(
     let target = change.applied_to(&current);
     let waits = settings.reconfig && change.newcomer(&current).is_some();
     if target == current && !waits {
+        check_saved(&overview, &current, "Nothing to change.")?;
         return Ok(result(
             ChangeOutcome::Unchanged,
             &current,
@@ -114,13 +115,31 @@ async fn run(
     let done = reconfigure::carry_out(call, &change, &current, Duration::from_secs(wait), force).await?;
     let steps = instructions::afterwards(&change, &current, &live);
     let mut text = format!("{} {}", what_was_done(&change), summary(&done));
+    let overview = call.overview().await;
     if change.joining.is_some() {
-        let overview = call.overview().await;
         let secrets = overview.differing_secrets(&call.view.peers.connector()).await;
         text.extend(differing_settings(&overview.members).iter().chain(&secrets).flat_map(|one| ["\nWarning: ", one]));
     }
     let text = if steps.is_empty() { text } else { text + "\n\nWhat is left to do:" };
-    Ok(result(if done == current { ChangeOutcome::Unchanged } else { ChangeOutcome::Changed }, &done, &text, &steps))
+    let outcome = if done == current { ChangeOutcome::Unchanged } else { ChangeOutcome::Changed };
+    let result = result(outcome, &done, &text, &steps);
+    check_saved(&overview, &done, &result.message).map(|()| result)
+}
+
+/// Fails if one of `members` cannot write them to its files. The error begins with `done`.
+fn check_saved(overview: &Overview, members: &Ensemble, done: &str) -> Result<(), ApiError> {
+    let failure = |(Sid(id), _)| {
+        let reason = overview.member(id)?.info.as_ref()?.unsaved_members.as_ref()?;
+        Some(format!("Server {id} cannot save the members ({reason}).\n"))
+    };
+    let failures: String = members.servers().filter_map(failure).collect();
+    if failures.is_empty() {
+        return Ok(());
+    }
+    Err(ApiError::failed(format!(
+        "{done}\n\n{failures}The change is in effect, but after a restart such a server has the old members, and may find no \
+         quorum. Make zoo.cfg and its directory writable for it; it tries again every second."
+    )))
 }
 
 /// Refuses a request that was made for another configuration.

@@ -62,14 +62,14 @@ function describe(member, visit) {
 }
 
 /** @param {Member} member */
-function problems({ id, error, hangs, serves, no_service, disk_full, draining, warnings = [] }) {
+function problems({ id, error, hangs, serves, no_service, disk_full, lacks_inodes, draining, warnings = [] }) {
   const name = nameOf(id);
   if (error) return [notice("error", `${name} does not answer (${error}). It may be down, or only cut off from the server of this console.`)];
   const noHistory = pastOf(id)?.error;
   return [
     hangs && notice("error", `${name} hangs: ${hangs}.`),
     !serves && notice("error", `${name} does not serve clients${no_service ? `: ${no_service}` : ""}.`),
-    disk_full && notice("error", `${name} has no space left on its disk.`),
+    disk_full && notice("error", `${name} has no ${lacks_inodes ? "inodes" : "space"} left on its disk.`),
     draining && notice("warn", `${name} is draining: it sends clients to the other members, and /readyz fails.`),
     ...warnings.map((warning) => notice("warn", `${name} ${warning}.`)),
     noHistory && notice("info", `Charts and events of ${name} are missing. ${sentence(noHistory)}`),

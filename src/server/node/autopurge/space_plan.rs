@@ -166,7 +166,7 @@ mod tests {
 
     /// A volume of `total` MiB with a complete reserve. All arguments are in MiB.
     fn shared(total: u64, snapshot: u64, snapshots: u64, logs: u64) -> SpaceFacts {
-        let volume = Volume { free: 0, total: total * MIB, device: 1 };
+        let volume = Volume { free: 0, total: total * MIB, device: 1, last_inodes: None };
         let mut facts = SpaceFacts {
             snapshot_volume: volume,
             log_volume: volume,
@@ -238,7 +238,7 @@ mod tests {
     #[test]
     fn each_of_two_volumes_is_judged_by_its_own_files() {
         let mut facts = shared(256, 40, 120, 0);
-        facts.log_volume = Volume { free: 62 * MIB, total: 64 * MIB, device: 2 };
+        facts.log_volume = Volume { free: 62 * MIB, total: 64 * MIB, device: 2, last_inodes: None };
         assert_eq!((facts.log_limit(), facts.retention_fits()), (10 * MIB, true));
         (facts.snapshot_volume.free, facts.reserved) = (20 * MIB, 0);
         assert!(facts.is_short() && facts.log_room() == 60 * MIB);

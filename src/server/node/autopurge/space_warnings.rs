@@ -30,12 +30,19 @@ pub(super) struct SpaceWarnings {
     needs_purge: LastWarned,
     lacks_snapshot_room: LastWarned,
     retains_fewer: LastWarned,
+    lacks_inodes: LastWarned,
 }
 
 impl SpaceWarnings {
     pub(super) fn new(metrics: Arc<Metrics>) -> Self {
         let never = LastWarned::default;
-        Self { metrics, needs_purge: never(), lacks_snapshot_room: never(), retains_fewer: never() }
+        Self {
+            metrics,
+            needs_purge: never(),
+            lacks_snapshot_room: never(),
+            retains_fewer: never(),
+            lacks_inodes: never(),
+        }
     }
 
     /// `retains_all`: there are as many snapshots as `autopurge.snapRetainCount` asks for.
@@ -59,6 +66,15 @@ impl SpaceWarnings {
             );
         }
         metrics.lacks_snapshot_room.store(!facts.snapshot_fits(), Relaxed);
+        let last_inodes = [facts.log_volume, facts.snapshot_volume].into_iter().filter_map(|on| on.last_inodes).min();
+        if last_inodes.is_some() && self.lacks_inodes.is_due() {
+            tracing::warn!(
+                free_inodes = last_inodes,
+                "the disk of dataDir or dataLogDir is running out of inodes; writes stop when no file can be created. Remove \
+                 files from that disk, however small"
+            );
+        }
+        *metrics.last_inodes.lock() = last_inodes;
         if retains_all || facts.retention_fits() {
             metrics.retains_fewer.store(false, Relaxed);
         }

@@ -162,7 +162,7 @@ impl Core {
 
     /// Begins a snapshot if the database is ahead of `newest` and has only committed txns. It needs no role: a member whose disk
     /// is full has none. Returns whether a snapshot has begun.
-    pub(crate) fn snapshot_for_space(&mut self, newest: Zxid) -> bool {
+    pub(crate) fn snapshot_after(&mut self, newest: Zxid) -> bool {
         if !self.keeps_log() || !self.is_free() || self.provenance.state != HistoryState::Known {
             return false;
         }

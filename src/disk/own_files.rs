@@ -1,0 +1,124 @@
+//! Creates and changes files so that neither the server's user nor a copy made with hard links is harmed.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::{MetadataExt, fchown, lchown};
+use std::path::Path;
+
+use super::atomic_file::{replace, sync_dir};
+use super::volume::{Volume, is_out_of_space};
+
+/// Creates an empty file in place of any other of that name. If root creates it, it belongs to the owner of its directory: after
+/// one start as root, the server's own user must still be able to read it.
+pub(super) fn create_file(path: &Path) -> io::Result<File> {
+    let file = create_new(path)?;
+    give_away(&file, &fs::metadata(parent(path))?);
+    Ok(file)
+}
+
+/// The same for a file with the owner and the permissions of another one.
+pub(super) fn create_file_like(path: &Path, like: &Metadata) -> io::Result<File> {
+    let file = create_new(path)?;
+    file.set_permissions(like.permissions())?;
+    give_away(&file, like);
+    Ok(file)
+}
+
+/// It follows no link, so that root neither overwrites nor gives away the file that a link leads to.
+fn create_new(path: &Path) -> io::Result<File> {
+    let created = match File::create_new(path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            fs::remove_file(path).and_then(|()| File::create_new(path))
+        }
+        created => created,
+    };
+    created.map_err(|error| name_inodes(error, parent(path)))
+}
+
+/// Creates a directory and its missing parents, with owners as by [`create_file`], and flushes their names.
+///
+/// # Errors
+/// File system errors.
+pub fn create_directory(dir: &Path) -> io::Result<()> {
+    let absent: Vec<_> = dir.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.is_dir()).collect();
+    for dir in absent.into_iter().rev() {
+        match fs::create_dir(dir) {
+            Err(_) if dir.is_dir() => continue,
+            created => created.map_err(|error| name_inodes(error, parent(dir)))?,
+        }
+        if rustix::process::geteuid().is_root() {
+            let owner = fs::metadata(parent(dir))?;
+            let _if_permitted = lchown(dir, Some(owner.uid()), Some(owner.gid()));
+        }
+        sync_dir(parent(dir))?;
+    }
+    Ok(())
+}
+
+/// Opens a file to change it in place, and creates it if it is missing. If it has another hard link, as after `cp -al`, or belongs
+/// to another user, it is first replaced by a copy of at most `kept_bytes`.
+///
+/// # Errors
+/// File system errors.
+pub fn open_unshared(path: &Path, kept_bytes: u64) -> io::Result<File> {
+    let open = || File::options().write(true).open(path);
+    match open() {
+        Ok(file) if file.metadata()?.nlink() <= 1 => return Ok(file),
+        Err(error) if error.kind() == ErrorKind::NotFound => return create_file(path),
+        Err(error) if error.kind() != ErrorKind::PermissionDenied => return Err(error),
+        Ok(_) | Err(_) => {}
+    }
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let mut kept = File::open(path)?.take(kept_bytes);
+    replace(parent(path), &name, &mut |out| io::copy(&mut kept, out).map(drop))?;
+    open()
+}
+
+fn give_away(file: &File, owner: &Metadata) {
+    if rustix::process::geteuid().is_root() {
+        // A container or an NFS server may not allow it. Then the file stays root's, as with Apache.
+        let _if_permitted = fchown(file, Some(owner.uid()), Some(owner.gid()));
+    }
+}
+
+/// The system says "No space left on device" when the inodes are used up, too.
+fn name_inodes(error: io::Error, dir: &Path) -> io::Error {
+    if is_out_of_space(&error) && Volume::of(dir).last_inodes == Some(0) {
+        return io::Error::new(error.kind(), format!("the disk of {} has no free inodes (see df -i)", dir.display()));
+    }
+    error
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    #[test]
+    fn a_hard_link_keeps_the_old_content() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [path, link] = ["file", "link"].map(|name| dir.path().join(name));
+        let read = |path: &Path| fs::read_to_string(path).expect("reads");
+        open_unshared(&path, u64::MAX).and_then(|mut file| file.write_all(b"abcd")).expect("creates");
+        let inode = fs::metadata(&path).expect("there").ino();
+        assert_eq!(open_unshared(&path, 0).and_then(|file| file.metadata()).expect("opens").ino(), inode, "no copy");
+        fs::hard_link(&path, &link).expect("links");
+        open_unshared(&path, 3).and_then(|mut file| file.write_all(b"x")).expect("writes");
+        assert_eq!([read(&path), read(&link)], ["xbc", "abcd"]);
+    }
+
+    #[test]
+    fn a_new_file_is_not_written_through_a_link() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [path, target] = ["tmp.log.1", "target"].map(|name| dir.path().join(name));
+        fs::write(&target, "kept").expect("writes");
+        std::os::unix::fs::symlink(&target, &path).expect("links");
+        create_file(&path).and_then(|mut file| file.write_all(b"new")).expect("creates");
+        assert_eq!(fs::read_to_string(&target).expect("reads"), "kept");
+    }
+}
