@@ -63,6 +63,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} outstanding requests"
+      - alert: ZooKeeperEventLoopBusy
+        expr: rate(event_loop_busy_ms[5m]) / 1000 > 0.7
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps its event loop busy {{ $value | humanizePercentage }} of the time, and more cores do not help"
+      - alert: ZooKeeperLogLinesDropped
+        expr: increase(log_lines_dropped[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has lost log lines, which may include audit entries"
       - alert: ZooKeeperFileDescriptors
         expr: open_file_descriptor_count / max_file_descriptor_count > 0.8
         for: 5m
@@ -166,6 +177,23 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} would need a damaged file at its next start"
+      - alert: ZooKeeperShortOfInodes
+        expr: disk_short_of_inodes == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is running out of inodes on its disk"
+      - alert: ZooKeeperNeededFileVanished
+        expr: increase(needed_files_vanished[1d]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "another program has removed a file that {{ $labels.instance }} needed for its next start"
+      - alert: ZooKeeperMembershipUnsaved
+        expr: membership_unsaved == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot save the current members, and would restart with the old ones"
       - alert: ZooKeeperBackupTooOld
         # The metric is 0 while a server knows of no backup. The range remembers one that a restore has made it forget.
         expr: time() - (max by (job) (max_over_time(last_backup_timestamp_seconds[7d])) > 0) > 26 * 3600

@@ -237,6 +237,46 @@ tests:
       - {eval_time: 18m, alertname: ZooKeeperFileDamageFound}
       - {eval_time: 18m, alertname: ZooKeeperFileDamageUnrepaired}
 
+  - name: only the host with a saturated event loop, lost lines, no inodes and lost files raises alerts
+    interval: 15s
+    input_series:
+      - {series: 'event_loop_busy_ms{job="zookeeper",instance="a"}', values: '0+9000x80'}
+      - {series: 'event_loop_busy_ms{job="zookeeper",instance="b"}', values: '0+13500x80'}
+      - {series: 'log_lines_dropped{job="zookeeper",instance="a"}', values: '0x80'}
+      - {series: 'log_lines_dropped{job="zookeeper",instance="b"}', values: '0x40 7x40'}
+      - {series: 'disk_short_of_inodes{job="zookeeper",instance="a"}', values: '0x80'}
+      - {series: 'disk_short_of_inodes{job="zookeeper",instance="b"}', values: '1x80'}
+      - {series: 'needed_files_vanished{job="zookeeper",instance="a"}', values: '0x80'}
+      - {series: 'needed_files_vanished{job="zookeeper",instance="b"}', values: '0x40 1x40'}
+      - {series: 'membership_unsaved{job="zookeeper",instance="a"}', values: '0x80'}
+      - {series: 'membership_unsaved{job="zookeeper",instance="b"}', values: '1x80'}
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: ZooKeeperEventLoopBusy
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b keeps its event loop busy 90% of the time, and more cores do not help'}
+      - eval_time: 18m
+        alertname: ZooKeeperLogLinesDropped
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b has lost log lines, which may include audit entries'}
+      - eval_time: 18m
+        alertname: ZooKeeperShortOfInodes
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b is running out of inodes on its disk'}
+      - eval_time: 18m
+        alertname: ZooKeeperNeededFileVanished
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'another program has removed a file that b needed for its next start'}
+      - eval_time: 18m
+        alertname: ZooKeeperMembershipUnsaved
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zookeeper, instance: b}
+            exp_annotations: {summary: 'b cannot save the current members, and would restart with the old ones'}
+
   - name: limits that are off raise no alert
     interval: 15s
     input_series:

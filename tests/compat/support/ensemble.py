@@ -37,7 +37,7 @@ LIMITS = {"initLimit": "20", "syncLimit": "20"}
 EXPECTED_EXIT_CODES = (None, -signal.SIGKILL, -signal.SIGTERM, 0, 143)
 
 # Lines that zkd logs only if it has a bug, whatever happens to it.
-BUG_LINES = re.compile(r"\bERROR\b|panicked|something is missing|out of its turn")
+BUG_LINES = re.compile(r"\bERROR\b|panicked|something is missing|out of its turn|another program has removed")
 
 
 def zkd(binary):

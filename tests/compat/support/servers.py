@@ -179,14 +179,14 @@ class Server:
 class Zkd(Server):
     name = "zkd"
 
-    def __init__(self, binary, **kwargs):
+    def __init__(self, binary, threads=None, **kwargs):
         super().__init__(**kwargs)
+        # Nearly every host has several threads for clients, so the tests have them too, however few cores they run on.
+        self.threads = threads or os.environ.get(THREADS_VARIABLE, "3")
         self.binary = os.path.abspath(binary)
 
     def config(self):
-        # Nearly every host has several threads for clients, so the tests have them too, however few cores they run on.
-        threads = os.environ.get(THREADS_VARIABLE, "3")
-        return super().config() if threads == "auto" else {"nio.numSelectorThreads": threads, **super().config()}
+        return super().config() if self.threads == "auto" else {"nio.numSelectorThreads": self.threads, **super().config()}
 
     def command(self, config_file):
         return [self.binary, "--config", config_file]
