@@ -195,8 +195,7 @@ mod tests {
 
     #[test]
     fn lines_that_the_output_refuses_are_counted() {
-        let (_, writer) = io::pipe().expect("a pipe");
-        let queue = LogQueue::start(writer, None).expect("a thread");
+        let queue = LogQueue::start(io::Cursor::new([0; 0]), None).expect("a thread");
         queue.push(b"one\ntwo\n", Importance::Bulk);
         queue.flush();
         assert_eq!(queue.dropped(), 2);

@@ -13,7 +13,7 @@ use crate::database::storage::log_files::{LogFile, files_from, list_logs};
 use crate::database::storage::snapshot_files::{SnapshotFile, list_snapshots};
 use crate::wire::ids::Zxid;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct NeededFiles {
     /// Its lock is held while the directories are listed, and while the server itself removes files that were needed.
     known: Mutex<FileSet>,
@@ -50,6 +50,11 @@ pub(super) struct MissingFile {
 }
 
 impl NeededFiles {
+    /// The files become known with the first check.
+    pub(super) fn new(last_logged: Zxid) -> Self {
+        Self { known: Mutex::default(), new_logs: Mutex::default(), last_logged: last_logged.0.into() }
+    }
+
     /// The log has been written up to `last`. `new_file` is the first txn of a log that has begun.
     pub(super) fn note_logged(&self, last: Zxid, new_file: Option<Zxid>) {
         self.last_logged.store(last.0, Relaxed);
@@ -107,7 +112,7 @@ mod tests {
 
     impl Files {
         fn new(names: &str) -> Self {
-            let files = Self(MemoryDisk::new(), NeededFiles::default());
+            let files = Self(MemoryDisk::new(), NeededFiles::new(Zxid::ZERO));
             names.split(' ').for_each(|name| files.add(name));
             assert_eq!(files.missing(), "");
             files

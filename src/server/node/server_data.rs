@@ -134,7 +134,7 @@ impl ServerData {
                 snapshots,
                 last_logged,
                 log_index: Arc::default(),
-                needed: Arc::default(),
+                needed: Arc::new(NeededFiles::new(recovered.last_zxid)),
                 committed_zxid,
             },
             state,
