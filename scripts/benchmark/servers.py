@@ -23,6 +23,9 @@ from support import request_bodies as request_bodies  # noqa: E402
 from support import servers as compat  # noqa: E402  (these know where Apache's jars are)
 from support.client import Client as Client  # noqa: E402
 
+# Each server is measured with the threads that it chooses itself.
+os.environ.setdefault(compat.THREADS_VARIABLE, "auto")
+
 APACHE_MAIN = "org.apache.zookeeper.server.ZooKeeperServerMain"
 APACHE_ENSEMBLE_MAIN = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
 # {version that can be measured: the tests' class with the same jars}

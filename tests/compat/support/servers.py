@@ -30,7 +30,7 @@ NOT_SERVING = b"This ZooKeeper instance is not currently serving requests\n"
 QUICK_START_VARIABLE = "ZKD_TEST_QUICK_JVM"
 QUICK_START = ("-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-XX:+UnlockDiagnosticVMOptions",
                "-XX:-BytecodeVerificationRemote")
-# The number of zkd's threads for clients, or "auto" for zkd's own choice.
+# The number of threads for clients, or "auto" for the server's own choice.
 THREADS_VARIABLE = "ZKD_TEST_CLIENT_THREADS"
 
 # Apache turns each unknown key of zoo.cfg into the system property zookeeper.<key>. These it reads without that prefix, so
@@ -64,20 +64,23 @@ class Server:
     # With reconfiguration the server itself writes to zoo.cfg. Then the file must survive a restart.
     keeps_config = False
 
-    def __init__(self, data_dir=None, extra=None, port=None):
+    def __init__(self, data_dir=None, extra=None, port=None, threads=None):
         self.work = tempfile.mkdtemp(prefix="zk-test-")
         self.data_dir = data_dir or os.path.join(self.work, "data")
         self.port = port or reserve_port()
         self.extra = dict(extra or {})
+        # Nearly every host has several threads for clients, so the tests have them too, however few cores they run on.
+        self.threads = threads or os.environ.get(THREADS_VARIABLE, "3")
         self.process = None
         self.has_printed_log = False
 
     def config(self):
         """The settings of zoo.cfg."""
+        threads = {} if self.threads == "auto" else {"nio.numSelectorThreads": self.threads}
         # Test clients do not ping. Without such a long maxSessionTimeout, their sessions would expire on a busy machine.
         return {"tickTime": "2000", "maxSessionTimeout": str(SESSION_TIMEOUT_MS), "dataDir": self.data_dir,
                 "clientPort": str(self.port), "maxClientCnxns": "0", "admin.enableServer": "false",
-                "4lw.commands.whitelist": "*", **self.extra}
+                "4lw.commands.whitelist": "*", **threads, **self.extra}
 
     def command(self, config_file):
         raise NotImplementedError
@@ -179,14 +182,9 @@ class Server:
 class Zkd(Server):
     name = "zkd"
 
-    def __init__(self, binary, threads=None, **kwargs):
+    def __init__(self, binary, **kwargs):
         super().__init__(**kwargs)
-        # Nearly every host has several threads for clients, so the tests have them too, however few cores they run on.
-        self.threads = threads or os.environ.get(THREADS_VARIABLE, "3")
         self.binary = os.path.abspath(binary)
-
-    def config(self):
-        return super().config() if self.threads == "auto" else {"nio.numSelectorThreads": self.threads, **super().config()}
 
     def command(self, config_file):
         return [self.binary, "--config", config_file]
