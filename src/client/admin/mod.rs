@@ -288,6 +288,10 @@ async fn exchange(
         let endpoint = Endpoint { host: url.host.clone(), port: url.port, tls };
         let limit = time_limit.min(connector.admin_timeout());
         let stream = timeout(limit, open(&endpoint, &addresses)).await.unwrap_or(Err(NoResponse::Late(limit)))?;
+        // After Ctrl-C, the server must end an action at once.
+        if request.method() == Method::POST {
+            let _noticed_later = stream.reset_at_end();
+        }
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|error| lost(&error))?;
         tokio::spawn(connection);

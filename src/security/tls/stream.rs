@@ -74,6 +74,31 @@ impl OutgoingTls {
     }
 }
 
+impl Stream {
+    /// Fails if the other side has reset the connection, and wakes the task when it does. It reads nothing, and so notices no reset
+    /// behind unread data or the end of the input.
+    pub(crate) fn check_reset(&self, cx: &mut Context<'_>) -> io::Result<()> {
+        let socket = match self {
+            Self::Plain(socket) => socket,
+            Self::Tls(secure) => secure.io.get_ref().0,
+            Self::Local(_) => return Ok(()),
+        };
+        match socket.poll_peek(cx, &mut ReadBuf::new(&mut [0])) {
+            Poll::Ready(Err(error)) => Err(error),
+            Poll::Ready(Ok(_)) | Poll::Pending => Ok(()),
+        }
+    }
+
+    /// Makes the connection end with a reset, however the process ends. The other side can tell that from a half-close.
+    pub(crate) fn reset_at_end(&self) -> io::Result<()> {
+        match self {
+            Self::Plain(socket) => socket.set_zero_linger(),
+            Self::Tls(secure) => secure.io.get_ref().0.set_zero_linger(),
+            Self::Local(_) => Ok(()),
+        }
+    }
+}
+
 impl SecureStream {
     fn new(io: TlsStream<TcpStream>, outgoing: Option<OutgoingTls>) -> Box<Self> {
         Box::new(Self { io, outgoing, frames: FrameEnds::default() })

@@ -32,7 +32,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the head of the response waits for the action's first line. The safety checks take less time.
 const HEAD_DELAY_MAX: Duration = Duration::from_secs(3);
 /// An empty line at this interval shows the caller that the server is alive, and the server that the caller is gone.
-const HEARTBEAT: Duration = Duration::from_secs(1);
+const HEARTBEAT: Duration = Duration::from_millis(250);
 /// How many lines wait for a slow caller.
 const LINES_MAX: usize = 256;
 pub(super) const JSON_LINES: &str = "application/x-ndjson";

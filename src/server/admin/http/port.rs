@@ -193,7 +193,7 @@ async fn serve_connection(
             Ok::<_, std::convert::Infallible>(response.map(|content| TrackedBody { content, _busy: busy }))
         }
     });
-    // `nc` and its kind close their sending side after the request. So only a failed write shows that a caller is gone.
+    // `nc` and its kind close their sending side after the request. So only a reset shows that a caller is gone.
     let connection = http1::Builder::new()
         .half_close(true)
         .timer(TokioTimer::new())
@@ -249,6 +249,8 @@ impl AsyncWrite for IdleTimeoutStream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // hyper does not read while a response is under way, but it flushes whenever it is woken.
+        self.stream.check_reset(cx)?;
         let written = Pin::new(&mut self.stream).poll_flush(cx);
         self.limit_wait(cx, written)
     }
@@ -309,4 +311,48 @@ pub(super) fn not_allowed(methods: &'static str) -> Response<Content> {
 pub(super) fn parameter<B>(request: &Request<B>, name: &str) -> Option<String> {
     let query = request.uri().query()?;
     form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    /// Begins a response, and leaves the rest of it to the test.
+    struct Streaming(mpsc::UnboundedSender<mpsc::Sender<Bytes>>);
+
+    impl HttpHandler for Streaming {
+        async fn answer(&self, _: Request<Incoming>, _: Caller) -> Response<Content> {
+            let (lines, rest) = mpsc::channel(1);
+            self.0.send(lines).expect("the test waits");
+            Response::new(Content::Lines { first: Some("first".into()), rest })
+        }
+    }
+
+    #[tokio::test]
+    async fn a_reset_ends_a_silent_response_and_a_half_close_does_not() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("listens");
+        let (address, (handler, mut responses)) = (listener.local_addr().expect("bound"), mpsc::unbounded_channel());
+        let (mode, handler) = (Arc::new(TlsMode::Plain), Arc::new(Streaming(handler)));
+        tokio::spawn(async move { accept(&listener, &mode, Duration::from_secs(60), &handler).await });
+        let mut begin = async || {
+            let mut socket = TcpStream::connect(address).await.expect("connects");
+            socket.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await.expect("sent");
+            socket.read_u8().await.expect("the response begins");
+            (socket, responses.recv().await.expect("a request"))
+        };
+        let (mut patient, lines) = begin().await;
+        patient.shutdown().await.expect("half-closes");
+        let (gone, abandoned) = begin().await;
+        gone.set_zero_linger().expect("set");
+        drop(gone);
+        timeout(Duration::from_secs(60), abandoned.closed()).await.expect("noticed without a write");
+        lines.send("last".into()).await.expect("still wanted");
+        drop(lines);
+        let mut text = String::new();
+        patient.read_to_string(&mut text).await.expect("reads");
+        assert!(text.contains("last"), "{text}");
+    }
 }
