@@ -159,7 +159,7 @@ impl Copier {
         let mut origin = SnapshotOrigin {
             zxid: Zxid::ZERO,
             server: from.clone(),
-            members: self.servers.urls().iter().map(Servers::name).collect(),
+            members: self.servers.addresses(),
             ensemble_id: has_log.then(|| self.servers.ensemble_id(url)).flatten(),
             taken: asked,
             last_txn: None,

@@ -46,6 +46,8 @@ pub(super) struct Servers {
     remote: Remote,
     interrupt: Interrupt,
     urls: Vec<AdminUrl>,
+    /// All admin servers that [`Self::discover`] has found, also those of members that have left since.
+    ever_found: Vec<AdminUrl>,
     /// The members that refused the login when they were asked for newer txns.
     refusing: Vec<AdminUrl>,
 }
@@ -85,7 +87,7 @@ impl AskError {
 
 impl Servers {
     pub(super) const fn new(remote: Remote, interrupt: Interrupt) -> Self {
-        Self { remote, interrupt, urls: Vec::new(), refusing: Vec::new() }
+        Self { remote, interrupt, urls: Vec::new(), ever_found: Vec::new(), refusing: Vec::new() }
     }
 
     /// Asks the named servers for the current members.
@@ -96,6 +98,8 @@ impl Servers {
         let mut targets = self.remote.targets.clone();
         self.urls = self.wait(admin_servers(&self.remote, &mut targets, &self.urls))??;
         self.remote.targets = targets;
+        self.ever_found.retain(|url| !self.urls.contains(url));
+        self.ever_found.extend_from_slice(&self.urls);
         self.refusing.clear();
         Ok(())
     }
@@ -112,6 +116,11 @@ impl Servers {
 
     pub(super) fn urls(&self) -> &[AdminUrl] {
         &self.urls
+    }
+
+    /// The addresses by which backups may know this ensemble.
+    pub(super) fn addresses(&self) -> Vec<String> {
+        self.ever_found.iter().map(Self::name).collect()
     }
 
     /// A server as a person names it: HOST:PORT.

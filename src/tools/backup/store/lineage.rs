@@ -42,7 +42,7 @@ pub struct SnapshotOrigin {
     pub zxid: Zxid,
     /// The address of the server.
     pub server: String,
-    /// The addresses of all members of its ensemble.
+    /// The addresses of all members of its ensemble, and of those that this process has seen leave.
     pub members: Vec<String>,
     /// The identity that the server reports.
     pub ensemble_id: Option<String>,
