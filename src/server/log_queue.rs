@@ -19,12 +19,14 @@ const WAIT_MAX: Duration = Duration::from_millis(100);
 const PERIOD: Duration = Duration::from_secs(1);
 /// How long a process that exits waits for its last lines.
 const FLUSH_MAX: Duration = Duration::from_secs(2);
+/// The same for audit entries. It is below the timeouts of systemd and Kubernetes for a stop.
+const AUDIT_FLUSH_MAX: Duration = Duration::from_secs(15);
 
 /// A flood of less important lines leaves room in the queue for the others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Importance {
-    /// Audit entries and debug lines, of which there can be one for each request.
-    Bulk,
+    Debug,
+    Audit,
     Info,
     /// Warnings and errors.
     Problem,
@@ -34,7 +36,7 @@ impl Importance {
     /// Beyond this many queued bytes, such lines are dropped.
     const fn queued_bytes_max(self) -> usize {
         match self {
-            Self::Bulk => 4096 << 10,
+            Self::Debug | Self::Audit => 4096 << 10,
             Self::Info => 4352 << 10,
             Self::Problem => 4608 << 10,
         }
@@ -51,6 +53,8 @@ pub(super) struct LogQueue {
 #[derive(Default)]
 struct QueueState {
     lines: Vec<u8>,
+    /// Whether there has been an audit entry since the queue was last empty.
+    has_audit: bool,
     writer: Option<ThreadId>,
     writing_since: Option<Instant>,
     /// When the period began, and how long callers have waited in it.
@@ -79,6 +83,7 @@ impl LogQueue {
 
     pub(super) fn push(&self, line: &[u8], importance: Importance) {
         let (mut state, now) = (self.state.lock(), Instant::now());
+        state.has_audit |= importance == Importance::Audit;
         if state.lines.len() >= importance.queued_bytes_max() {
             state.dropped += 1;
             return;
@@ -99,9 +104,16 @@ impl LogQueue {
         }
     }
 
-    /// Waits until all lines are written, unless that takes too long.
-    pub(super) fn flush(&self) {
-        self.is_written.wait_while_for(&mut self.state.lock(), QueueState::is_busy, FLUSH_MAX);
+    /// Waits until all lines are written, unless that takes too long. Returns false if audit entries may be left.
+    pub(super) fn flush(&self) -> bool {
+        let has_audit = self.state.lock().has_audit;
+        self.flush_within(if has_audit { AUDIT_FLUSH_MAX } else { FLUSH_MAX })
+    }
+
+    fn flush_within(&self, time_limit: Duration) -> bool {
+        let mut state = self.state.lock();
+        self.is_written.wait_while_for(&mut state, QueueState::is_busy, time_limit);
+        !state.has_audit
     }
 
     /// How many lines were dropped, or may have been by journald.
@@ -152,6 +164,7 @@ impl LogQueue {
     fn take_lines(&self) -> Vec<u8> {
         let mut state = self.state.lock();
         state.writing_since = None;
+        state.has_audit &= !state.lines.is_empty();
         self.is_written.notify_all();
         self.has_lines.wait_while(&mut state, |state| state.lines.is_empty());
         state.writing_since = Some(Instant::now());
@@ -169,7 +182,7 @@ mod tests {
     fn log_unread(count: usize) -> (Vec<usize>, usize) {
         let (reader, writer) = io::pipe().expect("a pipe");
         let queue = LogQueue::start(writer, None).expect("a thread");
-        (0..count).for_each(|number| queue.push(format!("{number:01023}\n").as_bytes(), Importance::Bulk));
+        (0..count).for_each(|number| queue.push(format!("{number:01023}\n").as_bytes(), Importance::Audit));
         let dropped = queue.dropped() as usize;
         let lines = BufReader::new(reader).lines().take(count - dropped);
         (lines.map(|line| line.expect("a line").parse().expect("a number")).collect(), dropped)
@@ -184,7 +197,7 @@ mod tests {
     fn a_flood_leaves_room_for_an_error() {
         let (reader, writer) = io::pipe().expect("a pipe");
         let queue = LogQueue::start(writer, None).expect("a thread");
-        for (line, importance) in [("a".repeat(999), Importance::Bulk), ("i".repeat(999), Importance::Info)] {
+        for (line, importance) in [("a".repeat(999), Importance::Audit), ("i".repeat(999), Importance::Info)] {
             (0..12_000).for_each(|_| queue.push(format!("{line}\n").as_bytes(), importance));
         }
         let dropped = queue.dropped();
@@ -196,9 +209,19 @@ mod tests {
     #[test]
     fn lines_that_the_output_refuses_are_counted() {
         let queue = LogQueue::start(io::Cursor::new([0; 0]), None).expect("a thread");
-        queue.push(b"one\ntwo\n", Importance::Bulk);
+        queue.push(b"one\ntwo\n", Importance::Audit);
         queue.flush();
         assert_eq!(queue.dropped(), 2);
+    }
+
+    #[test]
+    fn an_exit_knows_whether_audit_entries_are_left() {
+        let (mut reader, writer) = io::pipe().expect("a pipe");
+        let queue = LogQueue::start(writer, None).expect("a thread");
+        queue.push(&[b'a'; 1 << 20], Importance::Audit);
+        assert!(!queue.flush_within(Duration::ZERO));
+        io::Read::read_exact(&mut reader, &mut vec![0; 1 << 20]).expect("reads");
+        assert!(queue.flush());
     }
 
     #[test]

@@ -97,9 +97,9 @@ pub(super) fn queue_lines() -> io::Result<()> {
     Ok(())
 }
 
-/// Waits a limited time until all lines are written.
-pub(super) fn flush() {
-    QUEUE.get().into_iter().for_each(|queue| queue.flush());
+/// Waits a limited time until all lines are written. Returns false if audit entries may be left.
+pub(super) fn flush() -> bool {
+    QUEUE.get().is_none_or(|queue| queue.flush())
 }
 
 /// How many lines were dropped because standard error did not take them, or journald may not have.
@@ -151,8 +151,9 @@ impl EventWriter {
     fn importance(&self) -> Importance {
         match self.level {
             Level::ERROR | Level::WARN => Importance::Problem,
-            Level::INFO if !self.is_audit => Importance::Info,
-            _ => Importance::Bulk,
+            _ if self.is_audit => Importance::Audit,
+            Level::INFO => Importance::Info,
+            _ => Importance::Debug,
         }
     }
 

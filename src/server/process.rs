@@ -41,8 +41,8 @@ impl ProcessKind {
 pub(crate) fn run(kind: &ProcessKind, configure: impl FnOnce() -> anyhow::Result<(Config, ConfigSource)>) -> ExitCode {
     let code = start_and_serve(kind, configure);
     kind.clean_up();
-    logging::flush();
-    code
+    // Only the exit status can still tell that audit entries are lost.
+    if logging::flush() || code != ExitCode::SUCCESS { code } else { ExitCode::FAILURE }
 }
 
 fn start_and_serve(kind: &ProcessKind, configure: impl FnOnce() -> anyhow::Result<(Config, ConfigSource)>) -> ExitCode {
