@@ -14,6 +14,9 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 /// For work that has no pool of its own.
 pub(crate) static BLOCKING: WorkerPool = WorkerPool::new("blocking", 4, || ());
 
+/// For a server's snapshots and other files. A server keeps one of these threads: a member cannot join without a snapshot.
+pub(crate) static FILE_WORK: WorkerPool = WorkerPool::new("file-work", 16, || ());
+
 /// Threads that are started when they are needed. Work waits if there are as many as allowed, or the system refuses another.
 pub(crate) struct WorkerPool {
     name: &'static str,
@@ -28,12 +31,20 @@ struct PoolState {
     threads: usize,
     /// The threads that wait for `has_work`, or have not begun yet.
     idle: usize,
+    /// Whether the last thread stays.
+    keeps_one: bool,
 }
 
 impl WorkerPool {
     pub(crate) const fn new(name: &'static str, threads_max: usize, on_thread_start: fn()) -> Self {
-        let state = Mutex::new(PoolState { queue: VecDeque::new(), threads: 0, idle: 0 });
+        let state = Mutex::new(PoolState { queue: VecDeque::new(), threads: 0, idle: 0, keeps_one: false });
         Self { name, threads_max, on_thread_start, state, has_work: Condvar::new() }
+    }
+
+    /// Starts a thread that never ends, so that no work is refused from now on.
+    pub(crate) fn keep_one_thread(&'static self) -> io::Result<()> {
+        self.state.lock().keeps_one = true;
+        self.begin(|| ())
     }
 
     /// Begins `work`, which goes on even if the result is dropped.
@@ -74,12 +85,15 @@ impl WorkerPool {
         let mut state = self.state.lock();
         loop {
             self.has_work.wait_while_for(&mut state, |state| state.queue.is_empty(), IDLE_MAX);
-            state.idle -= 1;
-            let Some(work) = state.queue.pop_front() else { break };
-            MutexGuard::unlocked(&mut state, work);
-            state.idle += 1;
+            if let Some(work) = state.queue.pop_front() {
+                state.idle -= 1;
+                MutexGuard::unlocked(&mut state, work);
+                state.idle += 1;
+            } else if state.threads > 1 || !state.keeps_one {
+                break;
+            }
         }
-        state.threads -= 1;
+        (state.threads, state.idle) = (state.threads - 1, state.idle - 1);
     }
 }
 

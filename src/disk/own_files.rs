@@ -1,16 +1,18 @@
 //! Creates and changes files so that neither the server's user nor a copy made with hard links is harmed.
 
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::fs::{MetadataExt, fchown, lchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
+
+use rustix::fs::{Mode, OFlags};
 
 use super::atomic_file::{replace, sync_dir};
 use super::volume::{Volume, is_out_of_space};
 
 /// Creates an empty file in place of any other of that name. If root creates it, it belongs to the owner of its directory: after
 /// one start as root, the server's own user must still be able to read it.
-pub(super) fn create_file(path: &Path) -> io::Result<File> {
+pub(crate) fn create_file(path: &Path) -> io::Result<File> {
     let file = create_new(path)?;
     give_away(&file, &fs::metadata(parent(path))?);
     Ok(file)
@@ -47,8 +49,16 @@ pub fn create_directory(dir: &Path) -> io::Result<()> {
             created => created.map_err(|error| name_inodes(error, parent(dir)))?,
         }
         if rustix::process::geteuid().is_root() {
-            let owner = fs::metadata(parent(dir))?;
-            let _if_permitted = lchown(dir, Some(owner.uid()), Some(owner.gid()));
+            // The parent's owner could have put a link in its place.
+            let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+            let (created, owner) =
+                (File::from(rustix::fs::open(dir, flags, Mode::empty())?), fs::metadata(parent(dir))?);
+            // The server's user may have its access to the parent through the group.
+            if owner.gid() != 0 {
+                let _if_supported =
+                    created.set_permissions(Permissions::from_mode(created.metadata()?.mode() | owner.mode() & 0o070));
+            }
+            give_away(&created, &owner);
         }
         sync_dir(parent(dir))?;
     }

@@ -6,6 +6,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
+use parking_lot::Mutex;
+
 use super::atomic_file::{replace, sync_dir};
 use super::own_files::{create_directory, open_unshared};
 use super::read_ahead::PrefetchingReader;
@@ -66,7 +68,7 @@ pub struct RealDisk {
     data_root: PathBuf,
     log_root: PathBuf,
     reserve: SnapshotReserve,
-    locks: Vec<Option<File>>,
+    locks: Mutex<Vec<Option<File>>>,
 }
 
 impl RealDisk {
@@ -97,13 +99,28 @@ impl RealDisk {
         }
         let (data_root, log_root) = (directories.data_dir.clone(), directories.data_log_dir.clone());
         let reserve = SnapshotReserve::new(snapshots.clone());
-        Ok(Self { snapshots, logs, data_root, log_root, reserve, locks })
+        Ok(Self { snapshots, logs, data_root, log_root, reserve, locks: Mutex::new(locks) })
     }
 
     /// False if a file system has no locks. Then nothing keeps another process from using the directories.
     #[must_use]
     pub fn is_locked(&self) -> bool {
-        self.locks.iter().all(Option::is_some)
+        self.locks.lock().iter().all(Option::is_some)
+    }
+
+    /// Creates and locks a `version-2` directory again that somebody has removed. If `dataDir` or `dataLogDir` itself is gone, its
+    /// volume may be, so that is left to the operator.
+    ///
+    /// # Errors
+    /// See [`OpenError`].
+    pub fn restore_directories(&self) -> Result<(), OpenError> {
+        for (dir, root) in [(&self.snapshots, &self.data_root), (&self.logs, &self.log_root)] {
+            if !dir.is_dir() && root.is_dir() {
+                ensure(dir, true)?;
+                self.locks.lock().push(lock(dir)?);
+            }
+        }
+        Ok(())
     }
 
     /// The directory in which the [`LogWriter`](super::LogWriter) writes.

@@ -42,6 +42,10 @@ impl RealLogDir {
 
 impl LogDir for RealLogDir {
     fn create(&mut self, name: &str) -> io::Result<Box<dyn OpenLogFile>> {
+        // Somebody may have replaced the directory.
+        if let Ok(handle) = File::open(&self.path) {
+            self.handle = handle;
+        }
         let file = create_file(&self.path.join(name))?;
         // The lock keeps `free_padding` away. If the file system has no locks, that function cannot get one either.
         let _if_supported = file.try_lock();

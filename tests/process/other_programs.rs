@@ -1,14 +1,16 @@
 //! Other programs remove or link a server's files, or keep it from writing them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use rustix::process::Signal;
 use zkd::wire::ids::Sid;
+use zkd::wire::proto::OpCode;
 
-use crate::support::{Ensemble, Server, eventually, zkd};
+use crate::support::{Client, Ensemble, Server, eventually, path_body, zkd};
 
-const WARNING: &str = "another program has removed a file";
+const WARNING: &str = "another program has removed";
 
 fn files(server: &Server, prefix: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(server.data_dir().join("version-2")).expect("lists").map(|entry| entry.expect("reads"));
@@ -42,20 +44,48 @@ fn a_removed_log_or_snapshot_is_replaced_in_time_for_a_crash() {
 }
 
 #[test]
+fn a_log_that_is_replaced_or_emptied_while_it_is_written_is_noticed() {
+    let replace = |log: &Path| {
+        let copy = log.with_file_name("copy");
+        fs::copy(log, &copy).and_then(|_| fs::rename(&copy, log))
+    };
+    for (harm, is_killed) in
+        [replace, |log: &Path| fs::write(log, "")].into_iter().flat_map(|harm| [(harm, true), (harm, false)])
+    {
+        let mut server = Server::standalone("preAllocSize=64\n");
+        let mut client = server.connect();
+        client.create("/before", &"x".repeat(9000)).expect("created");
+        harm(&files(&server, "log.")[0]).expect("done");
+        client.create("/after", "").expect("created");
+        if is_killed {
+            wait_for_log(&server, "the files are complete again");
+            client.create("/later", "").expect("created");
+            server.kill();
+        } else {
+            assert!(server.stop().success());
+        }
+        server.start();
+        server.connect().get("/after").expect("there");
+    }
+}
+
+#[test]
 fn a_stop_right_after_the_removal_writes_a_snapshot_first() {
     let mut server = Server::standalone("");
     server.connect().create("/kept", "").expect("created");
-    remove_all([files(&server, "log."), files(&server, "snapshot.")].concat());
+    fs::rename(server.data_dir().join("version-2"), server.data_dir().join("old")).expect("moves");
     assert!(server.stop().success());
     server.start();
     server.connect().get("/kept").expect("there");
+    fs::rename(server.data_dir(), server.data_dir().with_extension("gone")).expect("moves");
+    assert_eq!(server.stop().code(), Some(1), "it had nowhere to write");
 }
 
 #[test]
 fn status_warns_until_the_files_are_complete() {
     let mut server = Server::standalone("");
     server.connect().create("/kept", "").expect("created");
-    let (address, dir) = (server.client_address().to_string(), server.data_dir().join("version-2"));
+    let (address, dir) = (server.client_address().to_string(), server.data_dir());
     fs::rename(&dir, dir.with_extension("gone")).expect("moves");
     let status = || String::from_utf8(zkd(&["status", &address]).stdout).expect("text");
     eventually("the loss is reported", || status().contains("which its next start would need").then_some(()));
@@ -99,6 +129,82 @@ fn a_member_that_loses_every_file_writes_them_again() {
     assert!(!server.log().contains("damaged"), "it needs no repair");
 }
 
+/// An ensemble of which only the former leader runs. It has logged a txn that the others lack. Returns its id first.
+fn without_quorum() -> (Ensemble, [Sid; 3]) {
+    let mut ensemble = Ensemble::start(3, "");
+    let survivor = ensemble.leader();
+    let others: Vec<_> = ensemble.sids().filter(|sid| *sid != survivor).collect();
+    let mut client = ensemble[survivor].connect();
+    ["/kept", "/doubtful"].into_iter().for_each(|path| drop(client.create(path, "").expect("created")));
+    others.iter().for_each(|sid| ensemble[*sid].connect().sync().expect("synced"));
+    others.iter().for_each(|sid| ensemble[*sid].signal(Signal::STOP));
+    client.send(OpCode::DELETE, &[&path_body("/doubtful")[..], &[0xff; 4]].concat()).expect("sent");
+    eventually("the quorum is lost", || ensemble[survivor].mode().is_none().then_some(()));
+    others.iter().for_each(|sid| ensemble[*sid].kill());
+    (ensemble, [survivor, others[0], others[1]])
+}
+
+/// The first two members elect a leader and write, and then the third joins them.
+fn assert_all_agree(ensemble: &mut Ensemble, order @ [first, second, last]: [Sid; 3]) {
+    [first, second].into_iter().for_each(|sid| ensemble[sid].launch());
+    [first, second].into_iter().for_each(|sid| ensemble[sid].wait_until_serving());
+    ensemble[first].connect().create("/later", "").expect("created");
+    if ensemble[last].is_running() {
+        ensemble[last].signal(Signal::CONT)
+    } else {
+        ensemble[last].launch()
+    }
+    ensemble[last].wait_until_serving();
+    let names = order.map(|sid| {
+        let mut client = ensemble[sid].connect();
+        BTreeSet::from_iter(client.sync().and_then(|()| client.children("/")).expect("listed"))
+    });
+    assert!(names.iter().all(|own| *own == names[0] && own.contains("kept") && own.contains("later")), "{names:?}");
+}
+
+#[test]
+fn a_member_without_a_quorum_replaces_its_files_although_its_tree_is_not_committed() {
+    for survivor_leads in [true, false] {
+        let (mut ensemble, [survivor, one, other]) = without_quorum();
+        // A start applies the whole log.
+        let server = &mut ensemble[survivor];
+        server.kill();
+        server.launch();
+        server.logged_address("listening for clients");
+        remove_all(["log.", "currentEpoch", "acceptedEpoch"].iter().flat_map(|name| files(server, name)).collect());
+        assert!(server.stop().success());
+        assert_eq!(files(server, "acceptedEpoch").len(), 1);
+        assert_all_agree(&mut ensemble, if survivor_leads { [survivor, one, other] } else { [one, other, survivor] });
+    }
+}
+
+#[test]
+fn a_member_that_has_lost_a_txn_in_flight_is_whole_again_once_it_has_a_leader() {
+    let (mut ensemble, [survivor, one, other]) = without_quorum();
+    remove_all(files(&ensemble[survivor], "log."));
+    wait_for_log(&ensemble[survivor], WARNING);
+    ensemble[survivor].signal(Signal::STOP);
+    assert_all_agree(&mut ensemble, [one, other, survivor]);
+    assert!(ensemble[survivor].stop().success());
+    ensemble[survivor].start();
+    ensemble[survivor].connect().get("/later").expect("there");
+}
+
+#[test]
+fn a_removed_dynamic_configuration_is_written_again() {
+    let mut ensemble = Ensemble::start(2, "reconfigEnabled=true\n");
+    let server = &mut ensemble[Sid(1)];
+    let named =
+        || Some(fs::read_to_string(server.config_file()).ok()?.split_once("dynamicConfigFile=")?.1.trim().to_owned());
+    eventually("the members are saved", named);
+    server.kill();
+    server.start();
+    let text = fs::read_to_string(server.config_file()).expect("reads");
+    fs::remove_file(text.split_once("dynamicConfigFile=").expect("there").1.trim()).expect("removes");
+    assert!(server.stop().success());
+    server.start();
+}
+
 fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = fs::read_dir(dir).expect("lists").map(|entry| entry.expect("reads").path());
     paths.map(|path| (path.clone(), fs::read(path).expect("reads"))).collect()
@@ -128,9 +234,7 @@ fn a_copy_by_hard_links_stays_as_it_was() {
     ensemble.sids().for_each(|sid| ensemble[sid].launch());
     for sid in ensemble.sids() {
         ensemble[sid].wait_until_serving();
-        eventually("a write", || {
-            crate::support::Client::connect(ensemble[sid].client_address()).ok()?.set("/before", "").ok()
-        });
+        eventually("a write", || Client::connect(ensemble[sid].client_address()).ok()?.set("/before", "").ok());
     }
     ensemble.sids().for_each(|sid| assert!(ensemble[sid].stop().success()));
     for (before, dir) in copies {

@@ -1,7 +1,7 @@
 //! `zkServer.sh`: starts, stops and queries a server on this machine (TO-01, TO-02, TO-04, TO-05).
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -12,6 +12,7 @@ use rustix::process::{Signal, kill_process};
 use super::pid_file::{self, PidFileOwner, pid_of};
 use super::{ScriptEnv, print_error_line, print_text, status};
 use crate::config::is_secret;
+use crate::disk::{create_directory, create_file};
 use crate::platform::exits_within;
 use crate::server::admin::VERSION;
 use crate::server::hidden_settings;
@@ -173,7 +174,7 @@ impl Script {
             Ok(child) => child,
             Err(error) => return failed("FAILED TO START", Some(error)),
         };
-        if let Err(error) = make_parent(&pid_file).and_then(|()| fs::write(&pid_file, child.id().to_string())) {
+        if let Err(error) = make_parent(&pid_file).and_then(|()| write_pid(&pid_file, child.id())) {
             // Without a pid file, `stop` would not find the server.
             let _ended = child.kill();
             return failed("FAILED TO WRITE PID", Some(error));
@@ -258,9 +259,14 @@ impl Script {
     }
 }
 
+/// A file that root has left is replaced. In a directory that is not writable, such as /run, a prepared file is used.
+fn write_pid(file: &Path, pid: u32) -> io::Result<()> {
+    create_file(file).or_else(|_| File::create(file))?.write_all(pid.to_string().as_bytes())
+}
+
 fn make_parent(file: &Path) -> io::Result<()> {
     match file.parent() {
-        Some(dir) if !dir.as_os_str().is_empty() => fs::create_dir_all(dir),
+        Some(dir) if !dir.as_os_str().is_empty() => create_directory(dir),
         _ => Ok(()),
     }
 }

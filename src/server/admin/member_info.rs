@@ -55,6 +55,7 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
     // Several ports often have the same certificate.
     let notices =
         view.certificates.iter().flat_map(|tls| tls.notices(wall_ms / 1000)).chain(view.metrics.files.notice());
+    let lacks_inodes = *view.metrics.disk_space.last_inodes.lock() == Some(0);
     let applied = *view.connections.shared_settings.lock();
     MemberInfo {
         ensemble_id: role_status.ensemble_id.map(|id| id.to_string()),
@@ -75,14 +76,18 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         disk_free_bytes: space.map(|space| space.free_bytes),
         disk_total_bytes: space.map(|space| space.total_bytes),
         disk_full: state.disk_full,
-        lacks_inodes: *view.metrics.disk_space.last_inodes.lock() == Some(0),
+        lacks_inodes,
         unsaved_members: view.metrics.files.outdated_members(),
         uptime_seconds: now_ms.saturating_sub(view.info.started_ms) / 1000,
         version: concat!("zkd ", env!("CARGO_PKG_VERSION")).to_owned(),
         hangs: view.metrics.pulse.hangs(now_ms),
         warnings_without_paths: Some(without_paths).filter(|texts| *texts != warnings),
         warnings,
-        no_service: role_status.no_service.clone(),
+        // The peer would blame a lack of space.
+        no_service: role_status.no_service.clone().map(|why| match state.disk_full && lacks_inodes {
+            true => "it cannot create files".to_owned(),
+            false => why,
+        }),
         draining: state.draining,
         drain_paused: state.drain_paused,
         leader_priority: view.settings.get().quorum.leader_priority,

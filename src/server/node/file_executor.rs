@@ -10,12 +10,14 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::event_loop::EventLoopHandle;
+use super::kept_files::KeptFiles;
 use super::log_files::LogFiles;
 use super::member_files::MemberFiles;
 use super::snapshot_writer::SnapshotTask;
 use crate::database::storage::disk::is_full;
 use crate::database::storage::epochs::{EpochError, EpochFile, write_epoch};
 use crate::replication::peer::{Input, Output};
+use crate::replication::zab::EnsembleRecord;
 
 /// How long the server waits before it writes an epoch to a full disk again.
 const FULL_DISK_RETRY: Duration = Duration::from_millis(500);
@@ -25,6 +27,7 @@ pub(super) struct FileExecutor {
     pub(super) snapshots: SnapshotTask,
     /// `None` without `reconfigEnabled`.
     pub(super) members: Option<Arc<Mutex<MemberFiles>>>,
+    pub(super) kept: Arc<KeptFiles>,
     pub(super) is_member: bool,
     pub(super) event_loop: EventLoopHandle,
     /// Tells the server why it has to stop.
@@ -52,16 +55,20 @@ impl FileExecutor {
             Output::ReadLog(link, from, until) => self.log.read_on_thread(link, from, until, &self.event_loop),
             Output::DiscardAbove(zxid) => self.log.discard_above(zxid)?,
             Output::Repair(step) => {
-                self.log.repair(&step).map_err(|error| anyhow!("cannot replace the damaged files: {error}"))?;
+                let accepted = self.log.disk.snapshot_dir().join(EpochFile::Accepted.name());
+                let repaired = self.kept.while_writing(accepted, || self.log.repair(&step));
+                repaired.map_err(|error| anyhow!("cannot replace the damaged files: {error}"))?;
             }
             Output::WriteEpoch(file, epoch) => {
-                self.wait_for_space(|| write_epoch(&*self.log.disk, file, epoch), EpochError::is_full)?;
+                self.write_small_file(file.name(), || write_epoch(&*self.log.disk, file, epoch), EpochError::is_full)?;
                 if file == EpochFile::Accepted {
                     self.log.last_logged.write_on_thread();
                 }
                 self.event_loop.send(Input::EpochWritten(file, epoch));
             }
-            Output::WriteEnsembleRecord(record) => self.wait_for_space(|| record.save(&*self.log.disk), is_full)?,
+            Output::WriteEnsembleRecord(record) => {
+                self.write_small_file(EnsembleRecord::FILE, || record.save(&*self.log.disk), is_full)?
+            }
             Output::MembershipChanged(membership) => {
                 self.members.iter().for_each(|files| files.lock().update(&membership))
             }
@@ -80,7 +87,13 @@ impl FileExecutor {
     }
 
     /// A member repeats `write` until its disk has space. Until then it has no role.
-    fn wait_for_space<E: Display>(&self, write: impl Fn() -> Result<(), E>, is_full: fn(&E) -> bool) -> Result<(), E> {
+    fn write_small_file<E: Display>(
+        &self,
+        name: &str,
+        write: impl Fn() -> Result<(), E>,
+        is_full: fn(&E) -> bool,
+    ) -> Result<(), E> {
+        let write = || self.kept.while_writing(self.log.disk.snapshot_dir().join(name), &write);
         let mut written = write();
         let Some(error) = written.as_ref().err().filter(|error| self.is_member && is_full(error)) else {
             return written;

@@ -3,8 +3,7 @@
 //! A cron job that keeps the three newest logs is enough for Apache, which begins a log only with a snapshot. zkd also begins logs
 //! in between. While the server runs it has everything in memory, so it can write again what is lost.
 
-use std::fs;
-use std::io::{self, ErrorKind, Write};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -16,12 +15,12 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
 
 use super::event_loop::EventLoopHandle;
+use super::kept_files::KeptFiles;
 use super::member_files::MemberFiles;
 use super::needed_files::{MissingFile, NeededFiles};
 use super::server_data::ServerData;
 use super::settings::ServerSettings;
 use crate::database::storage::epochs::EpochFile;
-use crate::database::storage::{Dir, Disk};
 use crate::disk::RealDisk;
 use crate::metrics::Metrics;
 use crate::replication::peer::QuorumPeer;
@@ -38,7 +37,6 @@ const SNAPSHOTS_TIME_MAX: Duration = Duration::from_secs(600);
 const ATTEMPTS_AT_ONCE: u32 = 3;
 /// The pause between further attempts. The disk may be full.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(30);
-const MY_ID_FILE: &str = "myid";
 
 /// The handle of the thread, which ends when this is dropped.
 pub(super) struct FileWatch {
@@ -54,16 +52,19 @@ impl FileWatch {
         members: Option<Arc<Mutex<MemberFiles>>>,
         event_loop: &EventLoopHandle,
     ) -> io::Result<Self> {
-        data.needed.find_missing(&*data.disk)?;
-        let is_member = settings.ensemble.is_some();
+        let _next_check_tries_again = data.needed.find_missing(&*data.disk);
+        if settings.ensemble.is_some() {
+            let names = [EpochFile::Accepted.name(), EpochFile::Current.name(), EnsembleRecord::FILE];
+            names.into_iter().for_each(|name| data.kept.keep(data.disk.snapshot_dir().join(name)));
+            data.kept.keep(settings.config.data_dir.join("myid"));
+        }
         let watcher = FileWatcher {
             disk: Arc::clone(&data.disk),
             needed: Arc::clone(&data.needed),
             metrics: Arc::clone(&data.snapshots.metrics),
             event_loop: event_loop.clone(),
             members,
-            is_member,
-            my_id: fs::read(settings.config.data_dir.join(MY_ID_FILE)).ok().filter(|_| is_member),
+            kept: Arc::clone(&data.kept),
             attempts: 0,
             last_attempt: Instant::now(),
         };
@@ -89,9 +90,7 @@ struct FileWatcher {
     metrics: Arc<Metrics>,
     event_loop: EventLoopHandle,
     members: Option<Arc<Mutex<MemberFiles>>>,
-    is_member: bool,
-    /// The content of `myid` at the start.
-    my_id: Option<Vec<u8>>,
+    kept: Arc<KeptFiles>,
     /// The snapshots that were begun since a file went missing, and the time of the last one.
     attempts: u32,
     last_attempt: Instant,
@@ -118,32 +117,30 @@ impl FileWatcher {
                 thread::sleep(STOPPING_INTERVAL);
             }
         }
-        if let Some(file) = &*self.metrics.files.missing.lock() {
-            tracing::error!(
-                file,
-                "stopping although a file that the next start needs is missing, because no snapshot could be written; that \
-                 start needs a leader or a backup"
-            );
-        }
     }
 
     /// Returns whether a file is missing, and a snapshot is being written.
     fn check(&mut self) -> bool {
         self.members.iter().for_each(|files| files.lock().retry());
-        if self.is_member {
-            self.restore_small_files();
+        if let Err(error) = self.disk.restore_directories() {
+            tracing::debug!(%error, "cannot create a data directory again");
         }
-        let missing = match self.needed.find_missing(&*self.disk) {
-            Ok(missing) => missing,
-            // A new snapshot also begins a new log, and the server would stop if it could not.
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                self.report(Some("its directory version-2"));
-                return false;
-            }
-            Err(_) => return false,
-        };
+        // A new snapshot also begins a new log, and the server would stop if it could not.
+        if let Some(dir) = [self.disk.snapshot_dir(), self.disk.log_dir()]
+            .into_iter()
+            .find(|dir| matches!(dir.try_exists(), Ok(false)))
+        {
+            self.report(Some(&dir.display().to_string()));
+            return false;
+        }
+        let mut unrestored = None;
+        for (path, is_back) in self.kept.restore() {
+            let name = path.display().to_string();
+            if is_back { self.warn(&name) } else { unrestored = Some(name) }
+        }
+        let Ok(missing) = self.needed.find_missing(&*self.disk) else { return false };
         let missing = missing.filter(|_| self.event_loop.inspect(|peer| peer.keeps_log()) == Some(true));
-        self.report(missing.as_ref().map(|file| &*file.name));
+        self.report(missing.as_ref().map(|file| &*file.name).or(unrestored.as_deref()));
         let Some(MissingFile { snapshot, .. }) = missing else {
             self.attempts = 0;
             return false;
@@ -172,34 +169,8 @@ impl FileWatcher {
         self.metrics.files.vanished.fetch_add(1, Relaxed);
         tracing::warn!(
             file,
-            "another program has removed a file that the next start would need; this server replaces it from memory, but a \
-             crash before that would lose data. Use autopurge or zkCleanup.sh instead of a job that deletes files"
+            "another program has removed or overwritten a file that the next start would need; this server writes it anew \
+             from memory if dataDir and dataLogDir exist, but a crash before that would lose data. Use autopurge or zkCleanup.sh instead of a job that deletes files"
         );
-    }
-
-    /// A job that removes files by their age also finds those that change only with an election, or never.
-    fn restore_small_files(&self) {
-        let is_gone =
-            |dir, name: &str| self.disk.size(dir, name).is_err_and(|error| error.kind() == ErrorKind::NotFound);
-        if is_gone(Dir::Snapshots, ".") {
-            return;
-        }
-        if let Some(text) = &self.my_id
-            && is_gone(Dir::DataRoot, MY_ID_FILE)
-            && self.disk.replace(Dir::DataRoot, MY_ID_FILE, &mut |out: &mut dyn Write| out.write_all(text)).is_ok()
-        {
-            self.warn(MY_ID_FILE);
-        }
-        let names = [EpochFile::Accepted.name(), EpochFile::Current.name(), EnsembleRecord::FILE];
-        let gone = || names.into_iter().find(|name| is_gone(Dir::Snapshots, name));
-        // The second look comes after the server's own writes. An empty record has no file.
-        if gone().is_some()
-            && let Some((_, record)) = self.event_loop.inspect_files(|peer| peer.expected_files()?.member).flatten()
-            && let Some(name) =
-                gone().filter(|name| *name != EnsembleRecord::FILE || record != EnsembleRecord::default())
-        {
-            self.warn(name);
-            self.event_loop.inspect_files(QuorumPeer::rewrite_epoch_files);
-        }
     }
 }

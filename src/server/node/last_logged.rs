@@ -17,6 +17,7 @@ use crate::database::storage::last_logged::{
 use crate::database::storage::{Dir, Disk};
 use crate::disk::RealDisk;
 use crate::wire::ids::Zxid;
+use crate::workers::FILE_WORK;
 
 /// `flushedZxid` is written at most this often.
 const FLUSHED_EVERY: Duration = Duration::from_millis(100);
@@ -111,10 +112,10 @@ impl LastLoggedFile {
         Ok(is_damaged)
     }
 
-    /// Writes the file on a dedicated thread.
+    /// Writes the file on another thread.
     pub(super) fn write_on_thread(self: &Arc<Self>) {
         let this = Arc::clone(self);
-        if let Err(error) = thread::Builder::new().name("last-logged".to_owned()).spawn(move || this.write()) {
+        if let Err(error) = FILE_WORK.begin(move || this.write()) {
             tracing::warn!(
                 %error,
                 "cannot start a thread to write {LAST_LOGGED_FILE}; until it is written, a start may not notice \

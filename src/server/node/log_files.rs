@@ -3,7 +3,6 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,6 +29,7 @@ use crate::metrics::{AdvancedSummary, BasicSummary};
 use crate::replication::peer::{DatabaseLoader, Input, ReloadedDatabase};
 use crate::server::admin::ServerView;
 use crate::wire::ids::{LinkId, Zxid};
+use crate::workers::FILE_WORK;
 
 /// A flush that takes longer may be the reason why a request is slow.
 const SLOW_FLUSH: Duration = Duration::from_millis(100);
@@ -217,7 +217,7 @@ impl LogFiles {
                 });
             handle.send(Input::LogRead(link, txns));
         };
-        if let Err(error) = thread::Builder::new().name("log-reader".to_owned()).spawn(work) {
+        if let Err(error) = FILE_WORK.begin(work) {
             tracing::error!(
                 %error,
                 "cannot start a thread to read the log for a learner; sending it a snapshot instead"
@@ -247,6 +247,7 @@ pub(super) fn log_reports(
     let (metrics, statistics) = (Arc::clone(&view.metrics), Arc::clone(&view.statistics));
     let (last_logged, index) = (Arc::clone(&data.last_logged), Arc::clone(&data.log_index));
     let (event_loop, failures, needed) = (event_loop.clone(), failures.clone(), Arc::clone(&data.needed));
+    let disk = Arc::clone(&data.disk);
     Arc::new(move |report| match report {
         LogReport::Durable { durable, txns, bytes, took, new_file, waited, position, .. } => {
             if let Some(position) = position {
@@ -254,7 +255,7 @@ pub(super) fn log_reports(
             }
             metrics.logged_bytes.fetch_add(bytes as u64, Relaxed);
             last_logged.note_logged(durable.zxid());
-            needed.note_logged(durable.zxid(), new_file);
+            needed.note_logged(&*disk, durable.zxid(), new_file);
             if new_file.is_some() {
                 last_logged.write_on_thread();
             }

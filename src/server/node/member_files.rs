@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 
+use super::kept_files::KeptFiles;
 use crate::config::{decode, dynamic_file_text, with_dynamic_file};
 use crate::disk::replace_file;
 use crate::metrics::{Metrics, UnsavedMembers};
@@ -29,7 +30,10 @@ pub(super) struct MemberFiles {
     proposed: Option<Ensemble>,
     /// zoo.cfg itself names the members, and has no copy yet.
     needs_copy: bool,
+    /// The file that zoo.cfg names.
+    dynamic: Option<PathBuf>,
     metrics: Arc<Metrics>,
+    kept: Arc<KeptFiles>,
 }
 
 impl MemberFiles {
@@ -39,12 +43,23 @@ impl MemberFiles {
         config: PathBuf,
         me: Sid,
         membership: Membership,
-        has_static_members: bool,
+        dynamic: Option<PathBuf>,
         metrics: Arc<Metrics>,
+        kept: Arc<KeptFiles>,
     ) -> Self {
         let (committed, proposed) = (membership.committed().clone(), membership.proposed().cloned());
-        let mut files =
-            Self { config, me, wanted: membership, committed, proposed, needs_copy: has_static_members, metrics };
+        let mut files = Self {
+            config,
+            me,
+            wanted: membership,
+            committed,
+            proposed,
+            needs_copy: dynamic.is_none(),
+            dynamic,
+            metrics,
+            kept,
+        };
+        files.dynamic.iter().for_each(|file| files.kept.keep(file.clone()));
         let copied = files.keep_original();
         files.report(copied);
         files
@@ -74,7 +89,9 @@ impl MemberFiles {
             self.write(&self.beside("dynamic.next"), dynamic_file_text(&proposed.text(), true).as_bytes())?;
         }
         if self.committed.version() != self.wanted.committed().version() {
-            self.write_committed(self.wanted.committed())?;
+            let dynamic = self.write_committed(self.wanted.committed())?;
+            self.dynamic.replace(dynamic.clone()).into_iter().for_each(|old| self.kept.forget(&old));
+            self.kept.keep(dynamic);
             self.committed = self.wanted.committed().clone();
         }
         if self.wanted.proposed().is_none() {
@@ -99,8 +116,8 @@ impl MemberFiles {
         }
     }
 
-    /// Writes committed members to a new dynamic file, and its name to zoo.cfg.
-    fn write_committed(&self, members: &Ensemble) -> anyhow::Result<()> {
+    /// Writes committed members to a new dynamic file, and its name to zoo.cfg. Returns its path.
+    fn write_committed(&self, members: &Ensemble) -> anyhow::Result<PathBuf> {
         let dynamic = self.beside(&format!("dynamic.{:x}", members.version()));
         self.write(&dynamic, dynamic_file_text(&members.text(), false).as_bytes())?;
         // Decoded as at the start.
@@ -109,7 +126,7 @@ impl MemberFiles {
         let dynamic = dynamic.to_str().with_context(|| format!("{} is not valid UTF-8", dynamic.display()))?;
         let client_port_moves = members.server(self.me).is_some_and(|own| own.client.is_some());
         let text = with_dynamic_file(&self.config.display().to_string(), &text, dynamic, client_port_moves)?;
-        self.write(&self.config, text.as_bytes())
+        self.write(&self.config, text.as_bytes()).map(|()| dynamic.into())
     }
 
     fn keep_original(&mut self) -> anyhow::Result<()> {
@@ -175,7 +192,14 @@ mod tests {
             let config = dir.path().join(name);
             fs::write(&config, text).expect("writes");
             fs::set_permissions(&config, fs::Permissions::from_mode(0o640)).expect("changes");
-            let files = MemberFiles::new(config, Sid(1), Membership::settled(ensemble(0, TWO)), true, Arc::default());
+            let files = MemberFiles::new(
+                config,
+                Sid(1),
+                Membership::settled(ensemble(0, TWO)),
+                None,
+                Arc::default(),
+                Arc::default(),
+            );
             Self { dir, files }
         }
 

@@ -18,6 +18,9 @@ const SHORT_DELAY_MS: c_long = 10;
 const ARENA_RESERVE: c_int = 23;
 /// The default of that option.
 pub(super) const DEFAULT_ARENA_BYTES: u64 = 1 << 30;
+/// mimalloc's `mi_option_page_commit_on_demand`: with 1, only the used part of a page counts towards `RLIMIT_DATA`.
+#[cfg(target_os = "linux")]
+const PAGE_COMMIT_ON_DEMAND: c_int = 40;
 /// mimalloc keeps larger blocks in pages of 4 MiB. Each thread has such pages for a dozen sizes, and one block in use pins a page.
 const MEDIUM_BYTES_MAX: usize = 80 << 10;
 
@@ -90,7 +93,7 @@ unsafe impl GlobalAlloc for Allocator {
 }
 
 /// Rust's runtime allocates before `main`, and would get an arena of the default size.
-// SAFETY: the section holds pointers to C functions. This one makes system calls and stores an integer, and needs no runtime.
+// SAFETY: the section holds pointers to C functions. This one makes system calls and stores integers, and needs no runtime.
 #[cfg(target_os = "linux")]
 #[expect(unsafe_code, reason = "there is no safe way to run before the first allocation")]
 #[unsafe(link_section = ".init_array")]
@@ -100,6 +103,9 @@ static BEFORE_MAIN: extern "C" fn() = {
         let limits = super::memory_limit::mapping_limits();
         if limits.address_space.is_some() || limits.forbid_arenas() {
             set_arena_bytes(0);
+        }
+        if limits.forbid_arenas() {
+            mi_option_set(PAGE_COMMIT_ON_DEMAND, 1);
         }
     }
     postpone_arenas

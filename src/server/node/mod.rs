@@ -14,6 +14,7 @@ mod file_executor;
 mod file_queue;
 mod file_watch;
 mod http_ports;
+mod kept_files;
 mod kerberos_keys;
 mod last_logged;
 mod live_settings;

@@ -41,6 +41,7 @@ use crate::metrics::Metrics;
 use crate::net::{ClientContext, ClientPort, ClientPortConfig, Clock, ListenError, check_port_free, listen};
 use crate::replication::peer::{QuorumPeer, RecoveredState};
 use crate::server::admin::{BackupService, ConfigReloader, ServerView, announce, start_history, user_name};
+use crate::workers::FILE_WORK;
 
 /// How long connections may take to send their last responses when the server stops.
 const CLOSE_CONNECTIONS_MAX: Duration = Duration::from_millis(500);
@@ -77,6 +78,7 @@ impl Server {
         let http_ports = HttpPorts::open(settings, &tls_keys)?;
         let disk = lock_data_directories(settings)?;
         let threads = Threads::start(settings.budget.threads.count)?;
+        FILE_WORK.keep_one_thread()?;
         check_client_ports_free(settings, &threads)?;
         let (data, recovered, repair) =
             ServerData::recover(settings, disk, &metrics, random_seed(&*clock), clock.now())?;
@@ -93,7 +95,7 @@ impl Server {
         let log_reports = log_reports(settings, &view, &data, &event_loop, &failure_sender);
         let scrub = start_scrubbing(settings, &data.snapshots, &event_loop)?;
         let log = LogFiles::open(settings, &data, log_reports, scrub)?;
-        let members = member_files(settings, &view.metrics);
+        let members = member_files(settings, &data);
         let file_watch = FileWatch::start(settings, &data, members.clone(), &event_loop)?;
         let clients = client_context(settings, &view, &event_loop);
         http_ports.hold_requests();
@@ -161,11 +163,10 @@ impl Server {
             }
             () = asked_to_stop => {}
         }
-        self.stop().await;
-        Ok(())
+        self.stop().await
     }
 
-    async fn stop(self) {
+    async fn stop(self) -> Result<(), ServerError> {
         audit(&self.view, "serverStop", "invoked");
         self.file_watch.settle().await;
         self.client_port.stop_all();
@@ -178,7 +179,13 @@ impl Server {
         while !self.view.connections.is_empty() && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
+        if let Some(file) = &*self.view.metrics.files.missing.lock() {
+            return Err(ServerError::Failed(format!(
+                "the next start needs a leader or a backup, because {file} is missing and could not be replaced"
+            )));
+        }
         Event::Stopped.report();
+        Ok(())
     }
 }
 
@@ -208,10 +215,11 @@ fn new_peer(
 }
 
 /// `None` without `reconfigEnabled`.
-fn member_files(settings: &ServerSettings, metrics: &Arc<Metrics>) -> Option<Arc<Mutex<MemberFiles>>> {
+fn member_files(settings: &ServerSettings, data: &ServerData) -> Option<Arc<Mutex<MemberFiles>>> {
     let (ensemble, config) = (settings.ensemble.as_ref()?, &settings.config);
     let (file, membership) = (config.file.clone().filter(|_| config.reconfig)?, ensemble.config.membership.clone());
-    let files = MemberFiles::new(file, ensemble.me, membership, config.dynamic_file.is_none(), Arc::clone(metrics));
+    let (metrics, kept) = (Arc::clone(&data.snapshots.metrics), Arc::clone(&data.kept));
+    let files = MemberFiles::new(file, ensemble.me, membership, config.dynamic_file.clone(), metrics, kept);
     Some(Arc::new(Mutex::new(files)))
 }
 
@@ -227,6 +235,7 @@ fn start_file_queue(
         log,
         snapshots: data.snapshots.clone(),
         members,
+        kept: Arc::clone(&data.kept),
         is_member: settings.ensemble.is_some(),
         event_loop: event_loop.clone(),
         failures: failures.clone(),

@@ -7,6 +7,7 @@ use std::time::Instant;
 use parking_lot::RwLock;
 
 use super::clock::millis;
+use super::kept_files::KeptFiles;
 use super::last_logged::LastLoggedFile;
 use super::log_index::LogIndex;
 use super::needed_files::NeededFiles;
@@ -48,6 +49,7 @@ pub(super) struct ServerData {
     pub(super) last_logged: Arc<LastLoggedFile>,
     pub(super) log_index: Arc<LogIndex>,
     pub(super) needed: Arc<NeededFiles>,
+    pub(super) kept: Arc<KeptFiles>,
     pub(super) committed_zxid: CommittedZxidFile,
 }
 
@@ -134,6 +136,7 @@ impl ServerData {
                 snapshots,
                 last_logged,
                 log_index: Arc::default(),
+                kept: Arc::default(),
                 needed: Arc::new(NeededFiles::new(recovered.last_zxid)),
                 committed_zxid,
             },

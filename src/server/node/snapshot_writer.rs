@@ -20,6 +20,7 @@ use crate::events::Event;
 use crate::metrics::{BasicSummary, Counter, Metrics};
 use crate::replication::peer::{Input, SnapshotStart};
 use crate::wire::ids::Zxid;
+use crate::workers::FILE_WORK;
 
 /// How many bytes of the tree are encoded under one shared lock. Txns are not applied meanwhile.
 const STEP_BYTES: usize = 16 * 1024;
@@ -40,7 +41,7 @@ pub(super) struct SnapshotTask {
 }
 
 impl SnapshotTask {
-    /// Writes a snapshot that the peer has begun, on a dedicated thread, and tells the peer when it is done.
+    /// Writes a snapshot that the peer has begun, on another thread, and tells the peer when it is done.
     pub(super) fn write_on_thread(&self, start: SnapshotStart, event_loop: &EventLoopHandle) {
         let (this, handle, walk) = (self.clone(), event_loop.clone(), start.walk);
         let work = move || {
@@ -50,7 +51,7 @@ impl SnapshotTask {
             }
             handle.send(Input::SnapshotWritten(walk, written.map(|(durable, _)| durable)));
         };
-        if let Err(error) = thread::Builder::new().name("snapshot".to_owned()).spawn(work) {
+        if let Err(error) = FILE_WORK.begin(work) {
             tracing::error!(%error, "cannot start a thread to write a snapshot; the server tries again later");
             event_loop.send(Input::SnapshotWritten(walk, None));
         }

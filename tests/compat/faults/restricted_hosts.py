@@ -93,6 +93,13 @@ def check_thread_limit(binary: str) -> str:
         answers = [status_of(leader, path) for path in paths]
         assert answers[1:] == [500, 500, 200], "expected that only requests that need a thread fail, got %s" % answers
         ensemble.write_through_every_member("/limited")
+        lagging = ensemble.followers()[0]
+        lagging.pause()
+        with ensemble.client(leader) as client:
+            for _ in range(60):
+                client.set("/", bytes(1_000_000))
+        lagging.resume()
+        ensemble.write_through_every_member("/caught-up")
         leader.kill()
         ensemble.wait_for_roles(among=ensemble.running())
         ensemble.create_through(ensemble.running()[0], "/elected")

@@ -62,8 +62,14 @@ impl QuorumPeer {
         self.core.keeps_log().then(|| (self.core.provenance.known_committed, self.core.database.read().last_zxid()))
     }
 
-    /// Begins a snapshot because the log waits for space or a file is missing, unless the snapshot at `newest` has everything.
-    /// Returns whether one has begun.
+    /// Begins a snapshot because the log waits for space, unless the snapshot at `newest` has everything. Returns whether one
+    /// has begun.
+    pub fn snapshot_for_space(&mut self, newest: Zxid) -> bool {
+        self.core.has_only_committed_txns() && self.snapshot_after(newest)
+    }
+
+    /// The same because a file is missing. Without a role, the snapshot may get txns that are not committed, as Apache's do at each
+    /// start. A leader that lacks those txns replaces it.
     pub fn snapshot_after(&mut self, newest: Zxid) -> bool {
         !self.restoring() && self.core.snapshot_after(newest)
     }

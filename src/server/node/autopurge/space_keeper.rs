@@ -212,7 +212,7 @@ impl SpaceKeeper {
     fn begin_snapshot(&mut self, newest: Option<Zxid>) -> Result<(), ServerStopped> {
         if !self.urgent_snapshot.is_recent(&newest, self.now_ms()) {
             let after = newest.unwrap_or(Zxid::ZERO);
-            if self.event_loop.inspect_files(move |peer| peer.snapshot_after(after)).ok_or(ServerStopped)? {
+            if self.event_loop.inspect_files(move |peer| peer.snapshot_for_space(after)).ok_or(ServerStopped)? {
                 self.urgent_snapshot.note(newest, self.now_ms());
             }
         }

@@ -160,18 +160,21 @@ impl Core {
         }
     }
 
-    /// Begins a snapshot if the database is ahead of `newest` and has only committed txns. It needs no role: a member whose disk
-    /// is full has none. Returns whether a snapshot has begun.
+    pub(crate) fn has_only_committed_txns(&self) -> bool {
+        let last = self.database.read().last_zxid();
+        // The beginning of an epoch is not a txn, and the history before it is committed.
+        last <= self.provenance.known_committed || last.counter() == 0
+    }
+
+    /// Begins a snapshot if the database is ahead of `newest`. It needs no role: a member whose disk is full has none.
+    /// Returns whether a snapshot has begun.
     pub(crate) fn snapshot_after(&mut self, newest: Zxid) -> bool {
         if !self.keeps_log() || !self.is_free() || self.provenance.state != HistoryState::Known {
             return false;
         }
         let database = Arc::clone(&self.database);
         let mut database = database.write();
-        let last = database.last_zxid();
-        // The beginning of an epoch is not a txn, and the history before it is committed.
-        let is_committed = last <= self.provenance.known_committed || last.counter() == 0;
-        last > newest && is_committed && self.begin_file(&mut database).is_some()
+        database.last_zxid() > newest && self.begin_file(&mut database).is_some()
     }
 }
 
