@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use mimalloc::MiMalloc;
 
+use super::spare_blocks::SpareBlocks;
 use crate::config::{HostResources, ThreadPlan};
 
 /// mimalloc's `mi_option_purge_delay`, and its default: how long free memory is kept, ms.
@@ -26,6 +27,9 @@ const MEDIUM_BYTES_MAX: usize = 80 << 10;
 
 /// [`ThreadPlan::maps_large_blocks`]. It never becomes false again.
 static MAPS_LARGE_BLOCKS: AtomicBool = AtomicBool::new(false);
+static SPARE: SpareBlocks = SpareBlocks::new();
+/// The spare blocks take at most this fraction of the memory.
+const SPARE_FRACTION: u64 = 32;
 
 // SAFETY: these are the signatures in mimalloc.h and malloc.h. The functions for options check the number of the option, and read
 // or store one integer. `mi_is_in_heap_region` looks up any address in a table, and does not dereference it.
@@ -53,13 +57,41 @@ fn is_of_system(block: *mut u8, layout: Layout) -> bool {
     is_mapped(layout.size()) && !mi_is_in_heap_region(block)
 }
 
-// SAFETY: each call goes unchanged to one of two allocators, and a block goes back to the one that it came from. A block of the
+/// Resizes a spare block if there is one. Its pages are present, which saves most of the cost of a new mapping.
+///
+/// # Safety
+/// As for [`GlobalAlloc::alloc`].
+#[expect(unsafe_code, reason = "it allocates")]
+#[inline(never)]
+unsafe fn map(layout: Layout) -> *mut u8 {
+    // SAFETY: a spare block is from `System`, with the layout that it is kept with. It has the alignment of `layout`.
+    unsafe {
+        let Some((block, old)) = SPARE.take(layout) else { return System.alloc(layout) };
+        let resized = System.realloc(block, old, layout.size());
+        if resized.is_null() {
+            System.dealloc(block, old);
+        }
+        resized
+    }
+}
+
+/// # Safety
+/// As for [`GlobalAlloc::dealloc`] of `System`.
+#[expect(unsafe_code, reason = "it frees")]
+#[inline(never)]
+unsafe fn unmap(block: *mut u8, layout: Layout) {
+    if !SPARE.keep(block, layout) {
+        unsafe { System.dealloc(block, layout) }
+    }
+}
+
+// SAFETY: each call goes to one of two allocators, and a block goes back to the one that it came from. A block of the
 // system is large, and was allocated after `MAPS_LARGE_BLOCKS` was set, which whoever has received the block therefore sees.
 #[expect(unsafe_code, reason = "the trait is unsafe")]
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        unsafe { if is_mapped(layout.size()) { System.alloc(layout) } else { MiMalloc.alloc(layout) } }
+        unsafe { if is_mapped(layout.size()) { map(layout) } else { MiMalloc.alloc(layout) } }
     }
 
     #[inline]
@@ -69,9 +101,7 @@ unsafe impl GlobalAlloc for Allocator {
 
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        unsafe {
-            if is_of_system(block, layout) { System.dealloc(block, layout) } else { MiMalloc.dealloc(block, layout) }
-        }
+        unsafe { if is_of_system(block, layout) { unmap(block, layout) } else { MiMalloc.dealloc(block, layout) } }
     }
 
     #[inline]
@@ -138,6 +168,7 @@ pub(super) fn fit_allocator_to(host: &HostResources, threads: ThreadPlan) {
             mallopt(M_MMAP_THRESHOLD, MEDIUM_BYTES_MAX as c_int);
         }
         share_one_malloc_arena();
+        SPARE.limit(usize::try_from(host.memory_bytes / SPARE_FRACTION).unwrap_or(usize::MAX));
         MAPS_LARGE_BLOCKS.store(true, Relaxed);
     }
 }
@@ -145,11 +176,15 @@ pub(super) fn fit_allocator_to(host: &HostResources, threads: ThreadPlan) {
 /// A block of this size is too large for the allocator's existing blocks: it asks the system for a new one.
 const BLOCK_BYTES: usize = 16 << 20;
 
-/// The allocator returns memory that has been free for a second, but checks for it only when a large block is allocated or freed.
+/// Frees the spare blocks that no request has needed since the last call.
+///
+/// mimalloc returns memory that has been free for a second, but checks for it only when a large block is allocated or freed.
 /// After many clients with large responses that may not happen for hours. So this function allocates and frees a large block,
 /// without writing to it.
 #[expect(unsafe_code, reason = "a `Vec` of this size may come from the other allocator")]
 pub(super) fn return_free_memory() {
+    // SAFETY: a spare block is from `System`, with the layout that it is kept with.
+    SPARE.take_unused(|block, layout| unsafe { System.dealloc(block, layout) });
     // Without arenas, mimalloc keeps no free memory.
     if mi_option_get(ARENA_RESERVE) == 0 {
         return;

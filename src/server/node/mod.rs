@@ -39,6 +39,7 @@ mod server_view;
 mod service_manager;
 mod settings;
 mod snapshot_writer;
+mod spare_blocks;
 mod stored_backups;
 mod threads;
 mod ticker;
