@@ -170,7 +170,8 @@ impl FileWatcher {
         tracing::warn!(
             file,
             "another program has removed or overwritten a file that the next start would need; this server writes it anew \
-             from memory if dataDir and dataLogDir exist, but a crash before that would lose data. Use autopurge or zkCleanup.sh instead of a job that deletes files"
+             from memory if dataDir and dataLogDir exist, but a crash before that would lose data. Use autopurge or \
+             zkCleanup.sh instead of a job that deletes files"
         );
     }
 }
