@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use futures_util::future::Either;
 use rustix::fs::Mode;
+use tokio::runtime::Runtime;
 
 use super::admin::user_name;
 use super::logging;
@@ -48,8 +49,13 @@ pub(crate) fn run(kind: &ProcessKind, configure: impl FnOnce() -> anyhow::Result
 fn start_and_serve(kind: &ProcessKind, configure: impl FnOnce() -> anyhow::Result<(Config, ConfigSource)>) -> ExitCode {
     let own_session = matches!(kind, ProcessKind::Daemon);
     let (hang_up, interrupted) = (HangUp::of(own_session), kind.clone());
-    let early = match StartupSignals::listen(hang_up, move || interrupted.clean_up()) {
-        Ok(early) => early,
+    // The handlers for an orderly stop come first. They keep a signal until the server runs.
+    let handlers = signals::runtime().and_then(|runtime| {
+        let orderly = runtime.block_on(async { Signals::listen(hang_up) })?;
+        Ok((runtime, orderly, StartupSignals::listen(hang_up, move || interrupted.clean_up())?))
+    });
+    let handlers = match handlers {
+        Ok(handlers) => handlers,
         Err(error) => {
             report_error(&anyhow::Error::new(error).context("install signal handlers"));
             return ExitCode::FAILURE;
@@ -70,7 +76,7 @@ fn start_and_serve(kind: &ProcessKind, configure: impl FnOnce() -> anyhow::Resul
     keep_files_private();
     raise_descriptor_limit();
     disable_huge_pages();
-    match serve(&settings, configured, kind, (early, hang_up)) {
+    match serve(&settings, configured, kind, handlers) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("{error}");
@@ -101,24 +107,22 @@ fn disable_huge_pages() {
     }
 }
 
-/// Runs the server. Until it serves, `early` handles signals.
+/// Runs the server. Until a client can connect, `early` handles signals.
 fn serve(
     settings: &ServerSettings,
     (config, source): (Config, ConfigSource),
     kind: &ProcessKind,
-    (early, hang_up): (StartupSignals, HangUp),
+    (runtime, mut signals, early): (Runtime, Signals, StartupSignals),
 ) -> Result<(), ServerError> {
     logging::queue_lines()?;
-    let runtime = signals::runtime()?;
     let service_manager = ServiceManager::from_environment();
-    let server = Server::start(settings, |live| ServerReloader::start(source, config, live)).inspect_err(|_| {
-        if settings.config.audit {
-            audit_server(&user_name(), "serverStart", "failure");
-        }
-    })?;
+    let server = Server::start(settings, || drop(early), |live| ServerReloader::start(source, config, live))
+        .inspect_err(|_| {
+            if settings.config.audit {
+                audit_server(&user_name(), "serverStart", "failure");
+            }
+        })?;
     runtime.block_on(async {
-        let mut signals = Signals::listen(hang_up)?;
-        drop(early);
         socket::listen(server.view().clone());
         service_manager.started(server.view());
         let orphaned = match kind {

@@ -27,13 +27,13 @@ impl StartupSignals {
         let (sender, serving) = oneshot::channel::<()>();
         let wait = async move {
             tokio::select! {
-                // A signal that arrived just before the server started serving has reached no other handler.
+                // The handlers for an orderly stop have every signal too.
                 biased;
+                _ = serving => {}
                 () = signals.asked_to_stop() => {
                     before_exit();
                     process::exit(0);
                 }
-                _ = serving => {}
             }
         };
         thread::Builder::new().name("signals".to_owned()).spawn(move || runtime.block_on(wait))?;

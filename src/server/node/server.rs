@@ -61,12 +61,14 @@ pub struct Server {
 
 impl Server {
     /// Starts a server. If a port is in use, the server stops before it reads or changes any data. Clients can connect when
-    /// the database is recovered and the log is open. `start_reloader` is called before the admin server answers.
+    /// the database is recovered and the log is open. `before_serving` is called before that, and
+    /// `start_reloader` before the admin server answers.
     ///
     /// # Errors
     /// See [`ServerError`].
     pub fn start(
         settings: &ServerSettings,
+        before_serving: impl FnOnce(),
         start_reloader: impl FnOnce(LiveSettings) -> std::io::Result<Arc<dyn ConfigReloader>>,
     ) -> Result<Self, ServerError> {
         let began = Instant::now();
@@ -97,6 +99,7 @@ impl Server {
         let log = LogFiles::open(settings, &data, log_reports, scrub)?;
         let members = member_files(settings, &data);
         let file_watch = FileWatch::start(settings, &data, members.clone(), &event_loop)?;
+        before_serving();
         let clients = client_context(settings, &view, &event_loop);
         http_ports.hold_requests();
         let (client_port, listening) = listen_for_clients(settings, &tls_keys, &clients, &threads)?;
