@@ -136,7 +136,7 @@ impl Import<'_> {
         }
         let import_id = digest_id(credentials.as_bytes());
         let mut lacks_parents = self.in_whole_tree(|client, root| self.check_parents(client, root))?;
-        let mut total = Written::default();
+        let (mut total, mut fruitless) = (Written::default(), 0);
         let (counts, counters, deleted) = loop {
             let counts = self.compare()?;
             let extra = self.find_extra()?;
@@ -150,14 +150,11 @@ impl Import<'_> {
             total.znodes += written.znodes;
             total.acls += written.acls;
             let outcome = outcome.and_then(|()| delete_extra(self.target.client, &extra, &self.interrupt));
+            fruitless = if written.znodes + written.counters.raised + written.acls > 0 { 0 } else { fruitless + 1 };
             match outcome {
                 Ok(()) => break (counts, written.counters, extra.len() as u64),
-                // Without progress, the next attempt would fail in the same way.
-                Err(error)
-                    if is_lost(&error)
-                        && written.znodes + written.counters.raised + written.acls > 0
-                        && self.target.client.wait_until_connected() =>
-                {
+                // The first responses can be lost with the connection. After two attempts without progress, the next would fail too.
+                Err(error) if is_lost(&error) && fruitless < 2 && self.target.client.wait_until_connected() => {
                     print_error_line("zkd: the connection was lost; the import continues on a new connection");
                 }
                 Err(error) => {
