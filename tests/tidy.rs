@@ -249,6 +249,8 @@ fn only_the_platform_module_uses_calls_of_linux() {
     let mut complaints = Vec::new();
     for source in sources().iter().filter(|source| !is_within(&source.module, "platform")) {
         for (number, line) in source.lines() {
+            // Every system has this flag.
+            let line = line.replace("OFlags::DIRECTORY", "");
             for word in ONLY_ON_LINUX.iter().filter(|word| line.contains(**word)) {
                 complaints.push(format!("{}:{number}: {word}", source.path.display()));
             }

@@ -46,7 +46,7 @@ const FILE_BYTES_MAX: u64 = 256 << 10;
 pub(super) fn warnings(root: &Path, data_dirs: &[&Path]) -> Vec<String> {
     let data_dirs: Vec<_> = data_dirs.iter().flat_map(|dir| [dir.to_path_buf(), real_path(root, dir)]).collect();
     let is_cleanup = |file: &PathBuf| {
-        Script { root, data_dirs: &data_dirs, variables: BTreeSet::new(), dir: None, may_call: true }
+        JobReader { root, data_dirs: &data_dirs, variables: BTreeSet::new(), dir: None, may_call: true }
             .removes_data(&commands(file))
     };
     let warning = |file: PathBuf| {
@@ -60,7 +60,7 @@ pub(super) fn warnings(root: &Path, data_dirs: &[&Path]) -> Vec<String> {
 }
 
 /// Follows the data directories through a crontab, a unit or a shell script, roughly.
-struct Script<'a> {
+struct JobReader<'a> {
     root: &'a Path,
     data_dirs: &'a [PathBuf],
     /// The variables that lead to the data.
@@ -71,7 +71,7 @@ struct Script<'a> {
     may_call: bool,
 }
 
-impl Script<'_> {
+impl JobReader<'_> {
     fn removes_data(&mut self, text: &str) -> bool {
         let is_script = text.starts_with("#!");
         text.replace("\\\n", " ").lines().any(|line| {
@@ -114,7 +114,7 @@ impl Script<'_> {
         let text = path.strip_prefix("/").map(|path| commands(&self.root.join(path))).unwrap_or_default();
         let arguments = ["1", "2", "@"].into_iter().filter(|_| has_data).map(str::to_owned);
         let variables = self.variables.iter().cloned().chain(arguments).collect();
-        text.starts_with("#!") && Script { variables, dir: None, may_call: false, ..*self }.removes_data(&text)
+        text.starts_with("#!") && JobReader { variables, dir: None, may_call: false, ..*self }.removes_data(&text)
     }
 
     /// Whether a word names a data directory, or snapshots or logs in it.
