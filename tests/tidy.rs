@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 /// contains it.
 const LAYERS: &[&str] = &[
     "logging",
+    "backoff",
     "wire::ids",
     "wire::id_table",
     "wire::path",

@@ -5,6 +5,7 @@
 #[macro_use]
 mod logging;
 
+pub mod backoff;
 pub mod config;
 pub mod database;
 pub mod events;

@@ -182,7 +182,7 @@ fn every_packet_of_a_learner_encodes_back_to_its_bytes() {
 fn check_learner_packet(packet: &Packet, at: &str, tally: &mut Tally) {
     tally.count(match packet {
         Packet::LearnerInfo(info) => {
-            assert!(!info.is_zkd, "{at}: these are Apache's");
+            assert!(!info.features.is_zkd(), "{at}: these are Apache's");
             if info.observer { "OBSERVERINFO" } else { "FOLLOWERINFO" }
         }
         Packet::AckEpoch { .. } => "ACKEPOCH",

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use zkd_core::replication::zab::{
-    DigestMessage, LearnerInfo, LearnerRequest, MoveMessage, Notification, PROTOCOL_VERSION, Packet, PeerState,
+    DigestMessage, LearnerInfo, LearnerRequest, MoveMessage, Notification, Packet, PeerFeatures, PeerState,
     SNAPSHOT_SIGNATURE, Vote,
 };
 use zkd_core::wire::ids::{SessionId, Zxid};
@@ -103,17 +103,14 @@ pub(crate) fn packet_bytes(from: Node, words: &[&str], requested: Option<Session
             observer: words[0] == "OBSERVERINFO",
             epoch: number(words, "accepted", 0)?,
             sid: Some(from.into()),
-            protocol: PROTOCOL_VERSION,
             config_version: 0,
-            is_zkd: words.contains(&"zkd"),
+            features: if words.contains(&"zkd") { PeerFeatures::V0_1First } else { PeerFeatures::Apache },
         }),
         "LEADERINFO" => Packet::LeaderInfo {
             zxid: place()?,
-            protocol: PROTOCOL_VERSION,
             epochs: None,
-            knows_clickhouse: false,
+            features: PeerFeatures::Apache,
             configurations: Vec::new(),
-            answers_heartbeats: false,
         },
         "ACKEPOCH" => Packet::AckEpoch { zxid: place()?, epoch: number(words, "epoch", -1)? },
         "DIFF" => Packet::Diff(place()?),
@@ -190,7 +187,8 @@ pub(crate) fn notification_bytes(from: Node, words: &[&str]) -> Result<Vec<u8>, 
     let config = Some(Bytes::from(value(words, "config").unwrap_or_default().replace(';', "\n")));
     let version = number(words, "version", 2)?;
     let mut bytes = Vec::new();
-    Notification { state, vote, version, config, second_config: None, has_heartbeats: false }.encode(&mut bytes);
+    Notification { state, vote, version, config, second_config: None, features: PeerFeatures::Apache }
+        .encode(&mut bytes);
     if let Some(length) = value(words, "bytes") {
         bytes.resize(4 + length.parse::<usize>().map_err(|error| error.to_string())?, 0);
     }

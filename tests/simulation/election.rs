@@ -1,7 +1,7 @@
 //! The election port: one connection to each other server, driven by the same `ElectionLink` as `net::election`.
 
 use zkd_core::replication::peer::Input;
-use zkd_core::replication::zab::{ELECTION_HEARTBEAT, ElectionLink, LinkStep, Notification};
+use zkd_core::replication::zab::{ELECTION_HEARTBEAT, ElectionLink, LinkStep, Notification, PeerFeatures};
 use zkd_core::wire::ids::Sid;
 
 use super::plan::{node as node_of, sid};
@@ -101,7 +101,9 @@ impl World {
             return self.election_peer(node, from).link.heard(None);
         }
         let mut notification = Notification::decode(&body).expect("a notification that was just encoded");
-        notification.has_heartbeats &= !self.plan.is_older(node) && !self.plan.is_older(node_of(from));
+        if self.plan.is_older(node) || self.plan.is_older(node_of(from)) {
+            notification.features = PeerFeatures::Apache;
+        }
         self.election_peer(node, from).link.heard(Some(&notification));
         self.give(node, Input::Notified(from, notification));
     }

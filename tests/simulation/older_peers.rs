@@ -1,7 +1,7 @@
 //! Members without zkd's additions to the wire, as Apache servers and the first releases are. They run the same core, but close
 //! their clients' connections with each role, wait for `syncLimit`, and neither send nor read the additions to LEADERINFO.
 
-use zkd_core::replication::zab::{PROTOCOL_VERSION, Packet};
+use zkd_core::replication::zab::{Packet, PeerFeatures};
 
 use super::plan::Plan;
 
@@ -28,12 +28,12 @@ impl Plan {
     pub(crate) fn strip_additions(&self, nodes: [usize; 2], packet: &mut Packet) {
         let Some(older) = self.older_peers.filter(|_| nodes.iter().any(|node| self.is_older(*node))) else { return };
         if let Packet::LearnerInfo(info) = packet {
-            info.protocol = PROTOCOL_VERSION;
+            info.features = PeerFeatures::V0_1First;
         }
-        if let Packet::LeaderInfo { epochs, configurations, answers_heartbeats, .. } = packet {
+        if let Packet::LeaderInfo { epochs, configurations, features, .. } = packet {
             epochs.take_if(|_| !older.has_marks);
             configurations.clear();
-            *answers_heartbeats = false;
+            *features = PeerFeatures::V0_1Second.min(*features);
         }
     }
 }

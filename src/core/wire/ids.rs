@@ -139,7 +139,7 @@ impl fmt::Debug for SessionId {
 pub struct ConnectionId(pub u64);
 
 /// A connection between two servers. The number is not used again while the process runs.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct LinkId(pub u64);
 
 /// The current time. The sans-I/O core never reads a clock: it receives the time with each input.

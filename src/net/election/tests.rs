@@ -56,7 +56,7 @@ fn vote_of(round: i64) -> Notification {
         version: 0,
         config: None,
         second_config: None,
-        has_heartbeats: false,
+        features: crate::replication::zab::PeerFeatures::Apache,
     }
 }
 

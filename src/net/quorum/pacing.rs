@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::backoff::Backoff;
 use crate::replication::peer::Input;
 use crate::replication::zab::Packet;
 use crate::wire::ids::{LinkId, Zxid};
@@ -18,7 +19,7 @@ const LONG_DELAYS_MAX: u32 = 5;
 const CATCH_UP_MS: u64 = 5000;
 /// The time between two paced transfers, ms. It doubles after each that fails, up to about an hour.
 const REST_MS: u64 = 15_000;
-const REST_DOUBLINGS_MAX: u32 = 8;
+const REST_MS_MAX: u64 = 256 * REST_MS;
 
 /// How a transfer stands, percent.
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +41,7 @@ struct PacedTransfer {
 pub(super) struct Pacing {
     has_overflowed: bool,
     rest_end_ms: Option<u64>,
-    failures: u32,
+    failures: Backoff,
     transfer: Option<PacedTransfer>,
     /// The last delayed ACK of each follower, and since when there are any, ms.
     acks: BTreeMap<LinkId, Zxid>,
@@ -82,9 +83,13 @@ impl Pacing {
         let is_overdue = now_ms >= self.since_ms + DELAY_MS_MAX;
         transfer.long_delays += u32::from(is_overdue);
         match state_of(transfer.link).filter(|_| transfer.long_delays < LONG_DELAYS_MAX) {
-            None => self.end(now_ms, self.failures + 1),
+            None => {
+                self.failures.fail(now_ms);
+                self.end(now_ms);
+            }
             Some(state) if state.sent >= 100 && *transfer.end_ms.get_or_insert(now_ms + CATCH_UP_MS) <= now_ms => {
-                self.end(now_ms, 0);
+                self.failures = Backoff::NONE;
+                self.end(now_ms);
             }
             // The rest of the queue is for the writes that follow each release.
             Some(state) if state.queued > 10 + state.sent / 2 && !is_overdue => return self.take_acks(inputs),
@@ -94,9 +99,8 @@ impl Pacing {
         inputs.splice(..0, acks.map(|(link, zxid)| Input::FromLearner(link, vec![Packet::Ack(zxid)])));
     }
 
-    fn end(&mut self, now_ms: u64, failures: u32) {
-        (self.transfer, self.failures) = (None, failures.min(REST_DOUBLINGS_MAX));
-        self.rest_end_ms = Some(now_ms + (REST_MS << self.failures));
+    fn end(&mut self, now_ms: u64) {
+        (self.transfer, self.rest_end_ms) = (None, Some(now_ms + self.failures.grow(REST_MS, REST_MS_MAX)));
     }
 
     fn take_acks(&mut self, inputs: &mut [Input]) {

@@ -30,7 +30,8 @@ use crate::database::storage::epochs::EpochFile;
 use crate::events::Event;
 use crate::metrics::BasicSummary;
 use crate::replication::zab::{
-    Election, Ensemble, EpochHistory, HistoryState, LeaderMessage, LearnerInfo, LoggedTxn, Oracle, Packet, StateSummary,
+    Election, Ensemble, EpochHistory, HistoryState, LeaderMessage, LearnerInfo, LoggedTxn, Oracle, Packet,
+    PeerFeatures, StateSummary,
 };
 use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
 use crate::wire::txn::TxnHeader;
@@ -61,9 +62,9 @@ pub(super) struct Learner {
     heard_ms: u64,
     /// See [`Core::excused_until_ms`].
     excused_until_ms: u64,
-    /// Whether both sides send heartbeats before UPTODATE.
-    has_early_heartbeats: bool,
-    /// When this server sends the next of those, and when it stops unless it has joined the epoch, ms.
+    /// What the leader's notification and its LEADERINFO have shown.
+    features: PeerFeatures,
+    /// Before UPTODATE: when the next heartbeat is due, and when heartbeats stop unless this server has joined the epoch, ms.
     speak_at_ms: u64,
     speaks_until_ms: u64,
     /// What the leader has sent, and this server cannot handle yet.
@@ -110,8 +111,6 @@ struct LeaderEpoch {
     history: Option<EpochHistory>,
     /// The configurations of which the leader requires a quorum. Only zkd leaders send them; NEWLEADER has one of them.
     configurations: Vec<Ensemble>,
-    /// Whether the leader answers heartbeats.
-    has_heartbeats: bool,
 }
 
 impl LeaderEpoch {
@@ -139,14 +138,14 @@ impl LearnerPhase {
 
 impl Learner {
     /// Begins to follow the server that was elected.
-    pub(super) fn begin(core: &mut Core, now: Now, leader: Sid, has_heartbeats: bool) -> Self {
+    pub(super) fn begin(core: &mut Core, now: Now, leader: Sid, features: PeerFeatures) -> Self {
         let mut dialling = Dialling::begin(core, now, leader);
         Self {
             phase: LearnerPhase::Connecting,
             leader,
             is_observer: core.observes(),
             link: dialling.dial(core, now),
-            has_early_heartbeats: has_heartbeats && dialling.target() == leader,
+            features: if dialling.target() == leader { features } else { PeerFeatures::Apache },
             speak_at_ms: 0,
             speaks_until_ms: 0,
             dialling,
@@ -168,9 +167,9 @@ impl Learner {
         self.leader
     }
 
-    /// Whether this server serves, and its leader understands the packets that this release of zkd has added.
-    pub(super) fn has_current_leader(&self) -> bool {
-        self.serving().is_some_and(|serving| serving.has_heartbeats)
+    /// Whether this server serves, and can send its leader CARDS, DATALIMITS and MOVE.
+    pub(super) fn can_send_cards(&self) -> bool {
+        self.serving().is_some() && self.features.has_cards()
     }
 
     /// What this server waits for, once the leader has begun to send its history.
@@ -226,8 +225,10 @@ impl Learner {
             // With an oracle, commits wait for a follower that is synchronising.
             let limits = if core.oracle() == Oracle::Absent { SYNC_INIT_LIMITS } else { 0 };
             self.speaks_until_ms = now.steady_ms + limits * core.ticks_ms(core.quorum().init_limit);
-            let version = core.members().version();
-            let info = LearnerInfo::of_zkd(core.me(), self.is_observer, core.epochs.accepted, version);
+            let (epoch, sid, config_version) =
+                (core.epochs.accepted, Some(core.me().0.into()), core.members().version());
+            let info =
+                LearnerInfo { observer: self.is_observer, epoch, sid, config_version, features: PeerFeatures::OWN };
             core.outbox.send_to_leader(&Packet::LearnerInfo(info));
         }
     }
@@ -350,24 +351,15 @@ impl Learner {
     fn handshake(&mut self, core: &mut Core, now: Now, packet: Packet, wake: &mut Vec<Waker>) -> Outcome {
         match (&mut self.phase, packet) {
             (_, Packet::Ping(_)) => Ok(()),
-            (
-                LearnerPhase::AwaitingEpoch,
-                Packet::LeaderInfo { zxid, epochs, knows_clickhouse, configurations, answers_heartbeats, .. },
-            ) => {
+            (LearnerPhase::AwaitingEpoch, Packet::LeaderInfo { zxid, features, epochs, configurations }) => {
                 if core.has_diverged_from(epochs.as_ref()) {
                     return self.diverged(core, epochs.is_some());
                 }
                 core.begin_repair(now);
-                core.database.write().follow(knows_clickhouse);
-                self.accept_epoch(
-                    core,
-                    LeaderEpoch {
-                        number: zxid.epoch(),
-                        history: epochs,
-                        configurations,
-                        has_heartbeats: answers_heartbeats,
-                    },
-                )
+                // Only the notification tells later releases from 0.2.0.
+                self.features = if features.has_leases() { self.features.max(features) } else { features };
+                core.database.write().follow(features.knows_clickhouse());
+                self.accept_epoch(core, LeaderEpoch { number: zxid.epoch(), history: epochs, configurations })
             }
             (LearnerPhase::AwaitingEpoch, Packet::DuplicateMyid) => Err(Leave::for_a_while(
                 "another server with the same myid follows the leader, so this one stays out of the ensemble for 30 s; \
@@ -592,7 +584,7 @@ impl Learner {
             core.detector.timed_out(now, self.leader);
             return Err(Leave::without(self.dialling.target(), reason));
         }
-        core.detector.join_timed_out();
+        core.detector.failed_joins.fail(now.steady_ms);
         Err(Leave::avoiding(self.dialling.target(), core.avoid_ms(), &reason))
     }
 
@@ -603,7 +595,7 @@ impl Learner {
             return None;
         };
         let goes_on = synchronisation.has_joined() || self.speak_at_ms < self.speaks_until_ms;
-        (self.has_early_heartbeats && goes_on).then_some(self.speak_at_ms)
+        (self.features.has_early_heartbeats() && goes_on).then_some(self.speak_at_ms)
     }
 
     /// How long the leader may be silent. While this server connects, [`Dialling`] has a limit of its own.
@@ -617,11 +609,11 @@ impl Learner {
         };
         let until_ms = self.heard_ms + core.ticks_ms(ticks);
         let timeout_ms = match &self.phase {
-            LearnerPhase::Serving(serving) if serving.has_heartbeats => core.silence_max_ms(),
+            LearnerPhase::Serving(_) if self.features.has_leases() => core.silence_max_ms(),
             LearnerPhase::Serving(_) => return until_ms,
             // A long transfer that every hiccup restarts would never end.
             LearnerPhase::Synchronising(synchronisation) if synchronisation.is_by_snapshot => return until_ms,
-            _ if self.has_early_heartbeats => core.join_timeout_ms(core.silence_max_ms()),
+            _ if self.features.has_early_heartbeats() => core.join_timeout_ms(core.silence_max_ms()),
             _ => return until_ms,
         };
         until_ms.min(self.excused_until_ms.max(self.heard_ms.max(core.pauses.listening_since_ms()) + timeout_ms))

@@ -40,7 +40,7 @@ use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use crate::database::session::SessionOwner;
 use crate::events::Event;
 use crate::metrics::{BasicSummary, Counter};
-use crate::replication::zab::{Acks, HistoryState, LearnerInfo, LoggedTxn, MemberCard, MoveMessage, Packet};
+use crate::replication::zab::{Acks, HistoryState, LoggedTxn, MemberCard, MoveMessage, Packet};
 use crate::wire::ids::{Epoch, LinkId, Now, SessionId, Sid, Zxid};
 use crate::wire::proto::OpCode;
 
@@ -320,7 +320,8 @@ impl Leader {
             learner.heard_ms = now.steady_ms;
         }
         for packet in packets {
-            let Some(learner) = self.learners.get(&link) else { break };
+            let Some(learner) = self.learners.get_mut(&link) else { break };
+            learner.note_features(&packet);
             match (learner.stage, packet) {
                 (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(core, now, link, info)?,
                 (LearnerStage::EpochSent, Packet::AckEpoch { zxid, epoch }) => {
@@ -333,7 +334,9 @@ impl Leader {
                     self.ack(core, now, link, zxid)?
                 }
                 (stage, packet) if stage >= LearnerStage::Synced => self.request(core, now, link, packet, wake)?,
-                (stage, Packet::Pong { .. }) if stage > LearnerStage::EpochSent && learner.has_heartbeats() => {
+                (stage, Packet::Pong { .. })
+                    if stage > LearnerStage::EpochSent && learner.features.has_early_heartbeats() =>
+                {
                     self.snapshot_progress(core, now, link);
                 }
                 (_, packet) => {
@@ -403,25 +406,21 @@ impl Leader {
 
     /// A learner has told the limits on the tree's size that it knows. It is the authority only for its own.
     fn share_data_limits(&mut self, core: &mut Core, link: LinkId, limits: &[(Sid, u64)]) {
-        let Some(learner) = self.learners.get_mut(&link) else { return };
-        learner.has_data_limits = true;
+        let Some(learner) = self.learners.get(&link) else { return };
         core.learn_data_limits(limits, |sid| learner.sid == Some(sid));
         self.send_data_limits(core);
     }
 
     /// Tells the learners all limits on the tree's size.
     pub(super) fn send_data_limits(&self, core: &mut Core) {
-        let Some(all) = core.data_limits() else { return };
-        for learner in self.learners.values().filter(|learner| learner.has_data_limits) {
-            core.outbox.send_to_learner(learner.link, &all);
+        if let Some(all) = core.data_limits() {
+            send_cards(&self.learners, &mut core.outbox, &all);
         }
     }
 
     /// A learner has told the cards that it knows. It is the authority only for the first: its own, or that of an observer
     /// that learns from it.
     fn share_cards(&mut self, core: &mut Core, link: LinkId, cards: &[(Sid, MemberCard)]) {
-        let Some(learner) = self.learners.get_mut(&link) else { return };
-        learner.has_cards = true;
         if core.learn_cards(cards, 1) {
             self.send_cards(core);
         } else if let Some(all) = core.known_cards() {
@@ -543,8 +542,8 @@ impl Leader {
             if learner.is_forwarded_to() && learner.is_observer() {
                 core.outbox.send_to_learner(*link, &Packet::Ping(last));
             }
-            let info = learner.info.or_else(|| self.duplicates.get(link).map(|duplicate| duplicate.info));
-            if !learner.is_forwarded_to() && info.is_some_and(LearnerInfo::has_heartbeats) {
+            let features = self.duplicates.get(link).map_or(learner.features, |duplicate| duplicate.info.features);
+            if !learner.is_forwarded_to() && features.has_early_heartbeats() {
                 core.outbox.send_to_learner(*link, &Packet::Ping(Zxid::ZERO));
             }
         }

@@ -7,13 +7,14 @@ use super::learner_sync::SyncMethod;
 use super::outbox::Outbox;
 use super::role_status::LearnerStatus;
 use crate::events::Event;
-use crate::replication::zab::{LearnerInfo, Membership, Packet};
+use crate::replication::zab::{LearnerInfo, Membership, Packet, PeerFeatures};
 use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
 
 /// How far a learner has come (zab.md 3, 4, 6).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) enum LearnerStage {
     /// It has connected.
+    #[default]
     Connected,
     /// It has sent FOLLOWERINFO or OBSERVERINFO, with its accepted epoch.
     Introduced,
@@ -40,12 +41,13 @@ pub(super) enum LearnerStage {
 }
 
 /// One connected learner.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LearnerHandler {
     pub(super) link: LinkId,
     pub(super) stage: LearnerStage,
-    /// What it has said in FOLLOWERINFO or OBSERVERINFO.
-    pub(super) info: Option<LearnerInfo>,
+    /// What FOLLOWERINFO or OBSERVERINFO, and its later packets, have shown.
+    pub(super) features: PeerFeatures,
+    is_observer: bool,
     /// Its `myid`, if that is a valid one.
     pub(super) sid: Option<Sid>,
     /// When its last packet came.
@@ -64,10 +66,6 @@ pub(super) struct LearnerHandler {
     missing_ack: Option<MissingAck>,
     /// The last round of PINGs that it has answered.
     pub(super) answered_round: u64,
-    /// Whether it has sent DATALIMITS, and so understands that packet.
-    pub(super) has_data_limits: bool,
-    /// Whether it has sent CARDS, and so understands that packet.
-    pub(super) has_cards: bool,
     /// If it does not understand EXPIRING: the last txn that ends a session which it has reported as active.
     pub(super) last_expiry: Zxid,
     /// Whether it was sent the last UNHEARD of this epoch, which is empty.
@@ -87,45 +85,30 @@ struct MissingAck {
 }
 
 impl LearnerHandler {
-    pub(super) const fn new(link: LinkId, now_ms: u64) -> Self {
-        Self {
-            link,
-            stage: LearnerStage::Connected,
-            info: None,
-            sid: None,
-            heard_ms: now_ms,
-            excused_until_ms: 0,
-            acked: Zxid::ZERO,
-            synced_upto: Zxid::ZERO,
-            may_have_committed: None,
-            synced_by: SyncMethod::Txns,
-            missing_ack: None,
-            answered_round: 0,
-            has_data_limits: false,
-            has_cards: false,
-            last_expiry: Zxid::ZERO,
-            knows_all_heard: false,
-            steady_since_ms: None,
-            held_commits: Vec::new(),
+    pub(super) fn new(link: LinkId, now_ms: u64) -> Self {
+        Self { link, heard_ms: now_ms, ..Self::default() }
+    }
+
+    /// FOLLOWERINFO or OBSERVERINFO: it has said who it is.
+    pub(super) fn introduce(&mut self, info: LearnerInfo) {
+        (self.sid, self.is_observer, self.features) = (sid_of(info), info.observer, info.features);
+        self.stage = LearnerStage::Introduced;
+    }
+
+    /// Only a learner with leases sends these packets. One of 0.2.0 has not shown that before.
+    pub(super) fn note_features(&mut self, packet: &Packet) {
+        if let Packet::Heartbeat(_) | Packet::Cards(_) | Packet::DataLimits(_) = packet {
+            self.features = self.features.max(PeerFeatures::V0_2);
         }
     }
 
-    pub(super) fn is_observer(&self) -> bool {
-        self.info.is_some_and(|info| info.observer)
+    pub(super) const fn is_observer(&self) -> bool {
+        self.is_observer
     }
 
     /// Its `myid`, if it is a follower: followers acknowledge proposals. Whether its ACKs count is for the quorums to say.
     pub(super) fn follower(&self) -> Option<Sid> {
         self.sid.filter(|_| !self.is_observer())
-    }
-
-    pub(super) fn is_zkd(&self) -> bool {
-        self.info.is_some_and(|info| info.is_zkd)
-    }
-
-    /// See [`LearnerInfo::has_heartbeats`].
-    pub(super) fn has_heartbeats(&self) -> bool {
-        self.info.is_some_and(LearnerInfo::has_heartbeats)
     }
 
     pub(super) fn is_serving(&self) -> bool {
@@ -151,7 +134,7 @@ impl LearnerHandler {
     /// UPTODATE.
     pub(super) fn send_commit(&mut self, outbox: &mut Outbox, commit: &Packet) {
         let activates = matches!(commit, Packet::CommitAndActivate { .. });
-        if !self.is_zkd() && !self.is_serving() && (activates || !self.held_commits.is_empty()) {
+        if !self.features.is_zkd() && !self.is_serving() && (activates || !self.held_commits.is_empty()) {
             self.held_commits.push(commit.clone());
         } else {
             outbox.send_to_learner(self.link, commit);
@@ -232,12 +215,11 @@ pub(super) fn too_new(info: LearnerInfo, core: &Core) -> Option<String> {
     is_newer.then(|| format!("its configuration {:x} is newer than {config_version:x}", info.config_version))
 }
 
-/// Sends CARDS to the learners that understand it.
-pub(super) fn send_cards(learners: &LearnerHandlers, outbox: &mut Outbox, cards: &Packet) {
-    learners
-        .values()
-        .filter(|learner| learner.has_cards)
-        .for_each(|learner| outbox.send_to_learner(learner.link, cards));
+/// Sends CARDS or DATALIMITS to the learners that understand it.
+pub(super) fn send_cards(learners: &LearnerHandlers, outbox: &mut Outbox, packet: &Packet) {
+    for learner in learners.values().filter(|learner| learner.is_serving() && learner.features.has_cards()) {
+        outbox.send_to_learner(learner.link, packet);
+    }
 }
 
 /// Another connection of the same server, if there is one.
@@ -254,5 +236,5 @@ pub(super) fn learner_statuses(learners: &LearnerHandlers, membership: &Membersh
         observer: learner.is_observer(),
         synced: learner.stage >= LearnerStage::Synced,
     };
-    learners.values().filter(|learner| learner.info.is_some()).map(status).collect()
+    learners.values().filter(|learner| learner.stage > LearnerStage::Connected).map(status).collect()
 }

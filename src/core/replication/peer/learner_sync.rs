@@ -21,9 +21,10 @@ pub(super) struct LearnersEpoch {
 }
 
 /// What a learner is sent to catch up with its leader.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum SyncMethod {
     /// The txns that it lacks.
+    #[default]
     Txns,
     /// The whole database.
     Snapshot,
@@ -74,7 +75,7 @@ pub(super) fn waits_for(learners: &LearnerHandlers, applied: Zxid, epoch: Learne
 /// Whether this learner is an Apache server that has more txns than this server. It cannot forget them (docs/design.md,
 /// "Replication").
 fn has_more(learner: &LearnerHandler, zxid: Zxid, last: Zxid) -> bool {
-    !learner.is_zkd() && zxid > last
+    !learner.features.is_zkd() && zxid > last
 }
 
 /// Whether there is no quorum without this voter. Other connected learners that have more txns do not count.
@@ -114,12 +115,12 @@ fn synchronise(
     let applied = core.database.read().last_zxid();
     // A follower's tree has the epoch's zxid only after the first txn of the epoch.
     let last = if epoch.has_begun { applied.max(epoch.zxid) } else { applied };
-    if !learner.is_zkd() && epoch.has_begun && is_in_flight(zxid, last, epoch)
+    if !learner.features.is_zkd() && epoch.has_begun && is_in_flight(zxid, last, epoch)
         || learner.may_have_committed > Some(last)
     {
         return None;
     }
-    let learner_log = LearnerLog { zxid, is_zkd: learner.is_zkd() };
+    let learner_log = LearnerLog { zxid, features: learner.features };
     let config = core.quorum();
     let mut plan = plan_sync(&core.log.history, last, learner_log, config.force_snapshot_sync);
     if matches!(plan, SyncPlan::Log { .. }) && config.log_sync_factor.is_none() {

@@ -19,9 +19,7 @@ impl QuorumPeer {
         }
         match (&self.role, core.known_cards()) {
             (Role::Leading(leader), _) => leader.send_cards(core),
-            (Role::Following(learner), Some(cards)) if learner.has_current_leader() => {
-                core.outbox.send_to_leader(&cards)
-            }
+            (Role::Following(learner), Some(cards)) if learner.can_send_cards() => core.outbox.send_to_leader(&cards),
             (_, _) => {}
         }
     }
@@ -45,9 +43,7 @@ impl QuorumPeer {
         }
         match (&self.role, core.data_limits()) {
             (Role::Leading(leader), _) => leader.send_data_limits(core),
-            (Role::Following(learner), Some(limits)) if learner.has_current_leader() => {
-                core.outbox.send_to_leader(&limits)
-            }
+            (Role::Following(learner), Some(limits)) if learner.can_send_cards() => core.outbox.send_to_leader(&limits),
             (_, _) => {}
         }
     }
@@ -86,7 +82,7 @@ impl QuorumPeer {
         let request = MoveRequest { asker: core.me(), wanted, is_dry_run };
         let verdict = match &mut self.role {
             Role::Leading(leader) => return leader.move_asked(core, now, request, None),
-            Role::Following(learner) if learner.has_current_leader() => {
+            Role::Following(learner) if learner.can_send_cards() => {
                 core.outbox.send_to_leader(&Packet::Move(MoveMessage::Request(request)));
                 return Ok(());
             }

@@ -152,8 +152,8 @@ impl QuorumPeer {
         self.role = if leader == self.core.me() {
             Role::Leading(Box::new(Leader::begin(&mut self.core, now, timeout_ms)))
         } else {
-            let has_heartbeats = self.election.as_ref().is_some_and(|election| election.has_heartbeats(leader));
-            Role::Following(Box::new(Learner::begin(&mut self.core, now, leader, has_heartbeats)))
+            let features = self.election.as_ref().map(|election| election.features_of(leader)).unwrap_or_default();
+            Role::Following(Box::new(Learner::begin(&mut self.core, now, leader, features)))
         };
     }
 

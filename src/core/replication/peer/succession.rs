@@ -1,17 +1,15 @@
 //! Which server a leader hands over to, and when it does so by itself (rules H1 to H5 of docs/replication.md).
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use super::core::Core;
 use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage};
+use crate::backoff::Backoff;
 use crate::replication::zab::Ensemble;
 use crate::wire::ids::{Now, Sid, Zxid};
 
-/// Each attempt to hand over to a server doubles the wait before the next one, at most this many times.
-const DOUBLINGS_MAX: u32 = 6;
-/// Attempts are forgotten after this multiple of `syncLimit`: four times the longest wait.
-const FORGET_SYNC_LIMITS: u64 = 4 << DOUBLINGS_MAX;
+/// Each attempt to hand over to a server doubles the wait before the next one, up to this factor.
+const WAIT_FACTOR_MAX: u64 = 64;
 
 /// How long a leader that does not stop pauses writes for its successor, ms. A follower that owes an ACK for longer is behind.
 pub(super) fn pause_max_ms(core: &Core) -> u64 {
@@ -32,27 +30,12 @@ pub(super) fn keeps_up(learner: &LearnerHandler, core: &Core, now: Now) -> bool 
     learner.is_serving() && is_heard(learner, core, now) && learner.lag_ms(now.steady_ms) <= pause_max_ms(core)
 }
 
-/// For each server: how often this one has handed over to it by itself, and when last, ms. An attempt that succeeded counts too:
-/// if another is needed soon, that server did not last as the leader.
-#[derive(Debug, Default)]
-pub(super) struct Attempts(BTreeMap<Sid, (u32, u64)>);
-
-impl Attempts {
-    pub(super) fn forget(&mut self) {
-        self.0.clear();
-    }
-
-    /// The recent attempts with a server: how many, and when the last one began, ms.
-    fn recent(core: &Core, now: Now, sid: Sid) -> Option<(u32, u64)> {
-        let is_recent = |(_, at_ms): &(u32, u64)| now.steady_ms < at_ms + FORGET_SYNC_LIMITS * steady_ms(core);
-        core.attempts.0.get(&sid).copied().filter(is_recent)
-    }
-
-    /// An attempt begins.
-    pub(super) fn note(core: &mut Core, now: Now, sid: Sid) {
-        let count = Self::recent(core, now, sid).map_or(0, |(count, _)| count);
-        core.attempts.0.insert(sid, ((count + 1).min(DOUBLINGS_MAX), now.steady_ms));
-    }
+/// How often this server has recently handed over to another by itself. An attempt that succeeded counts too: if another is needed
+/// soon, that server did not last as the leader.
+pub(super) fn recent_attempts(core: &Core, now: Now, sid: Sid) -> Backoff {
+    let mut attempts = core.attempts.get(&sid).copied().unwrap_or_default();
+    attempts.forget_after(4 * WAIT_FACTOR_MAX * steady_ms(core), now.steady_ms);
+    attempts
 }
 
 /// The server that can take over.
@@ -80,7 +63,7 @@ impl<'a> Succession<'a> {
     /// The learners that would follow HANDOVER. Apache servers do not understand it.
     fn told(self) -> impl Iterator<Item = &'a LearnerHandler> {
         let is_told = move |learner: &&LearnerHandler| {
-            learner.is_serving() && learner.is_zkd() && is_heard(learner, self.core, self.now)
+            learner.is_serving() && learner.features.is_zkd() && is_heard(learner, self.core, self.now)
         };
         self.learners.values().filter(is_told)
     }
@@ -148,11 +131,13 @@ impl<'a> Succession<'a> {
             _ if members.is_observer(sid) => "is an observer, and only a voter can lead",
             _ if !members.may_lead(sid) => "has the weight 0, so it cannot lead",
             None => "is down or not connected to the leader",
-            Some(learner) if !learner.is_zkd() => "runs Apache ZooKeeper, which cannot take over",
+            Some(learner) if !learner.features.is_zkd() => "runs Apache ZooKeeper, which cannot take over",
             Some(learner) if learner.is_observer() => "is connected as an observer, and only a voter can lead",
             Some(learner) if !learner.is_serving() => "is behind: it is still synchronising with the leader",
             Some(learner) if !is_heard(learner, core, now) => "does not respond to the leader",
-            Some(_) if core.card(sid).is_none() => "runs an earlier release of zkd, which cannot take over",
+            Some(learner) if !learner.features.has_cards() || core.card(sid).is_none() => {
+                "runs an earlier release of zkd, which cannot take over"
+            }
             Some(_) if core.is_draining(sid) => "is draining",
             Some(learner) if !keeps_up(learner, core, now) => "is behind: it is slow to acknowledge writes",
             Some(_) if !self.is_quorum(true, |learner| keeps_up(learner, core, now)) => {
@@ -201,19 +186,17 @@ impl<'a> Succession<'a> {
     pub(super) fn preferred(self) -> Option<Sid> {
         let Self { core, now, .. } = self;
         let is_due = |sid, learner: &LearnerHandler| {
-            let recent = Attempts::recent(core, now, sid);
+            let attempts = recent_attempts(core, now, sid);
+            let (factor, at_ms) = (attempts.grow(1, WAIT_FACTOR_MAX), attempts.last_ms());
             if core.is_draining(core.me()) {
-                return recent
-                    .is_none_or(|(count, at_ms)| now.steady_ms >= at_ms + (core.config.settings.tick_ms << count));
+                return attempts == Backoff::NONE || now.steady_ms >= at_ms + factor * core.config.settings.tick_ms;
             }
-            let (count, at_ms) = recent.unwrap_or_default();
-            let has_waited = |since_ms: u64| now.steady_ms >= since_ms.max(at_ms) + (steady_ms(core) << count);
+            let has_waited = |since_ms: u64| now.steady_ms >= since_ms.max(at_ms) + factor * steady_ms(core);
             // A rolling change of the static configuration must not be set back.
             learner.steady_since_ms.is_some_and(has_waited) && !core.members.has_other_voters(sid, core.members())
         };
-        let is_better = |sid, learner: &LearnerHandler| learner.has_cards && core.rank(sid) > core.rank(core.me());
-        let best =
-            self.best(|sid, learner| is_better(sid, learner) && is_due(sid, learner) && self.obstacle(sid).is_none());
+        let is_better = |sid| core.rank(sid) > core.rank(core.me());
+        let best = self.best(|sid, learner| is_better(sid) && is_due(sid, learner) && self.obstacle(sid).is_none());
         best.map(|(sid, _)| sid)
     }
 }

@@ -15,7 +15,8 @@ use self::decision::Decision;
 pub use self::link::{ElectionLink, LinkStep};
 use self::search::{LeaderSearch, QUICK_ATTEMPTS};
 use super::notification::{NOTIFICATION_VERSION, Notification, PeerState, Vote};
-use super::{Ensemble, Membership, OwnHistory, Quorums, StateSummary};
+use super::{Ensemble, Membership, OwnHistory, PeerFeatures, Quorums, StateSummary};
+use crate::backoff::Backoff;
 use crate::wire::ids::{Epoch, Now, Sid};
 
 /// A vote with a higher round is ignored: the next round must fit into the number as well.
@@ -52,20 +53,20 @@ pub struct Election {
 }
 
 /// What outlives a search.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Context {
     me: Sid,
     config: ElectionConfig,
     /// The election round, which Apache calls the logical clock. It never decreases, and is only in memory.
     round: i64,
     /// How many elections were decided since this server served last.
-    attempts: u32,
+    attempts: Backoff,
     /// How long a message and its response took when this server served last, ms.
     round_trip_ms: u64,
     /// Servers whose election connection has ended or could not be made.
     unreachable: BTreeSet<Sid>,
-    /// Servers whose last notification has announced heartbeats in every phase.
-    with_heartbeats: BTreeSet<Sid>,
+    /// What the last notification of each server has shown.
+    features: BTreeMap<Sid, PeerFeatures>,
     /// Leaders that this server could not join, and until when it neither votes for them nor follows them, ms.
     avoided: BTreeMap<Sid, u64>,
     /// Until when no empty server is eligible (E8), ms.
@@ -89,20 +90,7 @@ impl Election {
     /// The server `me`, which is not LOOKING yet.
     #[must_use]
     pub fn new(me: Sid, config: ElectionConfig) -> Self {
-        let (unreachable, avoided, outbox) = (BTreeSet::new(), BTreeMap::new(), VecDeque::new());
-        let context = Context {
-            me,
-            config,
-            round: 0,
-            attempts: 0,
-            round_trip_ms: 0,
-            unreachable,
-            with_heartbeats: BTreeSet::new(),
-            avoided,
-            bootstraps_at_ms: None,
-            calls_at_ms: None,
-            outbox,
-        };
+        let context = Context { me, config, ..Context::default() };
         Self { context, phase: Phase::Paused { has_followed: false } }
     }
 
@@ -174,11 +162,10 @@ impl Election {
         } else {
             self.context.unreachable.insert(sid);
         }
+        let has_heartbeats = self.features_of(sid).has_early_heartbeats();
         match &mut self.phase {
             Phase::Looking(search) => search.connection_changed(sid, is_reachable),
-            Phase::Decided(decision) if !is_reachable => {
-                decision.disconnected(sid, self.context.with_heartbeats.contains(&sid))
-            }
+            Phase::Decided(decision) if !is_reachable => decision.disconnected(sid, has_heartbeats),
             Phase::Decided(_) | Phase::Paused { .. } => {}
         }
     }
@@ -193,11 +180,7 @@ impl Election {
             return;
         }
         self.context.unreachable.remove(&from);
-        if heard.has_heartbeats {
-            self.context.with_heartbeats.insert(from);
-        } else {
-            self.context.with_heartbeats.remove(&from);
-        }
+        self.context.features.insert(from, heard.features);
         match &mut self.phase {
             Phase::Looking(search) => search.receive(now, from, heard, self.context.config),
             Phase::Decided(decision) => {
@@ -220,7 +203,7 @@ impl Election {
         let state = self.context.state_under(leader, membership);
         let (audience, supporters) = (search.audience(membership), search.supporters(vote));
         self.context.round = self.context.round.max(vote.round);
-        self.context.attempts = self.context.attempts.saturating_add(1);
+        self.context.attempts.fail(now.steady_ms);
         // Servers that have this server's earlier vote must not go on counting it (E4).
         self.context.send(audience, state, vote, membership);
         self.phase = Phase::Decided(Decision::elected(state, vote, supporters.into_iter().chain([leader])));
@@ -264,16 +247,16 @@ impl Election {
         !self.context.unreachable.contains(&sid)
     }
 
-    /// Whether a server sends heartbeats from the beginning of each connection.
+    /// What a server's last notification has shown.
     #[must_use]
-    pub fn has_heartbeats(&self, sid: Sid) -> bool {
-        self.context.with_heartbeats.contains(&sid)
+    pub fn features_of(&self, sid: Sid) -> PeerFeatures {
+        self.context.features.get(&sid).copied().unwrap_or_default()
     }
 
     /// The new leader's epoch has begun. From now on the vote names it (election.md 5.6).
     pub fn epoch_began(&mut self, epoch: Epoch) {
         if let Phase::Decided(decision) = &mut self.phase {
-            (decision.vote.epoch, self.context.attempts) = (epoch.into(), 0);
+            (decision.vote.epoch, self.context.attempts) = (epoch.into(), Backoff::NONE);
         }
     }
 
@@ -287,8 +270,10 @@ impl Election {
 
 impl Context {
     fn grace_ms(&self) -> u64 {
-        let waits = 2_u64.saturating_pow(self.attempts.saturating_sub(QUICK_ATTEMPTS)) - 1;
-        self.config.finalize_ms.saturating_mul(waits).min(GRACE_MAX_MS).max(2 * self.round_trip_ms)
+        let finalize_ms = self.config.finalize_ms;
+        let grown_ms =
+            self.attempts.excusing(QUICK_ATTEMPTS).grow(finalize_ms, finalize_ms + GRACE_MAX_MS) - finalize_ms;
+        grown_ms.max(2 * self.round_trip_ms)
     }
 
     fn state_under(&self, leader: Sid, membership: &Membership) -> PeerState {
@@ -312,8 +297,14 @@ impl Context {
         let previous = candidate.and_then(|named| membership.previous().iter().find(|old| old.may_lead(named.sid)));
         let (config, second_config) =
             (Some(text(membership.committed())), membership.proposed().or(previous).map(text));
-        let message =
-            Notification { state, vote, version: NOTIFICATION_VERSION, config, second_config, has_heartbeats: true };
+        let message = Notification {
+            state,
+            vote,
+            version: NOTIFICATION_VERSION,
+            config,
+            second_config,
+            features: PeerFeatures::OWN,
+        };
         self.outbox.extend(to.map(|sid| (sid, message.clone())));
     }
 }

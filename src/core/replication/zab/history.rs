@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use super::PeerFeatures;
 use crate::wire::ids::Zxid;
 
 /// A txn's zxid and its log record.
@@ -107,8 +108,8 @@ impl History {
 pub struct LearnerLog {
     /// The last txn in its log.
     pub zxid: Zxid,
-    /// Whether the learner runs zkd. Apache servers may truncate their logs at the wrong place (storage.md 6).
-    pub is_zkd: bool,
+    /// Apache servers may truncate their logs at the wrong place (storage.md 6).
+    pub features: PeerFeatures,
 }
 
 /// How a learner is synchronised.
@@ -180,7 +181,11 @@ pub fn plan_sync(history: &History, last: Zxid, learner: LearnerLog, force_snaps
 
 /// TRUNC to `to` if that is safe: within one epoch, never to its beginning, and only for a zkd learner.
 fn truncate(to: Zxid, p: Zxid, learner: LearnerLog) -> SyncPlan {
-    if learner.is_zkd && to.epoch() == p.epoch() && to.counter() != 0 { SyncPlan::Trunc { to } } else { SyncPlan::Snap }
+    if learner.features.is_zkd() && to.epoch() == p.epoch() && to.counter() != 0 {
+        SyncPlan::Trunc { to }
+    } else {
+        SyncPlan::Snap
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@
 mod acks;
 mod auth_packet;
 mod digest_message;
-mod discovery;
 mod election;
 mod ensemble;
 mod ensemble_record;
@@ -19,13 +18,13 @@ mod notification;
 mod own_history;
 mod packet;
 mod packet_decoder;
+mod peer_features;
 mod quorums;
 mod reconfig;
 
 pub use acks::Acks;
 pub use auth_packet::{AUTH_HEAD_BYTES, AUTH_MAGIC, AuthPacket, AuthStatus};
 pub use digest_message::DigestMessage;
-pub use discovery::EpochAgreement;
 pub use election::{Election, ElectionConfig, ElectionLink, LinkStep};
 pub use ensemble::{Ensemble, EnsembleError};
 pub use ensemble_record::EnsembleRecord;
@@ -39,9 +38,8 @@ pub use notification::{
     Notification, PeerState, Vote,
 };
 pub use own_history::{HistoryState, OwnHistory, StateSummary};
-pub use packet::{
-    LearnerInfo, LearnerRequest, PROTOCOL_VERSION, Packet, PacketError, Recipient, SNAPSHOT_SIGNATURE, scan_packets,
-};
+pub use packet::{LearnerInfo, LearnerRequest, Packet, PacketError, Recipient, SNAPSHOT_SIGNATURE, scan_packets};
 pub use packet_decoder::{FromLeaderDecoder, FromLearnerDecoder, LeaderMessage, StreamError};
+pub use peer_features::PeerFeatures;
 pub use quorums::{Oracle, Quorums};
 pub use reconfig::{next_members, reconfiguration};

@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes};
 
-use super::{Ensemble, StateSummary};
+use super::{Ensemble, PeerFeatures, StateSummary};
 use crate::wire::ids::{Sid, Zxid};
 use crate::wire::jute::{JuteError, JuteWrite, Parsed, fail, int, long};
 
@@ -115,8 +115,8 @@ pub struct Notification {
     /// The text of the configuration that is proposed to replace it. Without `reconfigEnabled`: the previous configuration, if
     /// the vote names a voter that only that one has. Only zkd sends this, after everything that Apache servers read.
     pub second_config: Option<Bytes>,
-    /// Whether the sender has heartbeats in every phase of its connections, as zkd has from 0.3.0 on. A mark at the end says so.
-    pub has_heartbeats: bool,
+    /// What the sender can do. A mark at the end shows 0.3.0 or later; earlier releases look like Apache.
+    pub features: PeerFeatures,
 }
 
 /// That mark. As a message of its own, it is a heartbeat on an election connection.
@@ -156,24 +156,16 @@ impl Notification {
         let zxid = Zxid(zxid);
         let (input, epoch) = if input.is_empty() { (input, i64::from(zxid.epoch())) } else { long(input)? };
         let vote = Vote { leader, zxid, round, epoch };
-        if input.len() < 5 {
-            return Ok((
-                input,
-                Self { state, vote, version: 0, config: None, second_config: None, has_heartbeats: false },
-            ));
-        }
-        let (input, version) = int(input)?;
+        let (input, version) = if input.len() < 5 { (input, 0) } else { int(input)? };
         if version < NOTIFICATION_VERSION {
-            return Ok((
-                input,
-                Self { state, vote, version, config: None, second_config: None, has_heartbeats: false },
-            ));
+            let features = PeerFeatures::Apache;
+            return Ok((input, Self { state, vote, version, config: None, second_config: None, features }));
         }
         let (input, config) = text(whole, input)?;
         // More may follow from newer versions, and is ignored.
         let (input, second_config) = text(whole, input).map_or((input, None), |(rest, config)| (rest, Some(config)));
-        let has_heartbeats = input.starts_with(ELECTION_HEARTBEAT);
-        Ok((input, Self { state, vote, version, config: Some(config), second_config, has_heartbeats }))
+        let features = if input.starts_with(ELECTION_HEARTBEAT) { PeerFeatures::V0_3 } else { PeerFeatures::Apache };
+        Ok((input, Self { state, vote, version, config: Some(config), second_config, features }))
     }
 
     /// Appends the message, with its length before it.
@@ -190,7 +182,7 @@ impl Notification {
             if let Some(second_config) = &self.second_config {
                 body.buffer(Some(second_config));
             }
-            if self.has_heartbeats {
+            if self.features.has_early_heartbeats() {
                 body.extend_from_slice(ELECTION_HEARTBEAT);
             }
         } else if self.version > 0 {
@@ -312,13 +304,13 @@ mod tests {
             version: 2,
             config,
             second_config: None,
-            has_heartbeats: false,
+            features: PeerFeatures::Apache,
         };
         let bytes = encoded(&today);
         assert_eq!(Notification::decode(&bytes), Ok(today.clone()));
         let pending = Notification {
             second_config: Some(Bytes::from_static(b"version=7")),
-            has_heartbeats: true,
+            features: PeerFeatures::V0_3,
             ..today.clone()
         };
         let both = encoded(&pending);

@@ -3,16 +3,16 @@
 use bytes::{BufMut, Bytes};
 
 use super::member_card::{decode_cards, encode_cards};
-use super::{DigestMessage, Ensemble, EpochHistory, MemberCard, MoveMessage};
+use super::{DigestMessage, Ensemble, EpochHistory, MemberCard, MoveMessage, PeerFeatures};
 use crate::database::auth::Identity;
 use crate::wire::ids::{Epoch, SessionId, Sid, Zxid};
 use crate::wire::jute::{JuteError, JuteWrite, Parsed, boolean, buffer, fail, int, long, text, vector};
 use crate::wire::proto::OpCode;
 
 /// The protocol version of Apache servers since 3.4.
-pub const PROTOCOL_VERSION: i32 = 0x1_0000;
-/// What a learner sends in its place from zkd 0.3.0 on. Leaders of any kind accept higher versions.
-const HEARTBEATS_VERSION: i32 = PROTOCOL_VERSION + 1;
+const PROTOCOL_VERSION: i32 = 0x1_0000;
+/// The releases whose learners each send the next higher version. Leaders of any kind accept higher versions.
+const VERSIONED: [PeerFeatures; 2] = [PeerFeatures::V0_3, PeerFeatures::V0_4];
 
 /// Ends a snapshot that is sent to a learner, as a jute string: the snapshot is complete (zab.md 4.1).
 pub const SNAPSHOT_SIGNATURE: &[u8; 14] = b"\0\0\0\x0aBenWasHere";
@@ -129,19 +129,13 @@ pub enum Packet {
     LeaderInfo {
         /// The epoch, with counter 0.
         zxid: Zxid,
-        /// [`PROTOCOL_VERSION`].
-        protocol: i32,
+        /// What the leader can do; 0.2.0 at most. An observer master sends those of its own leader.
+        features: PeerFeatures,
         /// The epochs of the leader's history, the new one included. Zkds send them to each other. Apache servers read four
         /// bytes and ignore the rest.
         epochs: Option<EpochHistory>,
-        /// Whether the leader can prepare the writes that ClickHouse adds to the client protocol. Zkds add a mark after the
-        /// epochs.
-        knows_clickhouse: bool,
-        /// The configurations of which the leader requires a quorum. They follow that mark. Empty from Apache servers and from
-        /// earlier releases of zkd.
+        /// The configurations of which the leader requires a quorum. Empty from Apache servers and from zkd 0.1.0.
         configurations: Vec<Ensemble>,
-        /// Whether the leader answers [`Packet::Heartbeat`] and [`Packet::LastWrites`]. Another mark follows the configurations.
-        answers_heartbeats: bool,
     },
     /// Between zkd servers: a member has txns up to this one in a history that has diverged from the leader's. A learner sends
     /// it instead of following. A leader that yields to that member passes it on to its other learners.
@@ -243,13 +237,10 @@ pub struct LearnerInfo {
     pub epoch: Epoch,
     /// Its `myid`; `None` if it does not send one.
     pub sid: Option<i64>,
-    /// [`PROTOCOL_VERSION`] or higher.
-    pub protocol: i32,
     /// The version of its configuration.
     pub config_version: i64,
-    /// Whether the learner runs zkd, for which TRUNC is safe (zab.md 12.1). A zkd server adds a mark after the 20 bytes that
-    /// Apache servers read.
-    pub is_zkd: bool,
+    /// What it can do. A zkd server adds a mark after the 20 bytes that Apache servers read.
+    pub features: PeerFeatures,
 }
 
 const ZKD_MARK: &[u8; 4] = b"zkd1";
@@ -348,15 +339,15 @@ impl Packet {
             Self::Diff(zxid) => put(out, DIFF, *zxid, None),
             Self::Trunc(zxid) => put(out, TRUNC, *zxid, None),
             Self::Snap(zxid) => put(out, SNAP, *zxid, None),
-            Self::LeaderInfo { zxid, protocol, epochs, knows_clickhouse, configurations, answers_heartbeats } => {
-                let mut data = protocol.to_be_bytes().to_vec();
+            Self::LeaderInfo { zxid, features, epochs, configurations } => {
+                let mut data = PROTOCOL_VERSION.to_be_bytes().to_vec();
                 if let Some(epochs) = epochs {
                     epochs.encode(&mut data);
-                    if *knows_clickhouse {
+                    if features.knows_clickhouse() {
                         data.extend_from_slice(CLICKHOUSE_MARK);
                         data.length(configurations.len());
                         configurations.iter().for_each(|members| data.ustring(&members.text()));
-                        if *answers_heartbeats {
+                        if features.has_leases() {
                             data.extend_from_slice(HEARTBEAT_MARK);
                         }
                     }
@@ -527,12 +518,16 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         (TRUNC, _) => Packet::Trunc(zxid),
         (SNAP, _) => Packet::Snap(zxid),
         (LEADER_INFO, _) => {
-            let (rest, protocol) = int(data)?;
+            let (rest, _protocol) = int(data)?;
             let (rest, epochs) = EpochHistory::decode(rest).map_or((rest, None), |(rest, epochs)| (rest, Some(epochs)));
             let rest = rest.strip_prefix(CLICKHOUSE_MARK).filter(|_| epochs.is_some());
             let (marks, configurations) = rest.and_then(configurations).unwrap_or_default();
-            let (knows_clickhouse, answers_heartbeats) = (rest.is_some(), marks.starts_with(HEARTBEAT_MARK));
-            Packet::LeaderInfo { zxid, protocol, epochs, knows_clickhouse, configurations, answers_heartbeats }
+            let features = match rest {
+                None => PeerFeatures::Apache,
+                Some(_) if marks.starts_with(HEARTBEAT_MARK) => PeerFeatures::V0_2,
+                Some(_) => PeerFeatures::V0_1Second,
+            };
+            Packet::LeaderInfo { zxid, features, epochs, configurations }
         }
         (REFUSE, _) => Packet::Refuse(zxid),
         (ACK_EPOCH, _) => Packet::AckEpoch { zxid, epoch: int(data)?.1 },
@@ -596,8 +591,13 @@ fn info(kind: i32, zxid: Zxid, data: &[u8]) -> Result<LearnerInfo, nom::Err<Jute
         // Only servers before 3.4 use the older handshake, and nobody runs them any more.
         return fail(JuteError::Value(protocol)).map(|(_, never)| never);
     }
-    let (observer, is_zkd) = (kind == OBSERVER_INFO, rest == ZKD_MARK);
-    Ok(LearnerInfo { observer, epoch: zxid.epoch(), sid, protocol, config_version, is_zkd })
+    let versioned = VERSIONED.into_iter().zip(PROTOCOL_VERSION..protocol).last();
+    let features = match versioned {
+        _ if rest != ZKD_MARK => PeerFeatures::Apache,
+        Some((features, _)) => features,
+        None => PeerFeatures::V0_1First,
+    };
+    Ok(LearnerInfo { observer: kind == OBSERVER_INFO, epoch: zxid.epoch(), sid, config_version, features })
 }
 
 fn put_info(info: &LearnerInfo, out: &mut impl BufMut) {
@@ -605,9 +605,9 @@ fn put_info(info: &LearnerInfo, out: &mut impl BufMut) {
     let mut data = Vec::with_capacity(24);
     if let Some(sid) = info.sid {
         data.long(sid);
-        data.int(info.protocol);
+        data.int(PROTOCOL_VERSION + VERSIONED.map(|release| i32::from(info.features >= release)).iter().sum::<i32>());
         data.long(info.config_version);
-        if info.is_zkd {
+        if info.features.is_zkd() {
             data.extend_from_slice(ZKD_MARK);
         }
     }
@@ -647,20 +647,6 @@ fn put(out: &mut impl BufMut, kind: i32, zxid: Zxid, data: Option<&[u8]>) {
     out.long(zxid.0);
     out.buffer(data);
     out.int(-1);
-}
-
-impl LearnerInfo {
-    /// The information that a zkd server sends.
-    #[must_use]
-    pub fn of_zkd(sid: Sid, observer: bool, epoch: Epoch, config_version: i64) -> Self {
-        Self { observer, epoch, sid: Some(sid.0.into()), protocol: HEARTBEATS_VERSION, config_version, is_zkd: true }
-    }
-
-    /// Whether the learner accepts PINGs in every phase, and understands EXPIRING, UNHEARD and FLUSHED.
-    #[must_use]
-    pub const fn has_heartbeats(self) -> bool {
-        self.is_zkd && self.protocol >= HEARTBEATS_VERSION
-    }
 }
 
 #[cfg(test)]

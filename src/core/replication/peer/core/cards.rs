@@ -30,7 +30,7 @@ impl Core {
         }
         if card.rank() != self.rank(self.me()) {
             // The operator has asked for something new, and should not wait because of earlier attempts.
-            self.attempts.forget();
+            self.attempts.clear();
         }
         self.cards.insert(self.me(), card);
         self.report_status(self.role_status.clone());

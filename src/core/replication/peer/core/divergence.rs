@@ -10,6 +10,7 @@ use bytes::Bytes;
 use foldhash::quality::FixedState;
 
 use super::Core;
+use crate::backoff::Backoff;
 use crate::database::pipeline::DatabaseBuilder;
 use crate::database::tree::{Tree, ZnodeRef};
 use crate::replication::peer::Output;
@@ -21,9 +22,8 @@ use crate::wire::txn::{LogEntry, Txn, TxnHeader};
 /// How many of the newest txns are looked for in a snapshot that is to replace this server's database.
 const CHANGES_COMPARED: usize = 20;
 
-/// A server that refuses a leader passes it over in elections. With each further refusal this time doubles, at most this many
-/// times.
-const AVOID_DOUBLINGS_MAX: u32 = 4;
+/// A server that refuses a leader passes it over in elections. With each further refusal this time doubles, up to this factor.
+const AVOID_FACTOR_MAX: u64 = 16;
 
 /// The children of the root that clients have created, as sorted hashes of their path and of the zxid and time of their creation.
 #[derive(Debug)]
@@ -83,14 +83,20 @@ pub(crate) struct Provenance {
     /// On a standalone server with a member's data: their last txn, until this server has logged one of its own.
     pub(crate) forks_after: Option<Zxid>,
     /// How many leaders this server has refused since it served last.
-    pub(crate) refusals: u32,
+    pub(crate) refusals: Backoff,
 }
 
 impl Provenance {
     /// `last` is the last txn on disk; `record` is `None` if its file is damaged.
     pub(super) fn new(last: Zxid, record: Option<EnsembleRecord>) -> Self {
         let state = if last == Zxid(-1) || record.is_none() { HistoryState::Lost } else { HistoryState::Known };
-        Self { state, known_committed: Zxid::ZERO, record: record.unwrap_or_default(), forks_after: None, refusals: 0 }
+        Self {
+            state,
+            known_committed: Zxid::ZERO,
+            record: record.unwrap_or_default(),
+            forks_after: None,
+            refusals: Backoff::NONE,
+        }
     }
 }
 
@@ -216,8 +222,8 @@ impl Core {
 
     /// D4: refuses a leader, and tells the operator, who has to decide which data to keep.
     pub(crate) fn refuse_leader(&mut self, leader: Sid) -> Leave {
-        let avoid_ms = self.avoid_ms() << self.provenance.refusals.min(AVOID_DOUBLINGS_MAX);
-        self.provenance.refusals += 1;
+        let avoid_ms = self.avoid_ms() * self.provenance.refusals.grow(1, AVOID_FACTOR_MAX);
+        self.provenance.refusals.fail(0);
         error!(
             leader = leader.0,
             committed = %self.provenance.known_committed,

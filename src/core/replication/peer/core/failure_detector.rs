@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Core;
 use super::pauses::Pauses;
+use crate::backoff::Backoff;
 use crate::wire::ids::{Now, SessionId, Sid, Zxid};
 
 /// An election takes about this many flushes in a row, with that of the first write, and as many round trips.
@@ -15,8 +16,6 @@ const JOIN_PER_SEARCH: u64 = 2;
 const EXCUSE_PER_GAP: u64 = 3;
 /// Needless timeouts are forgotten after this multiple of `syncLimit` without any.
 const FORGET_SYNC_LIMITS: u64 = 12;
-/// More doublings would change nothing: `syncLimit` and `initLimit` bound the timeouts.
-const DOUBLINGS_MAX: u32 = 16;
 
 /// The last two measurements of a duration, ms. One alone may be a hiccup, so the shorter one applies.
 #[derive(Debug, Default)]
@@ -35,13 +34,12 @@ impl RecentDuration {
 /// What this server has learned about the speed of its surroundings.
 #[derive(Debug, Default)]
 pub(crate) struct FailureDetector {
-    /// The leader whose epoch a timeout has ended here, until this server serves again.
-    suspect: Option<Sid>,
-    timed_out_ms: u64,
+    /// The leader whose epoch a timeout has ended here, and when, ms; until this server serves again.
+    suspect: Option<(Sid, u64)>,
     /// How many timeouts have led to no quick replacement of the leader.
-    needless_timeouts: u32,
+    needless_timeouts: Backoff,
     /// How many attempts to join a leader have timed out since this server last served.
-    failed_joins: u32,
+    pub(crate) failed_joins: Backoff,
     search_began_ms: u64,
     /// How long the last search for a leader took, ms; 0 after a hand-over.
     search_ms: u64,
@@ -52,8 +50,8 @@ pub(crate) struct FailureDetector {
     round_trips: RecentDuration,
     /// When this server last left packets unread because its log was too far behind.
     pub(crate) backlogged_ms: Option<u64>,
-    /// How often this server has stepped down because of its disk, and when last, ms.
-    disk_failures: (u32, u64),
+    /// How often this server has stepped down because of its disk.
+    pub(crate) disk_failures: Backoff,
     /// The sessions that leaders report as unheard, and since when, ms.
     unheard: BTreeMap<SessionId, u64>,
     has_overdue_session: bool,
@@ -62,11 +60,7 @@ pub(crate) struct FailureDetector {
 impl FailureDetector {
     /// The leader, which may be this server, and its quorum have lost each other by a timeout.
     pub(crate) const fn timed_out(&mut self, now: Now, leader: Sid) {
-        (self.suspect, self.timed_out_ms) = (Some(leader), now.steady_ms);
-    }
-
-    pub(crate) fn join_timed_out(&mut self) {
-        self.failed_joins = (self.failed_joins + 1).min(DOUBLINGS_MAX);
+        self.suspect = Some((leader, now.steady_ms));
     }
 
     pub(crate) const fn search_began(&mut self, now: Now) {
@@ -93,10 +87,6 @@ impl FailureDetector {
         self.flush.map_or(0, |(_, since_ms)| now.steady_ms.saturating_sub(since_ms))
     }
 
-    pub(crate) fn disk_failed(&mut self, now: Now) {
-        self.disk_failures = ((self.disk_failures.0 + 1).min(DOUBLINGS_MAX), now.steady_ms);
-    }
-
     /// F7: the leader has not heard of these sessions in its epoch. A live client pings within a third of its timeout.
     pub(crate) fn note_unheard(&mut self, now: Now, sessions: &[(SessionId, i32)]) {
         let since_ms = |session| self.unheard.get(session).copied().unwrap_or(now.steady_ms);
@@ -111,7 +101,7 @@ impl Core {
     /// How long a serving zkd leader, or its quorum, may be silent at present, ms.
     pub(crate) fn silence_max_ms(&self) -> u64 {
         let (detector, (_, sync_ms)) = (&self.detector, self.timeout_ms());
-        let grown_ms = self.peer_timeout_ms().saturating_mul(1 << detector.needless_timeouts.saturating_sub(1));
+        let grown_ms = detector.needless_timeouts.excusing(1).grow(self.peer_timeout_ms(), sync_ms);
         let election_ms = ELECTION_STEPS * (detector.flushes.ms() + detector.round_trips.ms());
         if detector.has_overdue_session { sync_ms } else { grown_ms.max(election_ms).min(sync_ms) }
     }
@@ -127,13 +117,12 @@ impl Core {
         let (init_ms, sync_ms) = self.timeout_ms();
         let network_ms = self.detector.search_ms.max(self.detector.round_trips.ms());
         let first_ms = usual_ms + (JOIN_PER_SEARCH * network_ms).min(sync_ms);
-        first_ms.saturating_mul(1 << self.detector.failed_joins).min(init_ms.max(usual_ms))
+        self.detector.failed_joins.grow(first_ms, init_ms.max(usual_ms))
     }
 
     /// How long a leader's log may make no progress while its followers commit without it, ms.
     pub(crate) fn log_stall_max_ms(&self) -> u64 {
-        let (_, sync_ms) = self.timeout_ms();
-        sync_ms.saturating_mul(2 << self.detector.disk_failures.0)
+        self.detector.disk_failures.grow(2 * self.timeout_ms().1, u64::MAX)
     }
 
     /// Whether an election would renew the session of a client that seems dead, and that has ephemerals.
@@ -143,12 +132,12 @@ impl Core {
 
     /// This server begins to serve under `leader`.
     pub(crate) fn note_leader(&mut self, now: Now, leader: Sid) {
-        let is_late = now.steady_ms > self.detector.timed_out_ms + self.peer_timeout_ms();
-        let detector = &mut self.detector;
-        if detector.suspect.take().is_some_and(|suspect| suspect == leader || is_late) {
-            detector.needless_timeouts = (detector.needless_timeouts + 1).min(DOUBLINGS_MAX);
+        let (timeout_ms, detector) = (self.peer_timeout_ms(), &mut self.detector);
+        if detector.suspect.take().is_some_and(|(sid, at_ms)| sid == leader || now.steady_ms > at_ms + timeout_ms) {
+            detector.needless_timeouts.fail(now.steady_ms);
         }
-        (detector.failed_joins, detector.search_ms, detector.has_overdue_session) = (0, 0, false);
+        (detector.failed_joins, detector.search_ms, detector.has_overdue_session) = (Backoff::NONE, 0, false);
+        self.provenance.refusals = Backoff::NONE;
     }
 
     /// Times the flushes, and forgets old timeouts. A member calls it after every input.
@@ -162,11 +151,7 @@ impl Core {
         if !is_synced {
             detector.flush.get_or_insert((durable, now.steady_ms));
         }
-        if now.steady_ms.saturating_sub(detector.timed_out_ms) > forget_ms {
-            detector.needless_timeouts = 0;
-        }
-        if now.steady_ms.saturating_sub(detector.disk_failures.1) / FORGET_SYNC_LIMITS > stall_max_ms {
-            detector.disk_failures.0 = 0;
-        }
+        detector.needless_timeouts.forget_after(forget_ms, now.steady_ms);
+        detector.disk_failures.forget_after(stall_max_ms.saturating_mul(FORGET_SYNC_LIMITS), now.steady_ms);
     }
 }

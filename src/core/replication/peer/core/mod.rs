@@ -38,8 +38,8 @@ use super::config::PeerConfig;
 use super::local_sessions::LocalSessions;
 use super::outbox::Outbox;
 use super::role_status::{MoveVerdict, RoleStatus};
-use super::succession::Attempts;
 use super::{Output, RecoveredState};
+use crate::backoff::Backoff;
 use crate::config::QuorumConfig;
 use crate::database::pipeline::SharedDatabase;
 use crate::database::storage::epochs::{EpochFile, Epochs};
@@ -65,7 +65,7 @@ pub(super) struct Core {
     /// The last known card of each server.
     cards: BTreeMap<Sid, MemberCard>,
     /// The hand-overs that this server has begun by itself.
-    pub(super) attempts: Attempts,
+    pub(super) attempts: BTreeMap<Sid, Backoff>,
     move_verdict: Option<MoveVerdict>,
     pub(super) ended_roles: u64,
     pub(super) provenance: Provenance,
@@ -105,7 +105,7 @@ impl Core {
             provenance: Provenance::new(durable.zxid(), record),
             random: fastrand::Rng::with_seed(config.seed),
             cards: BTreeMap::new(),
-            attempts: Attempts::default(),
+            attempts: BTreeMap::new(),
             move_verdict: None,
             ended_roles: 0,
             repairs: Repairs::default(),

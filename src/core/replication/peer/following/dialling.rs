@@ -1,6 +1,7 @@
 //! Connecting to the server to learn from: the leader, or for an observer one of the observer masters, if there are any.
 
 use super::super::LearnerPort;
+use crate::backoff::Backoff;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::Leave;
 use crate::wire::ids::{LinkId, Now, Sid};
@@ -13,6 +14,8 @@ const ROUNDS_MAX: u32 = 12;
 const REFUSAL_MS: u64 = 500;
 /// How long TCP may take to connect, ms. It covers one lost packet.
 const CONNECT_MS: u64 = 1200;
+/// The longest wait between two rounds, ms.
+const REDIAL_MAX_MS: u64 = 1280;
 
 /// The attempts to connect.
 #[derive(Debug)]
@@ -22,7 +25,7 @@ pub(super) struct Dialling {
     candidates: Vec<Sid>,
     /// The index of the server that is being tried, or was reached.
     at: usize,
-    rounds: u32,
+    rounds: Backoff,
     dialled_ms: u64,
     redial_at_ms: Option<u64>,
     /// Until when the leader may still be waiting for a better vote.
@@ -43,7 +46,7 @@ impl Dialling {
             port: if masters.is_empty() { LearnerPort::Quorum } else { LearnerPort::ObserverMaster },
             candidates: if masters.is_empty() { vec![leader] } else { masters },
             at: 0,
-            rounds: 0,
+            rounds: Backoff::NONE,
             dialled_ms: now.steady_ms,
             redial_at_ms: None,
             undecided_until_ms,
@@ -67,7 +70,7 @@ impl Dialling {
 
     /// Connects again to the server that was reached.
     pub(super) fn again(&mut self, core: &mut Core, now: Now) -> LinkId {
-        (self.rounds, self.until_ms) = (0, until_ms(core, now));
+        (self.rounds, self.until_ms) = (Backoff::NONE, until_ms(core, now));
         self.dial(core, now)
     }
 
@@ -75,7 +78,7 @@ impl Dialling {
     /// will not for some time, so an election has to find out whether another server can lead.
     pub(super) fn failed(&mut self, core: &mut Core, now: Now) -> Result<Option<LinkId>, Leave> {
         if now.steady_ms.saturating_sub(self.dialled_ms) >= core.join_timeout_ms(REFUSAL_MS) {
-            core.detector.join_timed_out();
+            core.detector.failed_joins.fail(now.steady_ms);
             if self.port == LearnerPort::Quorum {
                 return Err(self.give_up(core, "the leader does not respond"));
             }
@@ -84,21 +87,22 @@ impl Dialling {
         if self.at < self.candidates.len() {
             return Ok(Some(self.dial(core, now)));
         }
-        (self.at, self.rounds) = (0, self.rounds + 1);
+        self.at = 0;
+        self.rounds.fail(now.steady_ms);
         core.random.shuffle(&mut self.candidates);
         let config = core.quorum();
         let (target, least_ms) = match self.port {
             LearnerPort::Quorum => ("the leader", 0),
             LearnerPort::ObserverMaster => ("an observer master", config.observer_reconnect_ms),
         };
-        if self.rounds >= ROUNDS_MAX && now.steady_ms < self.undecided_until_ms {
+        if self.rounds.failures() >= ROUNDS_MAX && now.steady_ms < self.undecided_until_ms {
             self.redial_at_ms = Some(self.undecided_until_ms);
             return Ok(None);
         }
-        if self.rounds >= ROUNDS_MAX {
+        if self.rounds.failures() >= ROUNDS_MAX {
             return Err(self.give_up(core, &format!("{target} cannot be reached")));
         }
-        let wait_ms = (5 << self.rounds.min(8)).min(config.connect_retry_ms).max(least_ms);
+        let wait_ms = self.rounds.grow(5, config.connect_retry_ms.min(REDIAL_MAX_MS)).max(least_ms);
         self.redial_at_ms = Some(now.steady_ms + wait_ms);
         Ok(None)
     }

@@ -14,7 +14,7 @@ use super::super::role_status::RoleStatus;
 use super::super::{LearnerPort, Output};
 use crate::events::Event;
 use crate::metrics::Counter;
-use crate::replication::zab::{LearnerInfo, LearnerRequest, LoggedTxn, MoveMessage, PROTOCOL_VERSION, Packet};
+use crate::replication::zab::{LearnerInfo, LearnerRequest, LoggedTxn, MoveMessage, Packet, PeerFeatures};
 use crate::wire::ids::{LinkId, Now, SessionId, Sid, Zxid};
 use crate::wire::proto::OpCode;
 
@@ -26,8 +26,8 @@ pub(super) struct Observers {
     /// The last txn that was sent to the observers.
     passed_on: Zxid,
     ping_at_ms: u64,
-    /// Whether the leader answers this server's heartbeats.
-    has_heartbeats: bool,
+    /// What the leader can do. The observers' writes and heartbeats depend on it.
+    leader: PeerFeatures,
     /// Heartbeats of observers, each with the time of its arrival, ms. They are answered when a later one of this server is.
     heartbeats: VecDeque<(u64, LinkId, Packet)>,
     /// The sessions of which observers have heard since the last PING to the leader, with their timeouts, ms.
@@ -41,14 +41,14 @@ pub(super) struct Observers {
 
 impl Observers {
     /// Begins to accept observers.
-    pub(super) fn begin(core: &mut Core, now: Now, epoch: Zxid, has_heartbeats: bool) -> Self {
+    pub(super) fn begin(core: &mut Core, now: Now, epoch: Zxid, leader: PeerFeatures) -> Self {
         core.outbox.after_log(Output::Listen(Some(LearnerPort::ObserverMaster)));
         Self {
             epoch: LearnersEpoch { zxid: epoch, has_begun: true },
             learners: LearnerHandlers::new(),
             passed_on: Zxid::ZERO,
             ping_at_ms: now.steady_ms,
-            has_heartbeats,
+            leader,
             heartbeats: VecDeque::new(),
             heard: BTreeMap::new(),
             locations: BTreeMap::new(),
@@ -117,6 +117,7 @@ impl Observers {
         }
         for packet in packets {
             let Some(learner) = self.learners.get_mut(&link) else { break };
+            learner.note_features(&packet);
             match (learner.stage, packet) {
                 (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(core, link, info),
                 (LearnerStage::EpochSent, Packet::AckEpoch { zxid, .. }) => {
@@ -167,21 +168,11 @@ impl Observers {
         }
         let Some(learner) = self.learners.get_mut(&link) else { return };
         info!(observer = sid.map(|sid| sid.0), "an observer has connected");
-        (learner.info, learner.sid, learner.stage) = (Some(info), sid, LearnerStage::EpochSent);
-        let epochs = info.is_zkd.then(|| core.provenance.record.epochs.clone());
-        // The observer's writes go to the leader.
-        let knows_clickhouse = core.database.read().leader_knows_clickhouse();
-        let (zxid, protocol) = (self.epoch.zxid, PROTOCOL_VERSION);
-        let configurations = vec![core.membership().of_leader().clone()];
-        let leader_info = Packet::LeaderInfo {
-            zxid,
-            protocol,
-            epochs,
-            knows_clickhouse,
-            configurations,
-            answers_heartbeats: self.has_heartbeats,
-        };
-        core.outbox.send_to_learner(link, &leader_info);
+        learner.introduce(info);
+        learner.stage = LearnerStage::EpochSent;
+        let epochs = info.features.is_zkd().then(|| core.provenance.record.epochs.clone());
+        let (zxid, configurations) = (self.epoch.zxid, vec![core.membership().of_leader().clone()]);
+        core.outbox.send_to_learner(link, &Packet::LeaderInfo { zxid, features: self.leader, epochs, configurations });
     }
 
     /// Synchronises the observers that wait for it, as far as that is possible now.
@@ -246,13 +237,13 @@ impl Observers {
         match packet {
             Packet::Request(_) if core.stopping => {}
             Packet::Request(request) => self.forward(core, link, request),
-            Packet::Heartbeat(_) if self.has_heartbeats => self.heartbeats.push_back((now.steady_ms, link, packet)),
-            Packet::LastWrites => core.outbox.send_to_learner(link, &packet),
-            Packet::Cards(_) if self.has_heartbeats => {
-                self.learners.entry(link).and_modify(|learner| learner.has_cards = true);
-                core.outbox.send_to_leader(&packet);
+            Packet::Heartbeat(_) if self.leader.has_leases() => {
+                self.heartbeats.push_back((now.steady_ms, link, packet))
             }
-            Packet::Move(MoveMessage::Request(_)) if self.has_heartbeats => core.outbox.send_to_leader(&packet),
+            Packet::LastWrites => core.outbox.send_to_learner(link, &packet),
+            Packet::Cards(_) | Packet::Move(MoveMessage::Request(_)) if self.leader.has_cards() => {
+                core.outbox.send_to_leader(&packet)
+            }
             Packet::Pong { sessions, .. } => {
                 let database = core.database.read();
                 let known = |(session, _): &(SessionId, i32)| database.sessions().contains_key(session);
@@ -277,7 +268,7 @@ impl Observers {
             op if op != OpCode::CLOSE_SESSION && self.has_moved(core, request.session, Some(link)) => {
                 // The observer waits for a txn, which only the leader can make. A zkd leader answers this op code with SessionMoved.
                 let failing = LearnerRequest::failing(request.session, request.cxid);
-                LearnerRequest { op: if self.has_heartbeats { OpCode::ERROR } else { failing.op }, ..failing }
+                LearnerRequest { op: if self.leader.has_leases() { OpCode::ERROR } else { failing.op }, ..failing }
             }
             _ => request,
         };

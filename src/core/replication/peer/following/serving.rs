@@ -18,7 +18,7 @@ use crate::metrics::{AdvancedSummary, Counter, Metrics, SampleBatch};
 use crate::replication::peer::clients::Clients;
 use crate::replication::peer::core::{Core, Upstream, age_ms, drop_request};
 use crate::replication::peer::leave::{Leave, Outcome};
-use crate::replication::zab::{LearnerRequest, MoveMessage, Packet};
+use crate::replication::zab::{LearnerRequest, MoveMessage, Packet, PeerFeatures};
 use crate::wire::ids::{Epoch, Now, SessionId, Zxid};
 
 /// A learner that serves clients.
@@ -34,8 +34,8 @@ pub(super) struct Serving {
     pub(super) clients: Clients,
     /// The observers that learn from this server, if it is an observer master.
     pub(super) observers: Option<Observers>,
-    /// Whether the leader answers heartbeats. Such a leader also sends something several times in `peerTimeoutMs`.
-    pub(super) has_heartbeats: bool,
+    /// What the leader can do. With leases, it also sends something several times in `peerTimeoutMs`.
+    pub(super) leader: PeerFeatures,
     /// When the sync was sent after which the held clients are served again, ms.
     barrier_ms: Option<u64>,
     /// The last txn that the leader has named in EXPIRING. Observers that learn from this server get no lease before its commit.
@@ -46,15 +46,23 @@ pub(super) struct Serving {
 }
 
 impl Serving {
-    pub(super) fn begin(core: &mut Core, now: Now, epoch: Epoch, acknowledges: bool, upstream: Upstream) -> Self {
-        let has_heartbeats = !matches!(upstream, Upstream::Older { .. });
-        core.database.read().confirm(if has_heartbeats { 0 } else { NO_LEASES });
+    pub(super) fn begin(
+        core: &mut Core,
+        now: Now,
+        epoch: Epoch,
+        acknowledges: bool,
+        leader: PeerFeatures,
+        is_direct: bool,
+    ) -> Self {
+        let upstream = match (leader.has_leases(), is_direct) {
+            (false, _) => Upstream::Older { reached_ms: now.steady_ms },
+            (true, false) => Upstream::ObserverMaster,
+            (true, true) => Upstream::Leader,
+        };
+        core.database.read().confirm(if leader.has_leases() { 0 } else { NO_LEASES });
         core.fit_data_limit_to_tree();
-        if let Some(limits) = core.data_limits().filter(|_| has_heartbeats) {
-            core.outbox.send_to_leader(&limits);
-        }
-        if let Some(cards) = core.known_cards().filter(|_| has_heartbeats) {
-            core.outbox.send_to_leader(&cards);
+        for packet in [core.data_limits(), core.known_cards()].iter().flatten().filter(|_| leader.has_cards()) {
+            core.outbox.send_to_leader(packet);
         }
         Self {
             epoch,
@@ -63,7 +71,7 @@ impl Serving {
             leader_flushed: Zxid::ZERO,
             clients: Clients::new(core, upstream),
             observers: None,
-            has_heartbeats,
+            leader,
             barrier_ms: None,
             last_expiry: Zxid::ZERO,
             digest_doubt: DigestDoubt::new(core, upstream == Upstream::Leader),
@@ -156,7 +164,7 @@ impl Serving {
         let mut sessions = self.clients.heard(core, now, wake);
         sessions.extend(self.observers.iter_mut().flat_map(Observers::heard));
         core.outbox.report_sessions(zxid, sessions);
-        if self.has_heartbeats {
+        if self.leader.has_leases() {
             core.outbox.send_to_leader(&Packet::Heartbeat(now.steady_ms));
             core.cut_unleased(now, wake);
         }
@@ -255,8 +263,8 @@ impl Serving {
     }
 
     /// Whether this server sends packets without being pinged.
-    const fn speaks(&self) -> bool {
-        self.acknowledges || self.has_heartbeats
+    fn speaks(&self) -> bool {
+        self.acknowledges || self.leader.has_leases()
     }
 
     /// When [`Serving::tick`] is due.
@@ -334,7 +342,7 @@ impl Learner {
                 self.stay(core, designated)?;
             }
             // Finding the active sessions takes time, and every batch of syncs may cause a PING.
-            Packet::Ping(zxid) if serving.has_heartbeats => core.outbox.report_sessions(zxid, Vec::new()),
+            Packet::Ping(zxid) if serving.leader.has_leases() => core.outbox.report_sessions(zxid, Vec::new()),
             Packet::Ping(zxid) => {
                 serving.send_pong(core, now, zxid, wake);
                 serving.clients.probe(core, now);

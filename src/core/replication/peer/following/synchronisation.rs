@@ -17,7 +17,7 @@ use crate::database::storage::epochs::EpochFile;
 use crate::database::storage::log_files::follows;
 use crate::events::Event;
 use crate::replication::peer::Output;
-use crate::replication::peer::core::{Core, Upstream};
+use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::peer::role_status::{Mode, RoleStatus};
 use crate::replication::zab::{Ensemble, EpochHistory, EpochStart, HistoryState, LoggedTxn, Packet, reconfiguration};
@@ -343,7 +343,6 @@ impl Learner {
         let began_with = core.log.last.max(epoch.zxid());
         let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(self.leader, next));
         core.commit(began_with);
-        core.provenance.refusals = 0;
         core.note_leader(now, self.leader);
         // The epoch is established, so its leader's configuration alone is enough from now on.
         core.write_record(
@@ -351,12 +350,8 @@ impl Learner {
             leader_members.map_or_else(|| core.provenance.record.configurations.clone(), |members| vec![members]),
         );
         core.publish_members(now);
-        let upstream = match (epoch.has_heartbeats, self.dialling.target() == self.leader) {
-            (false, _) => Upstream::Older { reached_ms: now.steady_ms },
-            (true, false) => Upstream::ObserverMaster,
-            (true, true) => Upstream::Leader,
-        };
-        let mut serving = Serving::begin(core, now, epoch.number, !self.is_observer, upstream);
+        let is_direct = self.dialling.target() == self.leader;
+        let mut serving = Serving::begin(core, now, epoch.number, !self.is_observer, self.features, is_direct);
         for (zxid, txn) in received {
             serving.log(core, zxid, txn);
             // Members are active before the next ones are proposed.
@@ -375,7 +370,7 @@ impl Learner {
             ..RoleStatus::default()
         });
         if core.quorum().observer_master_port.is_some() && !self.is_observer {
-            serving.observers = Some(Observers::begin(core, now, epoch.zxid(), epoch.has_heartbeats));
+            serving.observers = Some(Observers::begin(core, now, epoch.zxid(), self.features));
         }
         serving.begin_resumption(core, now, wake);
         self.phase = LearnerPhase::Serving(Box::new(serving));

@@ -54,7 +54,6 @@ impl Broadcast {
         core.note_leader(now, core.me());
         // A quorum of the previous configurations has joined this epoch, so they can elect nobody with an older history.
         core.write_record(epoch.history.clone(), vec![core.members().clone()]);
-        core.provenance.refusals = 0;
         let zxid = epoch.zxid();
         core.database.write().begin_epoch(zxid);
         core.database.read().confirm(epoch.joined_ms);
@@ -137,7 +136,7 @@ impl Leader {
             return Ok(());
         }
         learner.stage = LearnerStage::Synced;
-        if learner.is_zkd() {
+        if learner.features.is_zkd() {
             // An Apache server may acknowledge NEWLEADER before the history is on its disk (zab.md 12).
             learner.acked = learner.acked.max(learner.synced_upto);
         }
@@ -270,7 +269,8 @@ impl Leader {
         let followers = self.followers(core, now);
         let has_quorum = core.quorums().is_quorum(|sid| sid == core.me() || followers.contains(&sid));
         // Apache servers are not told of a hand-over, so they stay until this leader closes their connections.
-        let is_awaited = !has_handed_over || self.learners.values().any(|one| one.is_zkd() && one.is_serving());
+        let is_awaited =
+            !has_handed_over || self.learners.values().any(|one| one.features.is_zkd() && one.is_serving());
         match replaced {
             Some(Replaced { until_ms, .. }) if has_quorum && is_awaited && now.steady_ms < until_ms => Ok(()),
             Some(Replaced { successor: Some(next), .. }) if has_handed_over => {

@@ -92,7 +92,7 @@ impl Leader {
         broadcast.coordinator.touch(now, sessions);
         for (&session, &zxid) in sessions.iter().filter_map(|(id, _)| broadcast.coordinator.expiring.get_key_value(id))
         {
-            if learner.has_heartbeats() {
+            if learner.features.takes_notices() {
                 core.outbox.send_to_learner(link, &Packet::Expiring(zxid, session));
             } else {
                 learner.last_expiry = learner.last_expiry.max(zxid);

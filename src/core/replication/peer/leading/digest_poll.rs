@@ -79,7 +79,7 @@ impl Leader {
         self.digests.is_due = false;
         let (zxid, Some(own)) = (core.log.committed, core.committed_digest()) else { return };
         self.digests.last = Some(DigestPoll { zxid, own, answers: BTreeMap::new(), until_ms: now.steady_ms + POLL_MS });
-        for learner in self.learners.values().filter(|learner| learner.is_zkd() && learner.is_serving()) {
+        for learner in self.learners.values().filter(|learner| learner.features.is_zkd() && learner.is_serving()) {
             core.outbox.send_to_learner(learner.link, &Packet::Digest(DigestMessage::Question(zxid)));
         }
     }

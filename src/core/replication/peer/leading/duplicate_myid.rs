@@ -61,7 +61,7 @@ impl Leader {
             if let Some(earlier) = self.earlier(link, later.info) {
                 let heard_ms = self.learners.get(&earlier).map_or(0, |learner| learner.heard_ms);
                 let until_ms = match self.learners.get(&earlier) {
-                    Some(earlier) if earlier.is_zkd() && earlier.is_serving() => {
+                    Some(earlier) if earlier.features.is_zkd() && earlier.is_serving() => {
                         heard_ms.max(core.pauses.listening_since_ms()) + core.peer_timeout_ms()
                     }
                     Some(_) | None => later.since_ms.max(heard_ms) + timeout_ms,
@@ -87,7 +87,7 @@ impl Leader {
         if let Some(sid) = sid_of(later.info).filter(|_| later.round.is_some_and(|round| answered >= round)) {
             self.duplicates.insert(link, Duplicate { round: None, ..later });
             core.outbox.push(Output::DuplicateMyid { sid, serves: earlier, waits: link });
-            if later.info.is_zkd {
+            if later.info.features.is_zkd() {
                 core.outbox.send_to_learner(link, &Packet::DuplicateMyid);
             }
         }

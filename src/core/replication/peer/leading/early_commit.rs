@@ -31,7 +31,8 @@ impl Leader {
         {
             return;
         }
-        for learner in self.learners.values().filter(|learner| learner.is_serving() && learner.has_heartbeats()) {
+        for learner in self.learners.values().filter(|learner| learner.is_serving() && learner.features.takes_notices())
+        {
             let quorums = core.membership().quorums(Oracle::Absent);
             let Some(follower) =
                 learner.follower().filter(|one| quorums.is_quorum(|sid| sid == core.me() || sid == *one))

@@ -10,24 +10,25 @@ use super::{Leader, LeaderPhase};
 use crate::database::storage::epochs::EpochFile;
 use crate::replication::peer::Output;
 use crate::replication::peer::core::Core;
-use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage, sid_of, too_new};
+use crate::replication::peer::learner_handler::{LearnerHandler, LearnerStage, too_new};
 use crate::replication::peer::leave::{Leave, Outcome};
-use crate::replication::zab::{
-    EpochAgreement, EpochHistory, EpochStart, LearnerInfo, PROTOCOL_VERSION, Packet, StateSummary,
-};
+use crate::replication::zab::{EpochHistory, EpochStart, LearnerInfo, Packet, PeerFeatures, StateSummary};
 use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
 
 /// Until a quorum has reported its accepted epochs.
 #[derive(Debug)]
 pub(super) struct Discovery {
-    agreement: EpochAgreement,
+    /// The highest accepted epoch that a server has reported. Servers without a vote raise it too.
+    highest: Epoch,
+    /// The followers that have reported theirs, and this server.
+    told: BTreeSet<Sid>,
     /// When this leader times out and steps down.
     pub(super) until_ms: u64,
 }
 
 impl Discovery {
     pub(super) fn begin(core: &Core, now: Now, timeout_ms: u64) -> Self {
-        Self { agreement: EpochAgreement::new(core.me(), least_epoch(core)), until_ms: now.steady_ms + timeout_ms }
+        Self { highest: least_epoch(core), told: [core.me()].into(), until_ms: now.steady_ms + timeout_ms }
     }
 }
 
@@ -95,13 +96,13 @@ impl Leader {
             return Ok(());
         }
         let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
-        let sid = sid_of(info);
-        (learner.info, learner.sid, learner.stage) = (Some(info), sid, LearnerStage::Introduced);
-        let follower = learner.follower();
+        learner.introduce(info);
+        let (sid, follower) = (learner.sid, learner.follower());
         let voter = follower.is_some_and(|sid| core.membership().is_voter(sid));
         debug!(learner = sid.map(|sid| sid.0), observer = info.observer, voter, "a learner has connected");
         if let LeaderPhase::Discovery(discovery) = &mut self.phase {
-            discovery.agreement.tell(follower, info.epoch);
+            discovery.highest = discovery.highest.max(info.epoch);
+            discovery.told.extend(follower);
             self.try_agree(core, now);
             return Ok(());
         }
@@ -121,7 +122,8 @@ impl Leader {
     /// Begins the new epoch's establishment once a quorum has reported its accepted epochs.
     pub(super) fn try_agree(&mut self, core: &mut Core, now: Now) {
         let LeaderPhase::Discovery(discovery) = &mut self.phase else { return };
-        let Some(number) = discovery.agreement.agree(core.quorums()) else { return };
+        let has_quorum = core.quorums().is_quorum(|sid| discovery.told.contains(&sid));
+        let Some(number) = discovery.highest.checked_add(1).filter(|_| has_quorum) else { return };
         let mut history = core.provenance.record.epochs.clone();
         history.begin(EpochStart::of_leader(number, core.last_zxid(), &mut core.random));
         let epoch = NewEpoch { number, history, joined_ms: 0 };
@@ -139,16 +141,9 @@ impl Leader {
     /// Sends a learner LEADERINFO.
     fn send_epoch(&mut self, core: &mut Core, link: LinkId) {
         let (Some(epoch), Some(learner)) = (self.phase.epoch(), self.learners.get_mut(&link)) else { return };
-        let epochs = learner.is_zkd().then(|| epoch.history.clone());
+        let epochs = learner.features.is_zkd().then(|| epoch.history.clone());
         let (zxid, configurations) = (epoch.zxid(), core.membership().configurations().cloned().collect());
-        let leader_info = Packet::LeaderInfo {
-            zxid,
-            protocol: PROTOCOL_VERSION,
-            epochs,
-            knows_clickhouse: true,
-            configurations,
-            answers_heartbeats: true,
-        };
+        let leader_info = Packet::LeaderInfo { zxid, features: PeerFeatures::OWN, epochs, configurations };
         core.outbox.send_to_learner(link, &leader_info);
         learner.stage = LearnerStage::EpochSent;
     }

@@ -12,7 +12,7 @@ use super::{Leader, LeaderPhase};
 use crate::events::Event;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::Outcome;
-use crate::replication::peer::succession::{Attempts, Succession, Successor, keeps_up, pause_max_ms};
+use crate::replication::peer::succession::{Succession, Successor, keeps_up, pause_max_ms, recent_attempts};
 use crate::replication::zab::{MoveMessage, MoveRequest, Packet};
 use crate::wire::ids::{LinkId, Now, Sid};
 
@@ -115,7 +115,9 @@ impl Leader {
         if self.is_busy(core).is_none()
             && let Some(successor) = self.succession(core, now).preferred()
         {
-            Attempts::note(core, now, successor);
+            let mut attempts = recent_attempts(core, now, successor);
+            attempts.fail(now.steady_ms);
+            core.attempts.insert(successor, attempts);
             let is_draining = core.is_draining(core.me());
             let reason = if is_draining { "this server is draining" } else { "it has a higher leaderPriority" };
             self.begin_pause(core, now, successor, None, reason)?;
@@ -163,7 +165,7 @@ impl Leader {
             (Successor::Nobody, _) => broadcast.transfer = Transfer::Ended,
             (Successor::Ready(successor), _) => {
                 let packet = Packet::HandOver { successor, stays };
-                let told = self.learners.values().filter(|learner| learner.is_zkd() && learner.is_serving());
+                let told = self.learners.values().filter(|learner| learner.features.is_zkd() && learner.is_serving());
                 told.for_each(|learner| core.outbox.send_to_learner(learner.link, &packet));
                 broadcast.transfer = Transfer::Ended;
                 if stays {

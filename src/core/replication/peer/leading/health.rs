@@ -34,7 +34,7 @@ impl Leader {
             |learner: &LearnerHandler| is_recent(learner.heard_ms) || now.steady_ms <= learner.excused_until_ms;
         if broadcast.is_replaced()
             || is_recent(core.pauses.listening_since_ms())
-            || self.has_quorum_of(core, true, |learner| is_heard(learner) || !learner.is_zkd())
+            || self.has_quorum_of(core, true, |learner| is_heard(learner) || !learner.features.is_zkd())
             || !self.has_quorum_of(core, true, |_| true)
         {
             return Ok(());
@@ -52,8 +52,9 @@ impl Leader {
     /// If all voters are connected and no quorum can flush, no other leader could commit either. So this one keeps its followers,
     /// and reads go on (F9). An Apache follower may have lost an ACK, which only a new connection repairs.
     pub(super) fn excuse_common_stall(&mut self, core: &Core, now: Now) {
-        let follows =
-            |sid| self.learners.values().any(|one| one.follower() == Some(sid) && one.is_serving() && one.is_zkd());
+        let follows = |sid| {
+            self.learners.values().any(|one| one.follower() == Some(sid) && one.is_serving() && one.features.is_zkd())
+        };
         if core.oracle() == Oracle::Absent
             && core.membership().pending().is_none()
             && core.members().voters().all(|sid| sid == core.me() || follows(sid))
@@ -75,7 +76,9 @@ impl Leader {
         let unheard: Vec<_> = with_timeouts.take(UNHEARD_MAX).collect();
         core.detector.note_unheard(now, &unheard);
         let packet = Packet::Unheard(unheard);
-        for learner in self.learners.values_mut().filter(|learner| learner.is_serving() && learner.has_heartbeats()) {
+        for learner in
+            self.learners.values_mut().filter(|learner| learner.is_serving() && learner.features.takes_notices())
+        {
             if !std::mem::replace(&mut learner.knows_all_heard, broadcast.unheard.is_empty()) {
                 core.outbox.send_to_learner(learner.link, &packet);
             }
@@ -96,7 +99,7 @@ impl Leader {
         if !is_too_long || !self.has_quorum_of(core, false, is_faster) {
             return Ok(());
         }
-        core.detector.disk_failed(now);
+        core.detector.disk_failures.fail(now.steady_ms);
         Err(Leave::because(format!(
             "its disk has not completed a write for {stalled_ms} ms, and the other servers can go on without it"
         )))

@@ -4,7 +4,6 @@
 use super::{Leader, LeaderPhase};
 use crate::metrics::Counter;
 use crate::replication::peer::core::Core;
-use crate::replication::peer::learner_handler::LearnerHandler;
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::zab::{Election, HistoryState, Packet};
 use crate::wire::ids::{LinkId, Now, Sid, Zxid};
@@ -32,7 +31,7 @@ impl Leader {
                 core.provenance.state = HistoryState::Replaceable;
                 self.giving_way.get_or_insert(GivingWay { member, last, until_ms: now.steady_ms + GIVING_WAY_MS });
                 // Otherwise the learners would elect one of themselves, with the same history.
-                for learner in self.learners.values().filter(|learner| learner.is_zkd()) {
+                for learner in self.learners.values().filter(|learner| learner.features.is_zkd()) {
                     core.outbox.send_to_learner(learner.link, &Packet::Refuse(last));
                 }
             }
@@ -48,7 +47,7 @@ impl Leader {
     /// Ends the role if there is nothing left to wait for.
     pub(in crate::replication::peer) fn check_support(&self, core: &Core, now: Now, election: &Election) -> Outcome {
         if let Some(GivingWay { member, last, until_ms }) = self.giving_way {
-            if now.steady_ms < until_ms && self.learners.values().any(LearnerHandler::is_zkd) {
+            if now.steady_ms < until_ms && self.learners.values().any(|learner| learner.features.is_zkd()) {
                 return Ok(());
             }
             let member = member.0;

@@ -2,11 +2,13 @@
 //!
 //! Silence is counted in intervals of this process, so its own pauses do not count.
 
-/// A connection ends after this many intervals of silence. The number doubles each time.
-const SILENT_INTERVALS: u32 = 6;
-const DOUBLINGS_MAX: u32 = 3;
+use crate::backoff::Backoff;
+
+/// A connection ends after this many intervals of silence. The number doubles each time, up to the next.
+const SILENT_INTERVALS: u64 = 6;
+const SILENT_INTERVALS_MAX: u64 = 48;
 /// A connection that has lasted this many intervals undoes the doublings.
-const STEADY_INTERVALS: u32 = 240;
+const STEADY_INTERVALS: u64 = 240;
 
 /// What a connection does at the end of an interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,10 +23,10 @@ pub(super) enum Beat {
 pub(super) struct Heartbeats {
     /// Whether its last message has shown that it has heartbeats. Other servers log an error for each one.
     are_understood: bool,
-    doublings: u32,
+    timeouts: Backoff,
     /// The intervals since the connection began, and since its last message.
-    age: u32,
-    silence: Option<u32>,
+    age: u64,
+    silence: Option<u64>,
 }
 
 impl Heartbeats {
@@ -39,17 +41,18 @@ impl Heartbeats {
     pub(super) fn interval_ended(&mut self) -> Beat {
         (self.age, self.silence) = (self.age.saturating_add(1), self.silence.map(|count| count.saturating_add(1)));
         if self.age >= STEADY_INTERVALS && self.silence == Some(1) {
-            self.doublings = 0;
+            self.timeouts = Backoff::NONE;
         }
         if !self.are_understood {
             return Beat::Skip;
         }
-        if self.silence.unwrap_or(self.age) <= SILENT_INTERVALS << self.doublings {
+        let allowed = self.timeouts.grow(SILENT_INTERVALS, SILENT_INTERVALS_MAX);
+        if self.silence.unwrap_or(self.age) <= allowed {
             return Beat::Send;
         }
         // If it has said nothing for that long, it may have been replaced by an Apache server.
-        self.are_understood = self.silence.is_some() || self.doublings < DOUBLINGS_MAX;
-        self.doublings = (self.doublings + 1).min(DOUBLINGS_MAX);
+        self.are_understood = self.silence.is_some() || allowed < SILENT_INTERVALS_MAX;
+        self.timeouts.fail(0);
         Beat::Close
     }
 }

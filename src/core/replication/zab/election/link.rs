@@ -86,7 +86,7 @@ impl ElectionLink {
 
     /// A message has arrived: a notification, or else a heartbeat.
     pub fn heard(&mut self, notification: Option<&Notification>) {
-        self.heartbeats.heard(notification.is_none_or(|notification| notification.has_heartbeats));
+        self.heartbeats.heard(notification.is_none_or(|notification| notification.features.has_early_heartbeats()));
     }
 
     /// The connection has lasted for another interval.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Context, ElectionConfig};
+use crate::backoff::Backoff;
 use crate::replication::zab::{
     Candidate, Ensemble, Membership, NO_SERVER, Notification, Oracle, OwnHistory, PeerState, Quorums, StateSummary,
     Vote,
@@ -59,7 +60,8 @@ pub(super) struct LeaderSearch {
     sent: Option<Vote>,
     /// Servers that may have missed it.
     uninformed: BTreeSet<Sid>,
-    resend_after_ms: u64,
+    /// How often it was sent again since a vote changed.
+    resends: Backoff,
     resend_at_ms: u64,
     /// While a quorum agrees: when the election is decided.
     final_at_ms: Option<u64>,
@@ -73,7 +75,9 @@ struct Candidacy {
     participants: BTreeSet<Sid>,
     /// When a vote changed last, ms.
     changed_ms: u64,
-    timeout_ms: u64,
+    first_timeout_ms: u64,
+    /// How often this server has stood again in vain.
+    retries: Backoff,
     /// Since when this server is withdrawn, or stands without a quorum, ms.
     waits_since_ms: Option<u64>,
 }
@@ -88,7 +92,7 @@ impl LeaderSearch {
             candidacy: Candidacy::new(now, BTreeSet::new(), context),
             sent: None,
             uninformed: BTreeSet::new(),
-            resend_after_ms: config.resend_min_ms,
+            resends: Backoff::NONE,
             resend_at_ms: now.steady_ms + config.resend_min_ms,
             final_at_ms: None,
         }
@@ -127,7 +131,7 @@ impl LeaderSearch {
     /// A vote has changed, so there may be a leader soon. An Apache server says that only when it is asked again.
     fn note_change(&mut self, now: Now, config: ElectionConfig) {
         self.candidacy.changed_ms = now.steady_ms;
-        self.resend_after_ms = config.resend_min_ms;
+        self.resends = Backoff::NONE;
         self.resend_at_ms = self.resend_at_ms.min(now.steady_ms + config.resend_min_ms);
     }
 
@@ -281,7 +285,8 @@ impl LeaderSearch {
             agrees(sid) || context.unreachable.contains(&sid) || heard(sid).is_some_and(has_voted)
         };
         let final_at_ms = *self.final_at_ms.get_or_insert(now.steady_ms + context.config.finalize_ms);
-        let is_final = context.attempts < QUICK_ATTEMPTS && quorums.membership().voters().into_iter().all(is_settled);
+        let is_final =
+            context.attempts.failures() < QUICK_ATTEMPTS && quorums.membership().voters().into_iter().all(is_settled);
         (is_final || final_at_ms <= now.steady_ms).then_some(choice.sid)
     }
 
@@ -289,8 +294,9 @@ impl LeaderSearch {
     fn send(&mut self, context: &mut Context, now: Now, vote: Vote, membership: &Membership) {
         let is_due = self.resend_at_ms <= now.steady_ms;
         if is_due {
-            self.resend_after_ms = (self.resend_after_ms * 2).min(context.config.resend_max_ms);
-            self.resend_at_ms = now.steady_ms + self.resend_after_ms;
+            self.resends.fail(now.steady_ms);
+            self.resend_at_ms =
+                now.steady_ms + self.resends.grow(context.config.resend_min_ms, context.config.resend_max_ms);
         }
         let mut to = std::mem::take(&mut self.uninformed);
         if self.sent.replace(vote) != Some(vote) || is_due {
@@ -306,7 +312,8 @@ impl Candidacy {
             is_withdrawn: false,
             participants,
             changed_ms: now.steady_ms,
-            timeout_ms: 2 * context.config.finalize_ms + context.grace_ms(),
+            first_timeout_ms: 2 * context.config.finalize_ms + context.grace_ms(),
+            retries: Backoff::NONE,
             waits_since_ms: None,
         }
     }
@@ -318,7 +325,7 @@ impl Candidacy {
             *self = Self::new(now, participants, context);
         } else if self.turns_at_ms().is_some_and(|at| at <= now.steady_ms) {
             if self.is_withdrawn {
-                self.timeout_ms = (2 * self.timeout_ms).min(CANDIDACY_TIMEOUT_MAX_MS);
+                self.retries.fail(now.steady_ms);
             }
             (self.is_withdrawn, self.changed_ms, self.waits_since_ms) = (!self.is_withdrawn, now.steady_ms, None);
         }
@@ -333,7 +340,8 @@ impl Candidacy {
     /// When this server withdraws or stands again: once the votes stop changing, or once every participant has had time for an
     /// attempt. Candidates that cannot win may keep the votes changing for ever.
     fn turns_at_ms(&self) -> Option<u64> {
-        let wait_ms = if self.is_withdrawn { 2 * self.timeout_ms } else { self.timeout_ms };
+        let wait_ms =
+            self.retries.grow(self.first_timeout_ms, CANDIDACY_TIMEOUT_MAX_MS) * (1 + u64::from(self.is_withdrawn));
         let attempts = self.participants.len() as u64 + 1;
         Some((self.changed_ms + wait_ms).min(self.waits_since_ms? + attempts * wait_ms))
     }

@@ -71,29 +71,37 @@ fn leader_info_has_additions_for_zkd_learners() {
     let decode = |bytes: &Bytes| Packet::decode(bytes, Recipient::Learner, MAX).map(|decoded| decoded.map(|(_, p)| p));
     let members = |text| Ensemble::parse(text).expect("members");
     let joint = vec![members("server.1=a:1:2"), members("server.1=a:1:2\nserver.2=b:1:2")];
-    let info = |epochs, knows_clickhouse, configurations: Vec<_>| Packet::LeaderInfo {
-        answers_heartbeats: !configurations.is_empty(),
-        zxid,
-        protocol: PROTOCOL_VERSION,
-        epochs,
-        knows_clickhouse,
-        configurations,
-    };
-    for info in [info(epochs.clone(), false, vec![]), info(epochs.clone(), true, joint.clone())] {
+    let info = |epochs, features, configurations| Packet::LeaderInfo { zxid, features, epochs, configurations };
+    for info in
+        [info(epochs.clone(), PeerFeatures::Apache, vec![]), info(epochs.clone(), PeerFeatures::V0_2, joint.clone())]
+    {
         assert_eq!(decode(&info.to_bytes()), Ok(Some(info)));
     }
     let mut of_earlier_release = Vec::new();
     put(&mut of_earlier_release, LEADER_INFO, zxid, Some(b"\0\x01\0\0\0\0\0\0chk1"));
-    assert_eq!(decode(&of_earlier_release.into()), Ok(Some(info(epochs, true, vec![]))));
-    let to_apache = info(None, true, joint);
+    assert_eq!(decode(&of_earlier_release.into()), Ok(Some(info(epochs, PeerFeatures::V0_1Second, vec![]))));
+    let to_apache = info(None, PeerFeatures::OWN, joint);
     assert_eq!(to_apache.to_bytes().len(), 24, "an Apache server gets the four bytes that it knows");
 }
 
 #[test]
-fn learner_info_tells_whether_the_learner_is_a_zkd() {
-    let info = LearnerInfo::of_zkd(Sid(2), false, 5, 0);
-    let bytes = Packet::LearnerInfo(info).to_bytes();
-    assert_eq!(Packet::decode(&bytes, Recipient::Leader, MAX), Ok(Some((44, Packet::LearnerInfo(info)))));
+fn learner_info_tells_the_release() {
+    use PeerFeatures::{Apache, V0_1First, V0_3, V0_4};
+    let decode = |version: &[u8], mark: &[u8]| {
+        let mut bytes = Vec::new();
+        put(&mut bytes, FOLLOWER_INFO, Zxid::ZERO, Some(&[&[0; 8], version, &[0; 8], mark].concat()));
+        let Ok(Some((_, Packet::LearnerInfo(info)))) = Packet::decode(&bytes.clone().into(), Recipient::Leader, MAX)
+        else {
+            panic!("FOLLOWERINFO is valid");
+        };
+        (info.features, Packet::LearnerInfo(info).to_bytes() == bytes)
+    };
+    assert_eq!(decode(&[0, 1, 0, 0], b""), (Apache, true));
+    assert_eq!(
+        [0, 1, 2].map(|last| decode(&[0, 1, 0, last], b"zkd1")),
+        [(V0_1First, true), (V0_3, true), (V0_4, true)]
+    );
+    assert_eq!([decode(&[0, 1, 0, 9], b"").0, decode(&[0, 1, 0, 9], b"zkd1").0], [Apache, V0_4], "later releases");
 }
 
 #[test]
