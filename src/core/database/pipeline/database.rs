@@ -169,11 +169,6 @@ impl Database {
         self.tree.publish_config(text, version, wall_ms);
     }
 
-    /// Begins a leader's epoch. Its zxid is before that of the first txn.
-    pub fn begin_epoch(&mut self, zxid: Zxid) {
-        self.last_zxid = self.last_zxid.max(zxid);
-    }
-
     /// The tree.
     #[must_use]
     pub const fn tree(&self) -> &Tree {

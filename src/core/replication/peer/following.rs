@@ -369,7 +369,7 @@ impl Learner {
             (LearnerPhase::AwaitingSync(_), Packet::Diff(_) | Packet::Trunc(_))
                 if self.asked == Some(SyncWish::Snapshot)
                     || core.is_repairing()
-                    || core.provenance.state != HistoryState::Known && core.last_zxid() > Zxid::ZERO =>
+                    || core.provenance.state != HistoryState::Known && core.log.last > Zxid::ZERO =>
             {
                 Err(Leave::avoiding(
                     self.leader,

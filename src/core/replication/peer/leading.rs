@@ -378,7 +378,7 @@ impl Leader {
             Packet::LastWrites => core.outbox.send_to_learner(link, &packet),
             Packet::DataLimits(limits) => self.share_data_limits(core, link, &limits),
             Packet::Cards(cards) => self.share_cards(core, link, &cards),
-            Packet::Move(MoveMessage::Request(request)) => self.move_asked(core, now, request, Some(link))?,
+            Packet::Move(MoveMessage::Request(request)) => self.move_asked(core, now, request, Some(link)),
             Packet::Digest(message) => self.digest_message(core, now, link, message)?,
             Packet::Pong { zxid, sessions } => {
                 self.ping_answered(link, zxid);
@@ -512,7 +512,7 @@ impl Leader {
             self.digests.check_own(core);
             self.check_silence(core, now)?;
             core.cut_unleased(now, wake);
-            self.consider_moving(core, now)?;
+            self.consider_moving(core, now);
         }
         self.commit_alone(core, now);
         self.check_quorum(core, now)
@@ -530,9 +530,8 @@ impl Leader {
     /// Pings learners, and disconnects those that are silent or do not acknowledge.
     fn ping(&mut self, core: &mut Core, now: Now) {
         let (first_ms, timeout_ms) = core.timeout_ms();
-        let begins_with = self.phase.epoch().map_or(Zxid::ZERO, NewEpoch::zxid);
-        let last = core.log.last.max(begins_with);
-        let last_proposal = Some(last).filter(|last| *last > begins_with);
+        let last = core.log.last;
+        let last_proposal = self.epoch().map(|_| last);
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {
             if let Some(reason) = learner.late(now.steady_ms, timeout_ms, first_ms) {

@@ -20,9 +20,6 @@ pub(super) enum LearnerStage {
     Introduced,
     /// It was sent LEADERINFO, with the new epoch.
     EpochSent,
-    /// Only at an observer master: the observer has accepted the epoch, and has txns that this server has not applied yet. The
-    /// last one is this.
-    Ahead(Zxid),
     /// It has accepted the epoch, and waits for DIFF, TRUNC or SNAP. This is the last txn in its log.
     Unsynced(Zxid),
     /// Txns are being read from the log on disk for it.

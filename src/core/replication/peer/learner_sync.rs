@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::Output;
 use super::core::Core;
 use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage};
+use super::role_status::Mode;
 use crate::config::QuorumConfig;
 use crate::metrics::{BasicSummary, Counter};
 use crate::replication::zab::{LearnerLog, LoggedTxn, Packet, SyncPlan, plan_sync};
@@ -56,22 +57,6 @@ impl Concurrent {
     }
 }
 
-/// Whether a learner has a txn of this epoch that is not applied here yet. An Apache server cannot forget that txn, and if it
-/// got this tree, it would take it for one that includes the txn. Once the txn is applied here, a DIFF is enough.
-fn is_in_flight(zxid: Zxid, applied: Zxid, epoch: LearnersEpoch) -> bool {
-    zxid > applied && zxid.epoch() == epoch.zxid.epoch()
-}
-
-/// Whether a learner waits for a txn that is applied now.
-pub(super) fn waits_for(learners: &LearnerHandlers, applied: Zxid, epoch: LearnersEpoch) -> bool {
-    let waits = |learner: &LearnerHandler| {
-        let LearnerStage::Unsynced(zxid) = learner.stage else { return false };
-        let zxid = learner.may_have_committed.unwrap_or(zxid);
-        zxid.epoch() == epoch.zxid.epoch() && zxid <= applied
-    };
-    learners.values().any(waits)
-}
-
 /// Whether this learner is an Apache server that has more txns than this server. It cannot forget them (docs/design.md,
 /// "Replication").
 fn has_more(learner: &LearnerHandler, zxid: Zxid, last: Zxid) -> bool {
@@ -113,9 +98,17 @@ fn synchronise(
     let learner = learners.get(&link)?;
     let LearnerStage::Unsynced(zxid) = learner.stage else { return None };
     let applied = core.database.read().last_zxid();
-    // A follower's tree has the epoch's zxid only after the first txn of the epoch.
+    // Until its first txn is applied, the beginning of the epoch stands for the tree.
     let last = if epoch.has_begun { applied.max(epoch.zxid) } else { applied };
-    if !learner.features.is_zkd() && epoch.has_begun && is_in_flight(zxid, last, epoch)
+    // An Apache server waits until this one has overtaken it, unless the epoch cannot begin without it.
+    let has_more = has_more(learner, zxid, last);
+    // An observer may come from another server, with txns whose COMMIT has not reached this observer master yet.
+    let is_ahead = learner.is_observer()
+        && zxid > last
+        && zxid.epoch() == epoch.zxid.epoch()
+        && core.role_status.mode != Mode::Leader;
+    if has_more && (epoch.has_begun || !is_needed(learners, core, link, last))
+        || is_ahead
         || learner.may_have_committed > Some(last)
     {
         return None;
@@ -129,13 +122,6 @@ fn synchronise(
     // Followers are never throttled: without them there is no quorum.
     if learner.is_observer() && concurrent.is_full_for(&plan, config) {
         return Some((link, "too many other learners are being synchronised; it has to reconnect later"));
-    }
-    // An Apache server with more txns gets the tree. Once the epoch has begun, the snapshot has the epoch's zxid. Before, it
-    // must not: whoever has the beginning of an epoch has everything before it. Then the snapshot gets the learner's own last
-    // zxid, and only if the epoch cannot begin without this learner.
-    let has_more = matches!(plan, SyncPlan::Snap) && has_more(learner, zxid, last);
-    if has_more && !epoch.has_begun && (zxid.counter() == 0 || !is_needed(learners, core, link, last)) {
-        return None;
     }
     let learner = learners.get_mut(&link)?;
     debug!(learner = learner.sid.map(|sid| sid.0), has = %zxid, last = %last, ?plan, "synchronising a learner");
@@ -158,9 +144,9 @@ fn synchronise(
         SyncPlan::Snap => {
             let database = Arc::clone(&core.database);
             let mut start = core.snapshots.begin_transfer(&mut database.write(), link);
-            // After a restart, an Apache server finds its newer txns in its log again, and would replay them on a snapshot with
-            // an older zxid.
-            start.zxid = if has_more { zxid } else { last };
+            // After a restart, an Apache server replays the txns in its log that are newer than its snapshot. The epoch's first txn
+            // is newer than those, and will not change the tree. The epoch's own zxid would say that the epoch has begun.
+            start.zxid = if has_more { Zxid::new(epoch.zxid.epoch(), 1) } else { last };
             core.outbox.snapshot_to_learner(link, start);
             send_new_leader(learners, core, link, epoch, SyncMethod::Snapshot);
         }

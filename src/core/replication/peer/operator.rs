@@ -77,14 +77,14 @@ impl QuorumPeer {
         Ok(())
     }
 
-    pub(super) fn move_leader(&mut self, now: Now, wanted: Option<Sid>, is_dry_run: bool) -> Outcome {
+    pub(super) fn move_leader(&mut self, now: Now, wanted: Option<Sid>, is_dry_run: bool) {
         let core = &mut self.core;
         let request = MoveRequest { asker: core.me(), wanted, is_dry_run };
         let verdict = match &mut self.role {
             Role::Leading(leader) => return leader.move_asked(core, now, request, None),
             Role::Following(learner) if learner.can_send_cards() => {
                 core.outbox.send_to_leader(&Packet::Move(MoveMessage::Request(request)));
-                return Ok(());
+                return;
             }
             Role::Following(learner) if learner.epoch().is_some() => match learner.leader() {
                 leader if wanted == Some(leader) => Ok(leader),
@@ -100,6 +100,5 @@ impl QuorumPeer {
             }
         };
         core.report_verdict(request, verdict);
-        Ok(())
     }
 }

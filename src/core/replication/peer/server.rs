@@ -286,8 +286,8 @@ impl QuorumPeer {
             Input::Announce(card) => self.announce(*card),
             Input::NewSettings(new) => self.change_settings(*new),
             Input::CloseSession(session) => self.close_session(now, session, wake)?,
-            Input::MoveLeader(wanted) => self.move_leader(now, wanted, false)?,
-            Input::CheckLeaderMove(wanted) => self.move_leader(now, wanted, true)?,
+            Input::MoveLeader(wanted) => self.move_leader(now, wanted, false),
+            Input::CheckLeaderMove(wanted) => self.move_leader(now, wanted, true),
             Input::Tick => self.tick(now, wake)?,
             Input::Stop => {
                 self.core.stopping = true;

@@ -6,7 +6,7 @@ use super::core::Core;
 use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage};
 use crate::backoff::Backoff;
 use crate::replication::zab::Ensemble;
-use crate::wire::ids::{Now, Sid, Zxid};
+use crate::wire::ids::{Now, Sid};
 
 /// Each attempt to hand over to a server doubles the wait before the next one, up to this factor.
 const WAIT_FACTOR_MAX: u64 = 64;
@@ -55,8 +55,6 @@ pub(super) struct Succession<'a> {
     pub(super) learners: &'a LearnerHandlers,
     pub(super) core: &'a Core,
     pub(super) now: Now,
-    /// The last txn of this epoch, if it has one.
-    pub(super) last: Option<Zxid>,
 }
 
 impl<'a> Succession<'a> {
@@ -75,7 +73,7 @@ impl<'a> Succession<'a> {
     }
 
     fn has_all(self, learner: &LearnerHandler) -> bool {
-        self.last.is_none_or(|last| learner.acked >= last)
+        learner.acked >= self.core.log.last
     }
 
     /// Whether the told learners for which `counts` is true are a quorum, with this server or without it.

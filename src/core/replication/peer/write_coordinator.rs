@@ -64,18 +64,16 @@ impl WriteCoordinator {
             reap_at_ms,
             expiring: BTreeMap::new(),
         };
+        if core.config.ensemble.is_some() {
+            // Step 7 of docs/replication.md. An Apache learner may already have a snapshot with this txn's zxid.
+            serving.propose_nothing(core, now)?;
+        }
         serving.close_orphans(core, now)?;
         Ok(serving)
     }
 
-    /// Applies what is committed, and sends the responses to clients. Returns the last txn in the tree.
-    pub(super) fn apply(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        latencies: &[AdvancedSummary],
-        wake: &mut Vec<Waker>,
-    ) -> Zxid {
+    /// Applies what is committed, and sends the responses to clients.
+    pub(super) fn apply(&mut self, core: &mut Core, now: Now, latencies: &[AdvancedSummary], wake: &mut Vec<Waker>) {
         let applied = core.apply(now, core.log.committed, latencies, wake);
         let last = core.database.read().last_zxid();
         let changes = self.prepare.applied(last);
@@ -97,7 +95,6 @@ impl WriteCoordinator {
                 self.ended.insert(now, session, init_ms + 2 * sync_ms);
             }
         }
-        last
     }
 
     /// Ends sessions that have ephemerals but are missing in the session table, which should not happen (SE-08).

@@ -130,7 +130,7 @@ impl Core {
 
     /// This server's history, for elections and discovery.
     pub(crate) fn own_history(&self) -> OwnHistory {
-        OwnHistory::new(self.provenance.state, StateSummary::new(self.epochs.current, self.last_zxid()))
+        OwnHistory::new(self.provenance.state, StateSummary::new(self.epochs.current, self.log.last))
     }
 
     /// D2: whether the epochs of a leader show that it lacks a committed txn of this server, or has other txns under its zxids.
@@ -168,7 +168,7 @@ impl Core {
     /// D3: whether a DIFF could continue this server's log with the txns of another history. Members that are restored to different
     /// points in time have marks in common, and get the same zxid.
     pub(crate) fn doubts_last_txn(&self, epochs: Option<&EpochHistory>) -> bool {
-        let (last, own) = (self.last_zxid(), &self.provenance.record.epochs);
+        let (last, own) = (self.log.last, &self.provenance.record.epochs);
         self.doubts_origin(epochs)
             || last.counter() == 0 && epochs.is_some_and(|leader| leader.begins_elsewhere(last.epoch(), own))
     }
@@ -177,7 +177,7 @@ impl Core {
     pub(crate) fn last_txn(&self) -> Option<(TxnHeader, Zxid)> {
         let applied = self.log.history.back_from(self.log.last).map(|(zxid, txn)| (*zxid, txn));
         let mut txns = self.log.in_flight.txns().rev().chain(applied);
-        let (zxid, txn) = txns.next().filter(|(zxid, _)| *zxid == self.last_zxid())?;
+        let (zxid, txn) = txns.next().filter(|(zxid, _)| *zxid == self.log.last)?;
         let before = if zxid.counter() > 1 { Zxid(zxid.0 - 1) } else { txns.next()?.0 };
         Some((TxnHeader::decode(txn).ok()?.1, before))
     }
@@ -199,7 +199,7 @@ impl Core {
 
     /// Whether this server has a history that a leader has to continue. The beginning of an epoch stands for all txns before it.
     fn has_history(&self) -> bool {
-        self.last_zxid() > Zxid::ZERO && self.provenance.state != HistoryState::Replaceable
+        self.log.last > Zxid::ZERO && self.provenance.state != HistoryState::Replaceable
             || self.repairs.remains.is_some()
     }
 

@@ -23,7 +23,7 @@ pub(crate) struct LogTail {
     pub(crate) history: History,
     /// The txns that are logged and not applied yet, and the responses that wait behind them.
     pub(crate) in_flight: InFlight,
-    /// The last txn in the log, or on its way there; -1 if the database is lost.
+    /// The last txn in the log, or on its way there; -1 if the database is lost. After a snapshot it can be the beginning of an epoch.
     pub(crate) last: Zxid,
     /// The log is synced up to here.
     pub(crate) durable: Durable,
@@ -43,11 +43,6 @@ impl LogTail {
 }
 
 impl Core {
-    /// The last zxid of this server's history, for votes: the last logged txn, or the beginning of an epoch.
-    pub(crate) fn last_zxid(&self) -> Zxid {
-        if self.log.last == Zxid(-1) { self.log.last } else { self.log.last.max(self.database.read().last_zxid()) }
-    }
-
     /// Whether txns and snapshots go to disk now. An observer may work without (EN-23).
     pub(crate) fn keeps_log(&self) -> bool {
         self.wants_log() && !self.snapshots.has_unlogged

@@ -121,11 +121,7 @@ impl Observers {
             match (learner.stage, packet) {
                 (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(core, link, info),
                 (LearnerStage::EpochSent, Packet::AckEpoch { zxid, .. }) => {
-                    learner.stage = if zxid.epoch() == self.epoch.zxid.epoch() {
-                        LearnerStage::Ahead(zxid)
-                    } else {
-                        LearnerStage::Unsynced(zxid)
-                    };
+                    learner.stage = LearnerStage::Unsynced(zxid);
                     self.synchronise(core);
                 }
                 (LearnerStage::NewLeaderSent, Packet::Ack(zxid)) if zxid == self.epoch.zxid => {
@@ -177,15 +173,6 @@ impl Observers {
 
     /// Synchronises the observers that wait for it, as far as that is possible now.
     fn synchronise(&mut self, core: &mut Core) {
-        // An observer may come from another server, and have txns whose COMMIT has not reached this one yet.
-        let last = core.database.read().last_zxid().max(self.epoch.zxid);
-        for learner in self.learners.values_mut() {
-            if let LearnerStage::Ahead(zxid) = learner.stage
-                && zxid <= last
-            {
-                learner.stage = LearnerStage::Unsynced(zxid);
-            }
-        }
         self.pass_on(core, None);
         let rejected = synchronise_waiting(&mut self.learners, core, self.epoch);
         self.reject(core, rejected);
@@ -194,7 +181,7 @@ impl Observers {
     /// Txns were applied, and these sessions have ended.
     pub(super) fn applied(&mut self, core: &mut Core, ended: &[SessionId]) {
         ended.iter().for_each(|session| self.session_is_gone(*session));
-        if self.learners.values().any(|learner| matches!(learner.stage, LearnerStage::Ahead(_))) {
+        if self.learners.values().any(|learner| matches!(learner.stage, LearnerStage::Unsynced(_))) {
             self.synchronise(core);
         }
     }

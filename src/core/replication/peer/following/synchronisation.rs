@@ -71,7 +71,7 @@ impl Synchronisation {
 
     /// DIFF: begins after this server's last txn.
     pub(super) fn continue_log(core: &mut Core, epoch: LeaderEpoch) -> Self {
-        let synchronisation = Self::begin(epoch, core.last_zxid().max(Zxid::ZERO));
+        let synchronisation = Self::begin(epoch, core.log.last.max(Zxid::ZERO));
         synchronisation.record_leader(core);
         synchronisation
     }
@@ -83,7 +83,7 @@ impl Synchronisation {
         match &self.epoch.history {
             // After a crash the disk has either history, so the marks of neither may vouch for it.
             _ if core.provenance.state == HistoryState::Replaceable => epochs = EpochHistory::default(),
-            Some(of_leader) if core.last_zxid() <= Zxid::ZERO => epochs.clone_from(of_leader),
+            Some(of_leader) if core.log.last <= Zxid::ZERO => epochs.clone_from(of_leader),
             Some(of_leader) => epochs.keep_common(of_leader),
             // An epoch without txns may never have been established, and then is not in this leader's history.
             None => epochs.truncate(core.log.last.epoch()),
@@ -319,11 +319,9 @@ impl Learner {
             let reason = format!("txn {zxid} came after {last}: transactions between them are missing");
             return self.ask_for_snapshot(core, now, &reason);
         }
-        if synchronisation.epoch.history.is_none()
-            && synchronisation.snapshot.is_none()
-            && zxid.epoch() < core.epochs.current
-        {
-            // An Apache server keeps txns that were never committed in its log, below the snapshot that has replaced them.
+        if synchronisation.snapshot.is_none() && zxid.epoch() < core.epochs.current {
+            // A log that an Apache server has written can have txns that were never committed, below the snapshot that has
+            // replaced them.
             let reason =
                 format!("the leader sent {zxid}, which was not in the history of epoch {}", core.epochs.current);
             return self.ask_for_snapshot(core, now, &reason);

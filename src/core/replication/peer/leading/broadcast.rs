@@ -11,7 +11,7 @@ use crate::events::Event;
 use crate::metrics::{AdvancedSummary, Counter};
 use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::LearnerStage;
-use crate::replication::peer::learner_sync::{LearnersEpoch, sample_syncs, waits_for};
+use crate::replication::peer::learner_sync::sample_syncs;
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::peer::succession::designated_leader;
 use crate::replication::peer::write_coordinator::WriteCoordinator;
@@ -55,7 +55,6 @@ impl Broadcast {
         // A quorum of the previous configurations has joined this epoch, so they can elect nobody with an older history.
         core.write_record(epoch.history.clone(), vec![core.members().clone()]);
         let zxid = epoch.zxid();
-        core.database.write().begin_epoch(zxid);
         core.database.read().confirm(epoch.joined_ms);
         core.log.in_flight.confirm(0);
         Event::Leads { epoch: epoch.number }.report();
@@ -250,9 +249,8 @@ impl Leader {
     /// Applies what is committed, and sends the responses to clients.
     pub(in crate::replication::peer) fn apply(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
-        let last = broadcast.coordinator.apply(core, now, LATENCIES, wake);
-        let epoch = LearnersEpoch { zxid: broadcast.epoch.zxid(), has_begun: true };
-        if waits_for(&self.learners, last, epoch) {
+        broadcast.coordinator.apply(core, now, LATENCIES, wake);
+        if self.learners.values().any(|learner| matches!(learner.stage, LearnerStage::Unsynced(_))) {
             self.synchronise_waiting(core);
         }
         self.poll_digests(core, now);

@@ -125,7 +125,7 @@ impl Leader {
         let has_quorum = core.quorums().is_quorum(|sid| discovery.told.contains(&sid));
         let Some(number) = discovery.highest.checked_add(1).filter(|_| has_quorum) else { return };
         let mut history = core.provenance.record.epochs.clone();
-        history.begin(EpochStart::of_leader(number, core.last_zxid(), &mut core.random));
+        history.begin(EpochStart::of_leader(number, core.log.last, &mut core.random));
         let epoch = NewEpoch { number, history, joined_ms: 0 };
         name_first_configuration(core, epoch.zxid());
         core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));

@@ -71,8 +71,7 @@ impl Leader {
     }
 
     fn succession<'a>(&'a self, core: &'a Core, now: Now) -> Succession<'a> {
-        let last = Some(core.log.last).filter(|last| Some(last.epoch()) == self.epoch());
-        Succession { learners: &self.learners, core, now, last }
+        Succession { learners: &self.learners, core, now }
     }
 
     /// Why no hand-over can begin now, whatever the successor.
@@ -93,21 +92,20 @@ impl Leader {
         now: Now,
         request: MoveRequest,
         link: Option<LinkId>,
-    ) -> Outcome {
+    ) {
         let successor = match self.is_busy(core) {
             Some(reason) => Err(reason.to_owned()),
             None if request.wanted == Some(core.me()) => Ok(core.me()),
             None => self.succession(core, now).for_operator(request.wanted),
         };
         if let Some(&successor) = successor.as_ref().ok().filter(|sid| !request.is_dry_run && **sid != core.me()) {
-            self.begin_pause(core, now, successor, Some((request, link)), "an operator has asked for it")?;
+            self.begin_pause(core, now, successor, Some((request, link)), "an operator has asked for it");
         }
         tell(core, (request, link), successor);
-        Ok(())
     }
 
     /// Begins to hand over if another server is preferred. It is called with every heartbeat.
-    pub(super) fn consider_moving(&mut self, core: &mut Core, now: Now) -> Outcome {
+    pub(super) fn consider_moving(&mut self, core: &mut Core, now: Now) {
         for learner in self.learners.values_mut() {
             let since_ms = learner.steady_since_ms.unwrap_or(now.steady_ms);
             learner.steady_since_ms = keeps_up(learner, core, now).then_some(since_ms);
@@ -120,30 +118,14 @@ impl Leader {
             core.attempts.insert(successor, attempts);
             let is_draining = core.is_draining(core.me());
             let reason = if is_draining { "this server is draining" } else { "it has a higher leaderPriority" };
-            self.begin_pause(core, now, successor, None, reason)?;
+            self.begin_pause(core, now, successor, None, reason);
         }
-        Ok(())
     }
 
-    fn begin_pause(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        successor: Sid,
-        asker: Option<Asker>,
-        reason: &str,
-    ) -> Outcome {
+    fn begin_pause(&mut self, core: &mut Core, now: Now, successor: Sid, asker: Option<Asker>, reason: &str) {
         Event::HandOverBegan { successor: successor.0, reason }.report();
-        // In an epoch without txns, this server and the learners that got its snapshot report the beginning of the epoch as their
-        // last zxid. To the successor they would seem ahead: they could not be part of its quorum, and would need a snapshot.
-        if self.succession(core, now).last.is_none()
-            && let Some(coordinator) = self.coordinator_mut()
-        {
-            coordinator.propose_nothing(core, now)?;
-        }
         let (round, until_ms) = (self.confirmation.request(), now.steady_ms + pause_max_ms(core));
         self.set_transfer(Transfer::Paused(Pause { successor, round, until_ms, asker, deferred: Vec::new() }));
-        Ok(())
     }
 
     /// Once nothing is in flight and the successor has everything, tells the learners that run zkd whom to follow now. Apache
