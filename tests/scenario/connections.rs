@@ -277,6 +277,7 @@ impl World {
         if self.pings
             || *packet != super::scripted_peers::PROBE
                 && !matches!(packet, Packet::Ping(_) | Packet::Pong { .. } | Packet::Heartbeat(_))
+                && *packet != Packet::Unleased(Vec::new())
         {
             self.print(format!("{from} -> {to} {}", packet_text::packet(packet)));
         }

@@ -133,7 +133,8 @@ fn name_of(work: &Work) -> Option<&'static str> {
     match work {
         Work::Flush | Work::File => Some("flush"),
         Work::SnapshotStep(_) => Some("snapshot"),
-        Work::RetryLog | Work::DatabaseStep(_) | Work::ReadLog { .. } => None,
+        Work::ReadLog { .. } => Some("read"),
+        Work::RetryLog | Work::DatabaseStep(_) => None,
     }
 }
 

@@ -34,6 +34,7 @@ pub(crate) fn packet(packet: &Packet) -> String {
         Packet::Revalidate { .. } => "REVALIDATE".to_owned(),
         Packet::Revalidated { valid, .. } => format!("REVALIDATE valid={valid}"),
         Packet::Unheard(sessions) => format!("UNHEARD with {} sessions", sessions.len()),
+        Packet::Unleased(members) => format!("UNLEASED {:?}", members.iter().map(|(sid, _)| sid.0).collect::<Vec<_>>()),
         Packet::Flushed(zxid) => format!("FLUSHED {zxid}"),
         Packet::Expiring(zxid, _) => format!("EXPIRING {zxid}"),
         Packet::Sync => "SYNC".to_owned(),
@@ -153,9 +154,10 @@ pub(crate) fn packet_bytes(from: Node, words: &[&str], requested: Option<Session
             let rest: Vec<&str> = words[1..].iter().copied().filter(|word| !word.contains('=')).collect();
             let session = SessionId(number(words, "session", 0)?);
             let (op, body) = match rest.first() {
-                Some(&"createSession") => {
-                    (zkd_core::wire::proto::OpCode::CREATE_SESSION, 10_000_i32.to_be_bytes().to_vec())
-                }
+                Some(&"createSession") => (
+                    zkd_core::wire::proto::OpCode::CREATE_SESSION,
+                    number::<i32>(words, "timeout", 10_000)?.to_be_bytes().to_vec(),
+                ),
                 Some(_) => request(&rest)?,
                 None => return Err("what is asked?".to_owned()),
             };

@@ -103,7 +103,7 @@ pub(crate) struct Server {
     pub(crate) boot: u32,
     /// The members in its configuration files, after the first change.
     pub(crate) members: Option<Membership>,
-    /// Disk work that the scenario holds: `flush`, `snapshot`.
+    /// Disk work that the scenario holds: `flush`, `snapshot`, `read`.
     pub(crate) held: BTreeSet<String>,
     /// The machine crashes before (`true`) or after this change on its disk.
     pub(crate) crash: Option<(bool, String)>,

@@ -18,10 +18,11 @@
 //! alter /a of N                         the data of a znode change in N's memory
 //! lose log.100000005 of N · lose logs of N       one log file · all files in dataLogDir are removed
 //! lose text files of N                  only Apache's files are left, as after a migration or in a copy
+//! record epoch 3 after 0x… on N         N's ensembleRecord has an epoch that was never established
 //! lines of N 1 2 3                      the voters in N's static configuration from its next start on
 //! initialize N                          the operator creates the marker `initialize` in dataDir
 //! oracle of N says yes|no [for 1 s]    the answer for the process that runs; a yes may expire
-//! hold W of N · release W of N         W does not finish until it is released: flush, snapshot
+//! hold W of N · release W of N         W does not finish until it is released: flush, snapshot, read
 //! hold transfer to N · release transfer to N     a snapshot that is sent to N stops after its first bytes
 //! pause N · resume N                   the process stands still; afterwards its timer fires before it reads anything
 //! hold N -> M · release N -> M         messages from N to M wait
@@ -38,13 +39,14 @@
 //! N -> M PACKET …                      a scripted peer sends a packet to the quorum port; FOLLOWERINFO connects
 //! N -> M PROPOSAL 0x… createSession    the txn for the session that was last requested from N
 //! N -> M vote LOOKING leader=3 zxid=0x… epoch=1 round=1 [version=] [config=] [bytes=]
+//! N -> M REQUEST createSession session=4 [timeout=1000]      a scripted learner has a new client
 //! N falls quiet                        a scripted peer stops answering pings
 //! ```
 
 use zkd_core::config::ServerSpec;
 use zkd_core::database::storage::{Dir, Disk};
 use zkd_core::replication::peer::{Input, OracleAnswer};
-use zkd_core::replication::zab::{Ensemble, EnsembleRecord, Membership};
+use zkd_core::replication::zab::{Ensemble, EnsembleRecord, EpochStart, Membership};
 use zkd_core::wire::ids::{Sid, Zxid};
 
 use super::initial_files::{self, zxid, zxids};
@@ -142,12 +144,12 @@ impl World {
                 self.release(node(from)?, node(to)?);
                 Ok(())
             }
-            ["hold", work @ ("flush" | "snapshot"), "of", id] => {
+            ["hold", work @ ("flush" | "snapshot" | "read"), "of", id] => {
                 let server = self.servers.get_mut(&node(id)?).ok_or("there is no such server")?;
                 server.held.insert(work.to_owned());
                 Ok(())
             }
-            ["release", work @ ("flush" | "snapshot"), "of", id] => {
+            ["release", work @ ("flush" | "snapshot" | "read"), "of", id] => {
                 self.release_disk(node(id)?, work);
                 Ok(())
             }
@@ -175,6 +177,12 @@ impl World {
             ["alter", path, "of", id] => {
                 self.alter(node(id)?, path);
                 Ok(())
+            }
+            ["record", "epoch", epoch, "after", after, "on", id] => {
+                let (disk, epoch) = (self.disk(node(id)?), epoch.parse().map_err(|_| "an epoch is a number")?);
+                let mut record = EnsembleRecord::load(&*disk).map_err(|error| error.to_string())??;
+                record.epochs.begin(EpochStart { epoch, after: zxid(after), mark: 99 });
+                record.save(&*disk).map_err(|error| error.to_string())
             }
             ["lose", "logs", "of", id] => {
                 remove_logs(&self.disk(node(id)?));

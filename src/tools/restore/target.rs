@@ -178,5 +178,5 @@ pub(crate) fn refuse_existing(targets: &[(RestoreTarget, Existing)]) -> anyhow::
 pub(crate) fn read_history(disk: &dyn Disk) -> io::Result<EnsembleRecord> {
     // The new history has no previous configuration, and is valid without the earlier epochs.
     let record = EnsembleRecord::load(disk)?.unwrap_or_default();
-    Ok(EnsembleRecord { epochs: record.epochs, configurations: Vec::new() })
+    Ok(EnsembleRecord { epochs: record.epochs, ..EnsembleRecord::default() })
 }

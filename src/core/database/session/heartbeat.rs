@@ -3,7 +3,10 @@
 //! A member of an ensemble learns from time to time that its clients' activity before some moment has reached a leader which
 //! still had a quorum afterwards. That moment is *confirmed*. All times are on this server's monotonic clock, in ms.
 
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{
+    AtomicU32, AtomicU64,
+    Ordering::{Relaxed, SeqCst},
+};
 
 /// In place of a confirmed time: this server expires sessions alone, or its leader confirms nothing.
 pub const NO_LEASES: u64 = u64::MAX;
@@ -12,6 +15,8 @@ pub const NO_LEASES: u64 = u64::MAX;
 #[derive(Debug, Default)]
 pub struct Heartbeat {
     heard_ms: AtomicU64,
+    /// When `heard_ms` was last read for a report to the leader.
+    polled_ms: AtomicU64,
     /// The last activity that is known to be confirmed.
     leased_ms: AtomicU64,
     /// The first activity after that. The last one would not do: that of a busy session is never confirmed yet.
@@ -26,6 +31,22 @@ impl Heartbeat {
         if steady_ms > self.heard_ms() {
             self.heard_ms.fetch_max(steady_ms, Relaxed);
         }
+    }
+
+    /// When the session was last active, for a report to the leader. Activity that is noted afterwards counts as later than `now_ms`.
+    pub fn poll(&self, now_ms: u64) -> u64 {
+        self.polled_ms.store(now_ms, SeqCst);
+        self.heard_ms.load(SeqCst)
+    }
+
+    /// Notes a request, and returns the time at which it counts. A thread can be descheduled after it has read the clock. If a report
+    /// has missed the request meanwhile, the confirmation of that report must not cover it.
+    fn note_request(&self, mut at_ms: u64) -> u64 {
+        while at_ms > self.heard_ms() {
+            self.heard_ms.fetch_max(at_ms, SeqCst);
+            at_ms = at_ms.max(self.polled_ms.load(SeqCst));
+        }
+        at_ms
     }
 
     /// When the session was last active.
@@ -50,10 +71,10 @@ impl Heartbeat {
             return true;
         }
         let end_ms = self.lease_end_ms(confirmed_ms, timeout_ms);
+        let at_ms = self.note_request(now_ms);
         if self.unconfirmed_ms.load(Relaxed) < confirmed_ms {
-            self.unconfirmed_ms.store(now_ms, Relaxed);
+            self.unconfirmed_ms.store(at_ms, Relaxed);
         }
-        self.touch(now_ms);
         now_ms < end_ms
     }
 
@@ -97,6 +118,17 @@ mod tests {
     fn a_lease_ends_one_timeout_after_the_last_confirmed_request() {
         assert_eq!(first_refusal(&leased(4000), 1000, 10_500), Some(14_000));
         assert!(first_refusal(&leased(4000), 1, 10_500).is_some_and(|ms| (14_000..=14_500).contains(&ms)));
+    }
+
+    #[test]
+    fn a_request_that_a_report_has_missed_is_not_confirmed_with_it() {
+        let heartbeat = leased(40_000);
+        heartbeat.renew(100, 50, 4000);
+        heartbeat.renew(200, 150, 4000);
+        assert_eq!(heartbeat.poll(1500), 200);
+        heartbeat.renew(1400, 1250, 4000);
+        assert_eq!(heartbeat.lease_end_ms(1500, 4000), 4200);
+        assert_eq!((heartbeat.poll(1750), heartbeat.lease_end_ms(1750, 4000)), (1500, 5500));
     }
 
     #[test]

@@ -175,7 +175,12 @@ impl Sessions {
 
     /// Marks expired sessions as closing, and returns them in the order of their ids.
     pub fn expire(&mut self, now: Now) -> Vec<SessionId> {
-        let mut expired = Vec::new();
+        self.expire_if(now, |_| true)
+    }
+
+    /// The same, but a session for which `may_expire` is false is due again at the next tick.
+    pub fn expire_if(&mut self, now: Now, may_expire: impl Fn(&Session) -> bool) -> Vec<SessionId> {
+        let (mut expired, next_tick) = (Vec::new(), self.bucket(now.steady_ms, 0));
         while let Some(due) = self.buckets.first_entry().filter(|due| *due.key() <= now.steady_ms) {
             let (at, ids) = due.remove_entry();
             for id in ids {
@@ -184,7 +189,8 @@ impl Sessions {
                     continue;
                 };
                 let bucket = bucket(session.heartbeat.heard_ms(), session.timeout_ms, self.tick_ms);
-                if bucket > now.steady_ms {
+                if bucket > now.steady_ms || !may_expire(session) {
+                    let bucket = bucket.max(next_tick);
                     session.bucket = bucket;
                     self.buckets.entry(bucket).or_default().push(id);
                 } else {

@@ -67,8 +67,7 @@ enum ClientPlace {
 
 impl GlobalSession {
     /// The session with its timeout, if it has new activity to report to the leader. That counts as reported from now on.
-    fn take_unreported(&mut self, session: SessionId) -> Option<(SessionId, i32)> {
-        let heard_ms = self.heartbeat.heard_ms();
+    fn take_unreported(&mut self, session: SessionId, heard_ms: u64) -> Option<(SessionId, i32)> {
         (heard_ms > std::mem::replace(&mut self.told_ms, heard_ms)).then_some((session, self.timeout_ms))
     }
 
@@ -135,7 +134,7 @@ impl Clients {
     pub(super) fn heard(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Vec<(SessionId, i32)> {
         let mut heard = std::mem::take(&mut self.departed);
         self.known.retain(|id, session| {
-            heard.extend(session.take_unreported(*id));
+            heard.extend(session.take_unreported(*id, session.heartbeat.poll(now.steady_ms)));
             let is_silent = session.is_silent(now);
             core.clients.cut_connection(is_silent.then_some(session.connection), wake);
             !is_silent
@@ -363,7 +362,7 @@ impl Clients {
         if self.known.get(&session).is_some_and(|known| known.connection == connection)
             && let Some(mut known) = self.known.remove(&session)
         {
-            self.departed.extend(known.take_unreported(session));
+            self.departed.extend(known.take_unreported(session, known.heartbeat.heard_ms()));
         }
     }
 

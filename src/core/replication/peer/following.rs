@@ -337,6 +337,16 @@ impl Learner {
                         "the leader is stepping down for a member that has data up to {last}"
                     )));
                 }
+                LeaderMessage::Packet(Packet::Unleased(times)) if self.features.tracks_unleased() => {
+                    let list = times.into_iter().map(|(sid, ms)| (sid, now.steady_ms.saturating_add(ms))).collect();
+                    // Before UPTODATE, the record is written ahead of the history anyway.
+                    if self.serving().is_some() {
+                        core.store_unleased(list);
+                    } else {
+                        core.provenance.unleased = Some(list);
+                    }
+                }
+                LeaderMessage::Packet(Packet::Unleased(_)) => {}
                 LeaderMessage::Database(load) => self.take_database(core, now, *load, wake)?,
                 LeaderMessage::Packet(packet) => match &mut self.phase {
                     LearnerPhase::Serving(_) => self.serve_packet(core, now, packet, &mut received, wake)?,
@@ -356,8 +366,9 @@ impl Learner {
                     return self.diverged(core, epochs.is_some());
                 }
                 core.begin_repair(now);
-                // Only the notification tells later releases from 0.2.0.
+                // Only the notification tells 0.3.0 from 0.2.0.
                 self.features = if features.has_leases() { self.features.max(features) } else { features };
+                core.provenance.unleased.take_if(|_| !features.tracks_unleased());
                 core.database.write().follow(features.knows_clickhouse());
                 self.accept_epoch(core, LeaderEpoch { number: zxid.epoch(), history: epochs, configurations })
             }

@@ -18,6 +18,7 @@ mod establishment;
 mod hand_over;
 mod health;
 mod support;
+mod unleased;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,8 +30,11 @@ use self::digest_poll::DigestPolls;
 use self::duplicate_myid::Duplicates;
 use self::establishment::{Discovery, Establishment, NewEpoch};
 use self::support::GivingWay;
+use self::unleased::Unleased;
 use super::core::{Core, refuse_all};
-use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage, learner_statuses, send_cards};
+use super::learner_handler::{
+    LearnerHandler, LearnerHandlers, LearnerStage, learner_statuses, remove_learner, send_cards,
+};
 use super::learner_sync::{LearnersEpoch, Rejected, log_read, synchronise_waiting};
 use super::leave::{Leave, Outcome};
 use super::role_status::{Mode, RoleStatus};
@@ -58,6 +62,7 @@ pub(super) struct Leader {
     /// The last FLUSHED that each follower was sent. It may have committed up to there.
     announced: BTreeMap<Sid, Zxid>,
     confirmation: Confirmation,
+    unleased: Unleased,
     /// When learners are pinged next.
     ping_at_ms: u64,
     digests: DigestPolls,
@@ -118,6 +123,7 @@ impl Leader {
             acks: Acks::default(),
             announced: BTreeMap::new(),
             confirmation: Confirmation::default(),
+            unleased: Unleased::default(),
             ping_at_ms: now.steady_ms + core.heartbeat_ms(),
             digests: DigestPolls::new(core),
             elected_ms: now.steady_ms,
@@ -250,7 +256,7 @@ impl Leader {
     fn followers(&self, core: &Core, now: Now) -> BTreeSet<Sid> {
         let timeout_ms = core.ticks_ms(core.quorum().sync_limit);
         let is_alive = |learner: &&LearnerHandler| {
-            learner.stage >= LearnerStage::Synced && now.steady_ms.saturating_sub(learner.heard_ms) <= timeout_ms
+            learner.is_synced() && now.steady_ms.saturating_sub(learner.heard_ms) <= timeout_ms
         };
         let followers = self.learners.values().filter(is_alive).filter_map(LearnerHandler::follower);
         followers.filter(|sid| !core.members().is_observer(*sid)).collect()
@@ -264,15 +270,10 @@ impl Leader {
 
     /// A learner's connection is gone.
     pub(super) fn learner_gone(&mut self, core: &mut Core, link: LinkId) {
-        let Some(learner) = self.learners.remove(&link) else { return };
-        learner.report_gone();
-        core.outbox.learner_gone(link);
+        let Some(learner) = remove_learner(&mut self.learners, core, link) else { return };
         self.duplicates.remove(&link);
-        if let LearnerStage::ReadingLog { .. } = learner.stage {
-            core.log.history.release();
-        }
         if let Some(sid) = learner.sid
-            && !self.learners.values().any(|other| other.sid == Some(sid) && other.stage >= LearnerStage::Synced)
+            && !self.learners.values().any(|other| other.sid == Some(sid) && other.is_synced())
         {
             self.acks.forget(sid);
         }
@@ -377,6 +378,7 @@ impl Leader {
             Packet::Heartbeat(_) => self.send_confirmed(core, link, packet),
             Packet::LastWrites => core.outbox.send_to_learner(link, &packet),
             Packet::DataLimits(limits) => self.share_data_limits(core, link, &limits),
+            Packet::Unleased(observers) => self.note_relayed(core, now, &observers),
             Packet::Cards(cards) => self.share_cards(core, link, &cards),
             Packet::Move(MoveMessage::Request(request)) => self.move_asked(core, now, request, Some(link)),
             Packet::Digest(message) => self.digest_message(core, now, link, message)?,
@@ -387,8 +389,11 @@ impl Leader {
             // The session may have been created by a request that was deferred, and that this leader has dropped.
             Packet::Revalidate { .. } if self.is_handing_over() => {}
             Packet::Revalidate { session, timeout_ms } => {
-                let owner = self.owner(link);
+                let (owner, barrier) = (self.owner(link), self.unleased.barrier);
                 let Some(coordinator) = self.coordinator_mut() else { return Ok(()) };
+                if takes_writes && core.log.last < barrier {
+                    coordinator.propose_nothing(core, now)?;
+                }
                 core.config.metrics.count(Counter::revalidate_count, 1);
                 let valid = coordinator.revalidate(core, now, owner, (session, timeout_ms), wake);
                 self.send_confirmed(core, link, Packet::Revalidated { session, valid });
@@ -493,9 +498,10 @@ impl Leader {
     pub(super) fn tick(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
         self.end_overdue_pause(core, now, wake)?;
         if !self.is_handing_over()
-            && let Some(coordinator) = self.coordinator_mut()
+            && let LeaderPhase::Broadcast(broadcast) = &mut self.phase
         {
-            coordinator.tick(core, now, wake)?;
+            let may_expire = |session: &_| self.unleased.may_expire(session, &self.first_links);
+            broadcast.coordinator.tick(core, now, may_expire, wake)?;
         }
         self.admit_duplicates(core, now)?;
         if let Some((until_ms, awaited)) = self.timeout()
@@ -505,8 +511,10 @@ impl Leader {
         }
         if now.steady_ms >= self.ping_at_ms {
             self.ping_at_ms = now.steady_ms + core.heartbeat_ms();
+            self.update_unleased(core, now);
             self.report_unheard(core, now);
             self.check_disk(core, now)?;
+            self.give_up_reading(core, now);
             self.excuse_common_stall(core, now);
             self.ping(core, now);
             self.digests.check_own(core);
@@ -530,8 +538,7 @@ impl Leader {
     /// Pings learners, and disconnects those that are silent or do not acknowledge.
     fn ping(&mut self, core: &mut Core, now: Now) {
         let (first_ms, timeout_ms) = core.timeout_ms();
-        let last = core.log.last;
-        let last_proposal = self.epoch().map(|_| last);
+        let last_proposal = self.epoch().map(|_| core.log.last);
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {
             if let Some(reason) = learner.late(now.steady_ms, timeout_ms, first_ms) {
@@ -539,7 +546,7 @@ impl Leader {
             }
             learner.note_missing_ack(now.steady_ms, last_proposal);
             if learner.is_forwarded_to() && learner.is_observer() {
-                core.outbox.send_to_learner(*link, &Packet::Ping(last));
+                core.outbox.send_to_learner(*link, &self.confirmation.ping());
             }
             let features = self.duplicates.get(link).map_or(learner.features, |duplicate| duplicate.info.features);
             if !learner.is_forwarded_to() && features.has_early_heartbeats() {

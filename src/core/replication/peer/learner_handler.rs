@@ -108,15 +108,13 @@ impl LearnerHandler {
         self.sid.filter(|_| !self.is_observer())
     }
 
-    pub(super) fn is_serving(&self) -> bool {
-        self.stage == LearnerStage::Serving
+    /// Whether it has acknowledged NEWLEADER.
+    pub(super) fn is_synced(&self) -> bool {
+        self.stage >= LearnerStage::Synced
     }
 
-    /// Its connection has ended.
-    pub(super) fn report_gone(&self) {
-        if self.stage >= LearnerStage::Synced {
-            Event::MemberLeft { server: self.sid.map(|sid| sid.0), observer: self.is_observer() }.report();
-        }
+    pub(super) fn is_serving(&self) -> bool {
+        self.stage == LearnerStage::Serving
     }
 
     /// Whether it is sent new proposals and commits.
@@ -136,6 +134,13 @@ impl LearnerHandler {
         } else {
             outbox.send_to_learner(self.link, commit);
         }
+    }
+
+    /// Sends UNLEASED, if it understands that.
+    pub(super) fn send_unleased(&self, core: &mut Core) {
+        let Some(list) = core.provenance.unleased.as_ref().filter(|_| self.features.tracks_unleased()) else { return };
+        let times = list.iter().map(|(sid, until_ms)| (*sid, until_ms.saturating_sub(core.pauses.last_input_ms())));
+        core.outbox.send_to_learner(self.link, &Packet::Unleased(times.collect()));
     }
 
     /// Sends UPTODATE: from now on the learner serves clients.
@@ -196,6 +201,19 @@ impl LearnerHandler {
 /// All connected learners.
 pub(super) type LearnerHandlers = BTreeMap<LinkId, LearnerHandler>;
 
+/// A learner's connection has ended.
+pub(super) fn remove_learner(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId) -> Option<LearnerHandler> {
+    let learner = learners.remove(&link)?;
+    if learner.is_synced() {
+        Event::MemberLeft { server: learner.sid.map(|sid| sid.0), observer: learner.is_observer() }.report();
+    }
+    core.outbox.learner_gone(link);
+    if let LearnerStage::ReadingLog { .. } = learner.stage {
+        core.log.history.release();
+    }
+    Some(learner)
+}
+
 /// A learner's `myid`, if it is a valid one: 0 to 255.
 pub(super) fn sid_of(info: LearnerInfo) -> Option<Sid> {
     info.sid.and_then(|sid| u8::try_from(sid).ok()).map(Sid)
@@ -231,7 +249,7 @@ pub(super) fn learner_statuses(learners: &LearnerHandlers, membership: &Membersh
         sid: learner.sid,
         voter: learner.follower().is_some_and(|sid| membership.is_voter(sid)),
         observer: learner.is_observer(),
-        synced: learner.stage >= LearnerStage::Synced,
+        synced: learner.is_synced(),
     };
     learners.values().filter(|learner| learner.stage > LearnerStage::Connected).map(status).collect()
 }

@@ -124,6 +124,8 @@ fn synchronise(
         return Some((link, "too many other learners are being synchronised; it has to reconnect later"));
     }
     let learner = learners.get_mut(&link)?;
+    // Whoever has a part of this history must know who may be serving its sessions.
+    learner.send_unleased(core);
     debug!(learner = learner.sid.map(|sid| sid.0), has = %zxid, last = %last, ?plan, "synchronising a learner");
     match plan {
         SyncPlan::Diff { from, to } => {

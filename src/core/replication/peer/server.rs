@@ -403,7 +403,7 @@ impl QuorumPeer {
         self.core.report_repairs(now);
         self.core.expire_held(now, wake);
         match &mut self.role {
-            Role::Standalone(standalone) => standalone.coordinator.tick(&mut self.core, now, wake),
+            Role::Standalone(standalone) => standalone.coordinator.tick(&mut self.core, now, |_| true, wake),
             Role::Leading(leader) => leader.tick(&mut self.core, now, wake),
             Role::Following(learner) => learner.tick(&mut self.core, now, wake),
             Role::Looking { read_only_at_ms, read_only } => {

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::core::Core;
-use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage};
+use super::learner_handler::{LearnerHandler, LearnerHandlers};
 use crate::backoff::Backoff;
 use crate::replication::zab::Ensemble;
 use crate::wire::ids::{Now, Sid};
@@ -93,7 +93,7 @@ impl<'a> Succession<'a> {
         };
         self.candidates().filter(|(sid, learner)| is_eligible(*sid, learner)).max_by_key(|&(sid, learner)| {
             let (is_available, priority) = core.rank(sid);
-            (keeps_up(learner, core, now), is_available, Reverse(removals(sid)), priority, self.has_all(learner), sid)
+            (keeps_up(learner, core, now), is_available, Reverse(removals(sid)), priority, sid)
         })
     }
 
@@ -202,7 +202,7 @@ impl<'a> Succession<'a> {
 /// The next leader, if a reconfiguration removes this one: the server with the newest ACK among those that have acknowledged
 /// the reconfiguration.
 pub(super) fn designated_leader(learners: &LearnerHandlers, core: &Core, next: &Ensemble) -> Option<Sid> {
-    let follows = |learner: &&LearnerHandler| learner.stage >= LearnerStage::Synced && learner.acked >= next.zxid();
+    let follows = |learner: &&LearnerHandler| learner.is_synced() && learner.acked >= next.zxid();
     let candidates = learners.values().filter(follows).filter_map(|learner| Some((learner.acked, learner.follower()?)));
     let eligible = candidates.filter(|(_, sid)| *sid != core.me() && next.may_lead(*sid));
     eligible.max_by_key(|&(acked, sid)| (acked, core.rank(sid), sid)).map(|(_, sid)| sid)

@@ -456,14 +456,21 @@ impl WriteCoordinator {
         apply_limits(core, &mut self.prepare, core.database.read().tree());
     }
 
-    pub(super) fn tick(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+    /// A session that is due lives on while `may_expire` is false for it.
+    pub(super) fn tick(
+        &mut self,
+        core: &mut Core,
+        now: Now,
+        may_expire: impl Fn(&Session) -> bool,
+        wake: &mut Vec<Waker>,
+    ) -> Outcome {
         if core.disk_full || core.stopping {
             return Ok(());
         }
         // The voters change, and so do their limits.
         self.update_limits(core);
-        let may_expire = now.steady_ms >= core.pauses.expires_from_ms();
-        for session in if may_expire { self.sessions.expire(now) } else { Vec::new() } {
+        let has_caught_up = now.steady_ms >= core.pauses.expires_from_ms();
+        for session in if has_caught_up { self.sessions.expire_if(now, may_expire) } else { Vec::new() } {
             Event::SessionExpired { session }.report();
             core.outbox.after_log(Output::SessionExpired(session));
             self.end_session(core, now, session, wake)?;

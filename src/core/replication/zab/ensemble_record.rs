@@ -4,13 +4,14 @@
 //! configuration, a server could be elected while the others, by the old one, still follow another leader. So it also requires
 //! a quorum of the configurations in this file (docs/replication.md).
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 use std::io;
 
 use super::{Ensemble, EpochHistory, EpochStart};
 use crate::database::storage::disk::read_if_exists;
 use crate::database::storage::{Dir, Disk};
-use crate::wire::ids::Zxid;
+use crate::wire::ids::{Sid, Zxid};
 
 /// The content of the file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -20,6 +21,8 @@ pub struct EnsembleRecord {
     /// The configurations of which the last leader required a quorum: one, or several while the static configuration changes.
     /// Empty with `reconfigEnabled`: then the txn log tells the members.
     pub configurations: Vec<Ensemble>,
+    /// The members that may be serving without leases (rule C7); `None` if the last leader has not said that.
+    pub unleased: Option<BTreeSet<Sid>>,
 }
 
 impl EnsembleRecord {
@@ -37,7 +40,9 @@ impl EnsembleRecord {
         {
             return Err("it does not match its checksum".to_owned());
         }
-        let mut record = Self::default();
+        let sids = text.lines().find_map(|line| line.strip_prefix(UNLEASED));
+        let unleased = sids.and_then(|sids| sids.split_whitespace().map(|sid| sid.parse().ok().map(Sid)).collect());
+        let mut record = Self { unleased, ..Self::default() };
         let mut members: Option<String> = None;
         for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
             if line == MEMBERS {
@@ -87,6 +92,8 @@ impl EnsembleRecord {
 
 /// Begins the first line, which has the CRC-32 of all other lines.
 const CHECKSUM: &str = "# CRC-32 ";
+/// Begins the line with [`EnsembleRecord::unleased`], which earlier releases take for a comment.
+const UNLEASED: &str = "# members without leases:";
 /// The line before each configuration.
 const MEMBERS: &str = "members";
 
@@ -105,6 +112,9 @@ impl fmt::Display for EnsembleRecord {
         let f = &mut text;
         writeln!(f, "# The epochs of this server's history, and the members that a quorum needs a majority of.")?;
         writeln!(f, "# Written by zkd; Apache ZooKeeper ignores this file.")?;
+        if let Some(sids) = &self.unleased {
+            writeln!(f, "{}", sids.iter().fold(UNLEASED.to_owned(), |line, sid| format!("{line} {}", sid.0)))?;
+        }
         for EpochStart { epoch, after, mark } in self.epochs.starts() {
             writeln!(f, "epoch {epoch} after {:x} mark {mark:x}", after.0)?;
         }
@@ -125,6 +135,7 @@ mod tests {
         let members = |text: &str| Ensemble::parse(text).expect("members");
         let mut record = EnsembleRecord {
             configurations: vec![members("server.1=a:1:2"), members("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2")],
+            unleased: Some([Sid(2), Sid(3)].into()),
             ..EnsembleRecord::default()
         };
         record.epochs.begin(EpochStart { epoch: 1, after: Zxid::ZERO, mark: u64::MAX });

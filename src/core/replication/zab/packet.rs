@@ -49,6 +49,7 @@ const DIGEST: i32 = 0x7a6b_6410;
 const EXPIRING: i32 = 0x7a6b_6411;
 const UNHEARD: i32 = 0x7a6b_6412;
 const FLUSHED: i32 = 0x7a6b_6413;
+const UNLEASED: i32 = 0x7a6b_6414;
 
 /// The limit on the data of CARDS, MOVE and UNHEARD, which must not depend on `jute.maxbuffer`, bytes.
 const OWN_DATA_BYTES_MAX: usize = 512 * 1024;
@@ -129,7 +130,7 @@ pub enum Packet {
     LeaderInfo {
         /// The epoch, with counter 0.
         zxid: Zxid,
-        /// What the leader can do; 0.2.0 at most. An observer master sends those of its own leader.
+        /// What the leader can do; 0.3.0 looks like 0.2.0. An observer master passes on no more than 0.2.0.
         features: PeerFeatures,
         /// The epochs of the leader's history, the new one included. Zkds send them to each other. Apache servers read four
         /// bytes and ignore the rest.
@@ -188,6 +189,9 @@ pub enum Packet {
     Unheard(Vec<(SessionId, i32)>),
     /// Leader to zkd follower: txns up to this one are committed as soon as the follower has flushed them too.
     Flushed(Zxid),
+    /// Leader to zkd learner: the members that may be serving without leases, each with the time for which it may go on, ms.
+    /// Observer master to leader: such an observer has connected.
+    Unleased(Vec<(Sid, u64)>),
     /// A packet of an unknown type, which is ignored.
     Unknown(i32),
 }
@@ -246,6 +250,7 @@ pub struct LearnerInfo {
 const ZKD_MARK: &[u8; 4] = b"zkd1";
 const CLICKHOUSE_MARK: &[u8; 4] = b"chk1";
 const HEARTBEAT_MARK: &[u8; 4] = b"hbt1";
+const UNLEASED_MARK: &[u8; 4] = b"ulz1";
 
 /// Why bytes are no packet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -350,6 +355,9 @@ impl Packet {
                         if features.has_leases() {
                             data.extend_from_slice(HEARTBEAT_MARK);
                         }
+                        if features.tracks_unleased() {
+                            data.extend_from_slice(UNLEASED_MARK);
+                        }
                     }
                 }
                 put(out, LEADER_INFO, *zxid, Some(&data));
@@ -372,10 +380,8 @@ impl Packet {
             Self::DuplicateMyid => put(out, DUPLICATE_MYID, Zxid(-1), None),
             Self::Heartbeat(ms) => put(out, HEARTBEAT, Zxid(-1), Some(&ms.to_be_bytes())),
             Self::LastWrites => put(out, LAST_WRITES, Zxid(-1), Some(&[])),
-            Self::DataLimits(limits) => {
-                let numbers = limits.iter().flat_map(|(sid, bytes)| [sid.0.into(), *bytes]);
-                put(out, DATA_LIMITS, Zxid(-1), Some(&numbers.flat_map(u64::to_be_bytes).collect::<Vec<_>>()));
-            }
+            Self::DataLimits(limits) => put_members(out, DATA_LIMITS, limits),
+            Self::Unleased(members) => put_members(out, UNLEASED, members),
             Self::Digest(message) => {
                 let (zxid, numbers) = message.to_fields();
                 put(out, DIGEST, zxid, Some(numbers.map(u64::to_be_bytes).as_flattened()));
@@ -524,6 +530,7 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
             let (marks, configurations) = rest.and_then(configurations).unwrap_or_default();
             let features = match rest {
                 None => PeerFeatures::Apache,
+                Some(_) if marks.starts_with(&[*HEARTBEAT_MARK, *UNLEASED_MARK].concat()) => PeerFeatures::V0_4,
                 Some(_) if marks.starts_with(HEARTBEAT_MARK) => PeerFeatures::V0_2,
                 Some(_) => PeerFeatures::V0_1Second,
             };
@@ -545,10 +552,8 @@ fn typed_packet(input: &Bytes, packet: QuorumPacket<'_>, reader: Recipient) -> R
         (DUPLICATE_MYID, _) => Packet::DuplicateMyid,
         (HEARTBEAT, _) => Packet::Heartbeat(long(data)?.1.cast_unsigned()),
         (LAST_WRITES, _) => Packet::LastWrites,
-        (DATA_LIMITS, _) => {
-            let limit = |(id, bytes): (SessionId, i64)| Some((Sid(id.0.try_into().ok()?), bytes.cast_unsigned()));
-            Packet::DataLimits(pairs(data, long)?.into_iter().filter_map(limit).collect())
-        }
+        (DATA_LIMITS, _) => Packet::DataLimits(members(data)?),
+        (UNLEASED, _) => Packet::Unleased(members(data)?),
         (DIGEST, _) => {
             let (rest, kind) = long(data)?;
             let numbers = [kind, long(rest)?.1].map(i64::cast_unsigned);
@@ -580,6 +585,12 @@ fn pairs<T>(
         data = rest;
     }
     Ok(sessions)
+}
+
+/// Decodes members, each with a number, up to the end of the data.
+fn members(data: &[u8]) -> Result<Vec<(Sid, u64)>, nom::Err<JuteError>> {
+    let member = |(id, number): (SessionId, i64)| Some((Sid(id.0.try_into().ok()?), number.cast_unsigned()));
+    Ok(pairs(data, long)?.into_iter().filter_map(member).collect())
 }
 
 /// Decodes LearnerInfo. Depending on its version, a learner sends 0, 8, 12 or 20 bytes.
@@ -631,6 +642,11 @@ pub(super) fn whole_packets(mut bytes: &[u8]) -> impl Iterator<Item = (Zxid, usi
         bytes = bytes.get(length..)?;
         Some((Zxid(zxid), length))
     })
+}
+
+fn put_members(out: &mut impl BufMut, kind: i32, members: &[(Sid, u64)]) {
+    let numbers = members.iter().flat_map(|(sid, number)| [sid.0.into(), *number]);
+    put(out, kind, Zxid(-1), Some(&numbers.flat_map(u64::to_be_bytes).collect::<Vec<_>>()));
 }
 
 fn put_sessions(out: &mut impl BufMut, kind: i32, zxid: Zxid, sessions: &[(SessionId, i32)]) {

@@ -4,6 +4,7 @@
 //! wrong directory, or after a restored backup. The leader's quorum cannot know that, but a member that still has the data can.
 //! Everything that would remove or continue a learner's txns asks here first.
 
+use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 
 use bytes::Bytes;
@@ -80,6 +81,8 @@ pub(crate) struct Provenance {
     pub(crate) known_committed: Zxid,
     /// The content of the file `ensembleRecord`.
     pub(crate) record: EnsembleRecord,
+    /// [`EnsembleRecord::unleased`], with the time until which each member may be serving, ms.
+    pub(crate) unleased: Option<BTreeMap<Sid, u64>>,
     /// On a standalone server with a member's data: their last txn, until this server has logged one of its own.
     pub(crate) forks_after: Option<Zxid>,
     /// How many leaders this server has refused since it served last.
@@ -90,13 +93,9 @@ impl Provenance {
     /// `last` is the last txn on disk; `record` is `None` if its file is damaged.
     pub(super) fn new(last: Zxid, record: Option<EnsembleRecord>) -> Self {
         let state = if last == Zxid(-1) || record.is_none() { HistoryState::Lost } else { HistoryState::Known };
-        Self {
-            state,
-            known_committed: Zxid::ZERO,
-            record: record.unwrap_or_default(),
-            forks_after: None,
-            refusals: Backoff::NONE,
-        }
+        let record = record.unwrap_or_default();
+        let unleased = record.unleased.as_ref().map(|sids| sids.iter().map(|sid| (*sid, u64::MAX)).collect());
+        Self { state, known_committed: Zxid::ZERO, record, unleased, forks_after: None, refusals: Backoff::NONE }
     }
 }
 
@@ -107,6 +106,25 @@ impl Core {
         if known.counter() != 0 {
             self.provenance.known_committed = self.provenance.known_committed.max(known);
         }
+    }
+
+    /// At the start: if Apache has run on this data since the record was written, that record's last epochs may never have been
+    /// established, and the history may have gone on before them.
+    pub(crate) fn doubt_outdated_record(&mut self) {
+        let Provenance { record, unleased, known_committed, .. } = &mut self.provenance;
+        if record.epochs.starts().last().is_some_and(|last| last.epoch < self.epochs.current) {
+            let with_txns =
+                record.epochs.starts().iter().map(|start| start.epoch).find(|epoch| *epoch == self.log.last.epoch());
+            record.epochs.truncate(with_txns.unwrap_or(known_committed.epoch()));
+            *unleased = None;
+        }
+    }
+
+    /// Stores a new list of the members that may be serving without leases.
+    pub(crate) fn store_unleased(&mut self, list: BTreeMap<Sid, u64>) {
+        self.provenance.unleased = Some(list);
+        let EnsembleRecord { epochs, configurations, .. } = self.provenance.record.clone();
+        self.write_record(epochs, configurations);
     }
 
     /// D1: at the start, what the data show to be committed, also without the file `committedZxid`. A standalone server commits

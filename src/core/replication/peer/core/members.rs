@@ -242,7 +242,8 @@ impl Core {
         if self.reconfigures() {
             configurations.clear();
         }
-        let record = EnsembleRecord { epochs, configurations };
+        let unleased = self.provenance.unleased.as_ref().map(|list| list.keys().copied().collect());
+        let record = EnsembleRecord { epochs, configurations, unleased };
         if record != self.provenance.record {
             self.provenance.record = record;
             self.outbox.after_log(Output::WriteEnsembleRecord(Box::new(self.provenance.record.clone())));

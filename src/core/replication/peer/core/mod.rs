@@ -123,6 +123,7 @@ impl Core {
             outbox: Outbox::default(),
         };
         core.note_committed(committed);
+        core.doubt_outdated_record();
         core.infer_committed();
         core.recover_members(now);
         core.fit_data_limit_to_tree();

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::super::core::Core;
 use super::super::learner_handler::{
-    LearnerHandler, LearnerHandlers, LearnerStage, earlier_connection, learner_statuses, send_cards, sid_of, too_new,
+    LearnerHandler, LearnerHandlers, LearnerStage, earlier_connection, learner_statuses, remove_learner, send_cards,
+    sid_of, too_new,
 };
 use super::super::learner_sync::{LearnersEpoch, Rejected, log_read, sample_syncs, synchronise_waiting};
 use super::super::role_status::RoleStatus;
@@ -74,13 +75,9 @@ impl Observers {
 
     /// An observer's connection is gone.
     pub(super) fn gone(&mut self, core: &mut Core, link: LinkId) {
-        let Some(learner) = self.learners.remove(&link) else { return };
-        learner.report_gone();
-        core.outbox.learner_gone(link);
-        if let LearnerStage::ReadingLog { .. } = learner.stage {
-            core.log.history.release();
+        if remove_learner(&mut self.learners, core, link).is_some() {
+            self.report_status(core);
         }
-        self.report_status(core);
     }
 
     fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
@@ -166,9 +163,15 @@ impl Observers {
         info!(observer = sid.map(|sid| sid.0), "an observer has connected");
         learner.introduce(info);
         learner.stage = LearnerStage::EpochSent;
+        if let Some(sid) = sid.filter(|_| !info.features.has_leases() && self.leader.tracks_unleased()) {
+            core.outbox.send_to_leader(&Packet::Unleased(vec![(sid, u64::MAX)]));
+        }
         let epochs = info.features.is_zkd().then(|| core.provenance.record.epochs.clone());
         let (zxid, configurations) = (self.epoch.zxid, vec![core.membership().of_leader().clone()]);
-        core.outbox.send_to_learner(link, &Packet::LeaderInfo { zxid, features: self.leader, epochs, configurations });
+        core.outbox.send_to_learner(
+            link,
+            &Packet::LeaderInfo { zxid, features: self.leader.min(PeerFeatures::V0_2), epochs, configurations },
+        );
     }
 
     /// Synchronises the observers that wait for it, as far as that is possible now.

@@ -125,7 +125,7 @@ impl Leader {
             if zxid.epoch() == epoch.epoch() && zxid <= core.log.last {
                 learner.acked = learner.acked.max(zxid);
                 learner.sid.into_iter().for_each(|sid| core.observe_ack(now, sid, zxid));
-                if let Some(sid) = learner.follower().filter(|_| learner.stage >= LearnerStage::Synced) {
+                if let Some(sid) = learner.follower().filter(|_| learner.is_synced()) {
                     self.acks.note(sid, learner.acked);
                 }
             }
@@ -150,6 +150,7 @@ impl Leader {
             if let Some(learner) = self.learners.get_mut(&link) {
                 learner.let_serve(&mut core.outbox, now);
             }
+            self.update_unleased(core, now);
             self.report_status(core);
             return Ok(());
         }

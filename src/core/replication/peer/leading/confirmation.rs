@@ -41,6 +41,11 @@ impl Confirmation {
         self.round + 1
     }
 
+    /// The PING of the last round. No other PING has a zxid below -1.
+    pub(super) const fn ping(&self) -> Packet {
+        Packet::Ping(Zxid(!self.round.cast_signed()))
+    }
+
     /// How many SYNC requests of learners wait.
     pub(super) fn pending_syncs(&self) -> usize {
         self.syncs.len()
@@ -56,11 +61,6 @@ impl Confirmation {
     pub(super) fn pop_sync_before(&mut self, zxid: Zxid) -> Option<LinkId> {
         self.syncs.pop_front_if(|(barrier, _)| barrier.after < zxid).map(|(_, link)| link)
     }
-}
-
-/// The zxid of a round's PINGs. No other PING has one below -1.
-const fn ping_zxid(round: u64) -> Zxid {
-    Zxid(!round.cast_signed())
 }
 
 impl Leader {
@@ -105,6 +105,7 @@ impl Leader {
         let round = u64::try_from(!zxid.0).ok().filter(|round| *round <= self.confirmation.round);
         if let (Some(round), Some(learner)) = (round, self.learners.get_mut(&link)) {
             learner.answered_round = learner.answered_round.max(round);
+            self.unleased.reported_ms.extend(learner.sid.map(|sid| (sid, learner.answered_round / ROUNDS_PER_MS)));
             self.confirmation.has_news = true;
         }
     }
@@ -114,7 +115,7 @@ impl Leader {
         if std::mem::take(&mut self.confirmation.is_wanted) {
             self.confirmation.round = (self.confirmation.round + 1).max(now.steady_ms * ROUNDS_PER_MS);
             self.confirmation.has_news = true;
-            let ping = Packet::Ping(ping_zxid(self.confirmation.round));
+            let ping = self.confirmation.ping();
             // An observer's answer confirms nothing, but shows that its `myid` is in use.
             let is_asked = |learner: &LearnerHandler| !learner.is_observer() || !self.duplicates.is_empty();
             for learner in self.learners.values().filter(|learner| learner.is_forwarded_to() && is_asked(learner)) {
@@ -139,7 +140,8 @@ impl Leader {
             let expiry = if let Packet::Revalidated { session, valid } = &mut response {
                 // The session may have ended while the response waited.
                 *valid &= self.coordinator().is_some_and(|coordinator| coordinator.is_alive(*session));
-                self.coordinator().and_then(|coordinator| coordinator.expiring.get(session).copied())
+                let expiry = self.coordinator().and_then(|coordinator| coordinator.expiring.get(session).copied());
+                expiry.max(Some(self.unleased.barrier))
             } else {
                 self.learners.get(&link).map(|learner| learner.last_expiry)
             };

@@ -98,6 +98,7 @@ impl Leader {
         let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
         learner.introduce(info);
         let (sid, follower) = (learner.sid, learner.follower());
+        sid.into_iter().for_each(|sid| self.unleased.connected(sid));
         let voter = follower.is_some_and(|sid| core.membership().is_voter(sid));
         debug!(learner = sid.map(|sid| sid.0), observer = info.observer, voter, "a learner has connected");
         if let LeaderPhase::Discovery(discovery) = &mut self.phase {
@@ -213,10 +214,11 @@ impl Leader {
             establishment.step = EstablishmentStep::Synchronising { synced: BTreeSet::new() };
             establishment.epoch.joined_ms = now.steady_ms;
             establishment.extend(core, now);
-            let configurations = core.membership().configurations().cloned().collect();
-            core.write_record(establishment.epoch.history.clone(), configurations);
-            core.disk_work(Output::WriteEpoch(EpochFile::Current, establishment.epoch.number));
+            let (history, number) = (establishment.epoch.history.clone(), establishment.epoch.number);
             core.apply_log(now, wake);
+            self.inherit_unleased(core, now);
+            core.write_record(history, core.membership().configurations().cloned().collect());
+            core.disk_work(Output::WriteEpoch(EpochFile::Current, number));
             self.synchronise_waiting(core);
         }
     }
@@ -250,6 +252,7 @@ impl Leader {
         // The establishment may have taken longer than a lease lasts.
         self.confirmation.request();
         self.report_status(core);
+        self.update_unleased(core, now);
         self.synchronise_waiting(core);
         Ok(())
     }

@@ -16,9 +16,9 @@ const DISK_STALL_MS: u64 = 3000;
 const UNHEARD_MAX: usize = 1000;
 
 impl Leader {
-    /// Whether the synchronised followers for which `counts` is true form a quorum, with this server or without it.
+    /// Whether the followers for which `counts` is true form a quorum, with this server or without it.
     fn has_quorum_of(&self, core: &Core, with_me: bool, counts: impl Fn(&LearnerHandler) -> bool) -> bool {
-        let counted = self.learners.values().filter(|learner| learner.stage >= LearnerStage::Synced && counts(learner));
+        let counted = self.learners.values().filter(|learner| counts(learner));
         let counted: BTreeSet<Sid> = counted.filter_map(LearnerHandler::follower).collect();
         core.membership().quorums(Oracle::Absent).is_quorum(|sid| with_me && sid == core.me() || counted.contains(&sid))
     }
@@ -34,8 +34,10 @@ impl Leader {
             |learner: &LearnerHandler| is_recent(learner.heard_ms) || now.steady_ms <= learner.excused_until_ms;
         if broadcast.is_replaced()
             || is_recent(core.pauses.listening_since_ms())
-            || self.has_quorum_of(core, true, |learner| is_heard(learner) || !learner.features.is_zkd())
-            || !self.has_quorum_of(core, true, |_| true)
+            || self.has_quorum_of(core, true, |learner| {
+                learner.is_synced() && (is_heard(learner) || !learner.features.is_zkd())
+            })
+            || !self.has_quorum_of(core, true, LearnerHandler::is_synced)
         {
             return Ok(());
         }
@@ -85,8 +87,21 @@ impl Leader {
         }
     }
 
-    /// Ends the role if this server's log makes no progress, and a quorum of other servers is known to be faster. They elect one
-    /// of themselves, because this server takes part in no election until its log is flushed.
+    /// Sends a snapshot, which needs no disk, to the learners that have waited too long for txns from this server's log.
+    pub(super) fn give_up_reading(&mut self, core: &mut Core, now: Now) {
+        let ((init_ms, sync_ms), is_stalled) = (core.timeout_ms(), core.detector.log_stalled_ms(now) >= DISK_STALL_MS);
+        let is_overdue = |learner: &&LearnerHandler| {
+            matches!(learner.stage, LearnerStage::ReadingLog { .. })
+                && (is_stalled || now.steady_ms > learner.heard_ms + sync_ms.min(init_ms / 2))
+        };
+        for link in self.learners.values().filter(is_overdue).map(|learner| learner.link).collect::<Vec<_>>() {
+            self.log_read(core, link, None);
+        }
+    }
+
+    /// Ends the role if this server's log makes no progress, and the other voters are a quorum without it. They elect one of
+    /// themselves, because this server takes part in no election until its log is flushed. A follower that is no faster does not
+    /// count; one that is not synchronised yet does, because it may be waiting for this disk.
     pub(super) fn check_disk(&self, core: &mut Core, now: Now) -> Outcome {
         let (durable, stalled_ms) = (core.log.durable.zxid(), core.detector.log_stalled_ms(now));
         // Then no ACK is read, so nothing is committed, and every follower seems to lag.
@@ -94,7 +109,8 @@ impl Leader {
         let is_too_long = stalled_ms >= DISK_STALL_MS.max(2 * core.silence_max_ms())
             && (is_backlogged || stalled_ms >= core.log_stall_max_ms() && !core.has_overdue_session());
         let is_faster = |learner: &LearnerHandler| {
-            learner.acked > durable && (is_backlogged || learner.lag_ms(now.steady_ms) <= stalled_ms / 4)
+            !learner.is_synced()
+                || learner.acked > durable && (is_backlogged || learner.lag_ms(now.steady_ms) <= stalled_ms / 4)
         };
         if !is_too_long || !self.has_quorum_of(core, false, is_faster) {
             return Ok(());

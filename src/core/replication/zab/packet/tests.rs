@@ -72,8 +72,8 @@ fn leader_info_has_additions_for_zkd_learners() {
     let members = |text| Ensemble::parse(text).expect("members");
     let joint = vec![members("server.1=a:1:2"), members("server.1=a:1:2\nserver.2=b:1:2")];
     let info = |epochs, features, configurations| Packet::LeaderInfo { zxid, features, epochs, configurations };
-    for info in
-        [info(epochs.clone(), PeerFeatures::Apache, vec![]), info(epochs.clone(), PeerFeatures::V0_2, joint.clone())]
+    let with = |features| info(epochs.clone(), features, joint.clone());
+    for info in [info(epochs.clone(), PeerFeatures::Apache, vec![]), with(PeerFeatures::V0_2), with(PeerFeatures::OWN)]
     {
         assert_eq!(decode(&info.to_bytes()), Ok(Some(info)));
     }

@@ -1,0 +1,113 @@
+//! Delays the expiry of sessions that may be at a member without leases (rule C7 of docs/replication.md).
+//!
+//! An Apache server answers its clients' pings until it has heard nothing from its leader for `syncLimit`. If a session expired
+//! meanwhile, its client would go on using a lock that another client can take.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Leader;
+use crate::database::session::{Session, SessionOwner};
+use crate::replication::peer::core::Core;
+use crate::replication::peer::learner_handler::LearnerStage;
+use crate::wire::ids::{LinkId, Now, Sid, Zxid};
+
+/// In place of the time at which a member stops serving: it has a leader.
+const OPEN_ENDED: u64 = u64::MAX;
+
+/// The members that may be serving clients without leases.
+#[derive(Debug, Default)]
+pub(super) struct Unleased {
+    /// Members that may still follow an earlier leader, and until when, ms.
+    inherited: BTreeMap<Sid, u64>,
+    /// Members that follow this leader or have done so, and until when they may be serving, ms.
+    direct: BTreeMap<Sid, u64>,
+    /// For each learner: it has reported all activity of its clients before this time, ms.
+    pub(super) reported_ms: BTreeMap<Sid, u64>,
+    /// Observers that may be learning from an observer master. This leader does not see when they leave.
+    pub(super) relayed: BTreeSet<Sid>,
+    /// A txn after the last addition to the list. Once it is committed, every later leader has that list.
+    pub(super) barrier: Zxid,
+}
+
+impl Unleased {
+    /// A member has connected, so it has closed the connections of its earlier role.
+    pub(super) fn connected(&mut self, sid: Sid) {
+        self.inherited.remove(&sid);
+        self.direct.remove(&sid);
+    }
+
+    /// Whether a session that is due can expire. `owners` are the learners' names as owners of sessions.
+    pub(super) fn may_expire(&self, session: &Session, owners: &BTreeMap<Sid, LinkId>) -> bool {
+        // A client gives up its connection after this time without a response.
+        let given_up_ms = session.heartbeat.heard_ms() + u64::from(session.timeout_ms.unsigned_abs()) * 2 / 3;
+        match session.owner {
+            None | Some(SessionOwner::Kept(_)) => self.inherited.is_empty(),
+            Some(SessionOwner::Connection(_)) => true,
+            Some(SessionOwner::Learner(link)) => (self.direct.keys().filter(|sid| owners.get(sid) == Some(&link)))
+                .all(|sid| self.reported_ms.get(sid) >= Some(&given_up_ms)),
+        }
+    }
+
+    fn list(&self) -> BTreeMap<Sid, u64> {
+        let timed = self.inherited.iter().chain(&self.direct).map(|(sid, until_ms)| (*sid, *until_ms));
+        timed.chain(self.relayed.iter().map(|sid| (*sid, OPEN_ENDED))).collect()
+    }
+}
+
+impl Leader {
+    /// Takes over the last leader's list when the epoch is claimed. Without one, any member may be serving.
+    pub(super) fn inherit_unleased(&mut self, core: &mut Core, now: Now) {
+        // The last leader has lost its quorum by now. It, an observer master and a learner each take `syncLimit` to notice.
+        let hops = 2 + u64::from(core.quorum().observer_master_port.is_some());
+        let end_ms = now.steady_ms + hops * core.timeout_ms().1 + core.config.settings.tick_ms;
+        let members = core.membership().configurations().flat_map(|members| members.servers());
+        let everybody = members.map(|(sid, _)| (sid, OPEN_ENDED)).collect();
+        let mut list = core.provenance.unleased.take().unwrap_or(everybody);
+        let is_here = |sid| sid == core.me() || self.learners.values().any(|learner| learner.sid == Some(sid));
+        let has_sessions = !core.database.read().sessions().is_empty();
+        list.retain(|sid, until_ms| has_sessions && !is_here(*sid) && *until_ms > now.steady_ms);
+        list.values_mut().for_each(|until_ms| *until_ms = end_ms.min(*until_ms));
+        core.provenance.unleased = Some(list.clone());
+        self.unleased.inherited = list;
+    }
+
+    /// Updates the list. If it has changed, stores it and sends it to the learners.
+    pub(super) fn update_unleased(&mut self, core: &mut Core, now: Now) {
+        let (Some(_), unleased) = (self.epoch(), &mut self.unleased) else { return };
+        let serving = || self.learners.values().filter(|learner| learner.is_serving());
+        let end_ms = now.steady_ms + core.timeout_ms().1 + core.config.settings.tick_ms;
+        unleased.direct.values_mut().for_each(|until_ms| *until_ms = end_ms.min(*until_ms));
+        let without_leases = serving().filter(|learner| !learner.features.has_leases()).filter_map(|one| one.sid);
+        unleased.direct.extend(without_leases.map(|sid| (sid, OPEN_ENDED)));
+        for timed in [&mut unleased.inherited, &mut unleased.direct] {
+            timed.retain(|_, until_ms| *until_ms > now.steady_ms);
+        }
+        // An older observer master does not say who learns from it.
+        if core.quorum().observer_master_port.is_some()
+            && serving().any(|learner| !learner.is_observer() && !learner.features.tracks_unleased())
+        {
+            let members = core.members();
+            unleased.relayed.extend(members.servers().map(|(sid, _)| sid).filter(|sid| members.is_observer(*sid)));
+        }
+        let (list, before) = (unleased.list(), core.provenance.unleased.as_ref());
+        if before == Some(&list) {
+            return;
+        }
+        if list.iter().any(|(sid, until_ms)| before.and_then(|before| before.get(sid)) < Some(until_ms)) {
+            unleased.barrier = Zxid(core.log.last.0 + 1);
+        }
+        core.store_unleased(list);
+        for learner in self.learners.values().filter(|learner| learner.stage > LearnerStage::EpochSent) {
+            learner.send_unleased(core);
+        }
+    }
+
+    /// An observer master says that these observers without leases learn from it.
+    pub(super) fn note_relayed(&mut self, core: &mut Core, now: Now, observers: &[(Sid, u64)]) {
+        for &(sid, _) in observers {
+            self.unleased.connected(sid);
+            self.unleased.relayed.insert(sid);
+        }
+        self.update_unleased(core, now);
+    }
+}
