@@ -1,4 +1,4 @@
-//! How long this server waits for another one, or for its own disk (rules F3 and F5 to F7 of docs/replication.md).
+//! How long this server waits for another one, or for its own disk (rules F2 to F4 of docs/replication.md).
 
 use std::collections::BTreeMap;
 
@@ -87,7 +87,7 @@ impl FailureDetector {
         self.flush.map_or(0, |(_, since_ms)| now.steady_ms.saturating_sub(since_ms))
     }
 
-    /// F7: the leader has not heard of these sessions in its epoch. A live client pings within a third of its timeout.
+    /// F4: the leader has not heard of these sessions in its epoch. A live client pings within a third of its timeout.
     pub(crate) fn note_unheard(&mut self, now: Now, sessions: &[(SessionId, i32)]) {
         let since_ms = |session| self.unheard.get(session).copied().unwrap_or(now.steady_ms);
         self.has_overdue_session = sessions

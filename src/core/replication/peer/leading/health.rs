@@ -52,7 +52,7 @@ impl Leader {
     }
 
     /// If all voters are connected and no quorum can flush, no other leader could commit either. So this one keeps its followers,
-    /// and reads go on (F9). An Apache follower may have lost an ACK, which only a new connection repairs.
+    /// and reads go on (F3). An Apache follower may have lost an ACK, which only a new connection repairs.
     pub(super) fn excuse_common_stall(&mut self, core: &Core, now: Now) {
         let follows = |sid| {
             self.learners.values().any(|one| one.follower() == Some(sid) && one.is_serving() && one.features.is_zkd())
@@ -67,7 +67,7 @@ impl Leader {
         }
     }
 
-    /// Tells the followers which sessions the next election would renew, although their clients may be dead (F7).
+    /// Tells the followers which sessions the next election would renew, although their clients may be dead (F4).
     pub(super) fn report_unheard(&mut self, core: &mut Core, now: Now) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
         let (sessions, since_ms) = (&broadcast.coordinator.sessions, broadcast.since_ms);
