@@ -19,6 +19,7 @@
 //! lose log.100000005 of N · lose logs of N       one log file · all files in dataLogDir are removed
 //! lose text files of N                  only Apache's files are left, as after a migration or in a copy
 //! record epoch 3 after 0x… on N         N's ensembleRecord has an epoch that was never established
+//! committed 0x… on N                   the content of N's committedZxid
 //! lines of N 1 2 3                      the voters in N's static configuration from its next start on
 //! initialize N                          the operator creates the marker `initialize` in dataDir
 //! oracle of N says yes|no [for 1 s]    the answer for the process that runs; a yes may expire
@@ -183,6 +184,10 @@ impl World {
                 let mut record = EnsembleRecord::load(&*disk).map_err(|error| error.to_string())??;
                 record.epochs.begin(EpochStart { epoch, after: zxid(after), mark: 99 });
                 record.save(&*disk).map_err(|error| error.to_string())
+            }
+            ["committed", upto, "on", id] => {
+                self.servers.get_mut(&node(id)?).ok_or("there is no such server")?.committed = zxid(upto);
+                Ok(())
             }
             ["lose", "logs", "of", id] => {
                 remove_logs(&self.disk(node(id)?));

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use self::dialling::Dialling;
-use self::observers::Observers;
+pub(super) use self::observers::Observers;
 use self::serving::{ReceivedPackets, Serving};
 use self::synchronisation::Synchronisation;
 use super::Output;
@@ -30,8 +30,8 @@ use crate::database::storage::epochs::EpochFile;
 use crate::events::Event;
 use crate::metrics::BasicSummary;
 use crate::replication::zab::{
-    Election, Ensemble, EpochHistory, HistoryState, LeaderMessage, LearnerInfo, LoggedTxn, Oracle, Packet,
-    PeerFeatures, StateSummary,
+    Election, Ensemble, EpochHistory, HistoryState, LeaderMessage, LearnerInfo, Oracle, Packet, PeerFeatures,
+    StateSummary,
 };
 use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
 use crate::wire::txn::TxnHeader;
@@ -204,7 +204,7 @@ impl Learner {
     }
 
     /// The observers that learn from this server, while it is an observer master.
-    fn observers_mut(&mut self) -> Option<&mut Observers> {
+    pub(super) fn observers_mut(&mut self) -> Option<&mut Observers> {
         self.serving_mut()?.observers.as_mut()
     }
 
@@ -224,7 +224,7 @@ impl Learner {
             self.speak_at_ms = now.steady_ms + core.heartbeat_ms();
             // With an oracle, commits wait for a follower that is synchronising.
             let limits = if core.oracle() == Oracle::Absent { SYNC_INIT_LIMITS } else { 0 };
-            self.speaks_until_ms = now.steady_ms + limits * core.ticks_ms(core.quorum().init_limit);
+            self.speaks_until_ms = now.steady_ms + limits * core.init_limit_ms();
             let (epoch, sid, config_version) =
                 (core.epochs.accepted, Some(core.me().0.into()), core.members().version());
             let info =
@@ -491,28 +491,6 @@ impl Learner {
         self.handle_inbox(core, now, wake)
     }
 
-    /// The transfer of a snapshot to an observer has ended.
-    pub(super) fn snapshot_sent(&mut self, core: &mut Core, link: LinkId, whole: bool) {
-        if let Some(observers) = self.observers_mut() {
-            observers.snapshot_sent(core, link, whole);
-        }
-    }
-
-    /// The log on disk was read for an observer that learns from this server.
-    pub(super) fn log_read(&mut self, core: &mut Core, link: LinkId, txns: Option<Vec<LoggedTxn>>) {
-        if let Some(observers) = self.observers_mut() {
-            observers.log_read(core, link, txns);
-        }
-    }
-
-    /// An observer has connected to learn from this server.
-    pub(super) fn observer_connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
-        match self.observers_mut() {
-            Some(observers) => observers.connected(core, now, link),
-            None => core.outbox.close_learner(link),
-        }
-    }
-
     /// Packets from an observer that learns from this server.
     pub(super) fn observer_packets(
         &mut self,
@@ -525,20 +503,6 @@ impl Learner {
         let Some(Serving { observers: Some(observers), clients, .. }) = self.serving_mut() else { return };
         for (session, timeout_ms) in observers.packets(core, now, link, packets) {
             clients.observer_asks(core, now, link, (session, timeout_ms), wake);
-        }
-    }
-
-    /// An observer has received more of its snapshot.
-    pub(super) fn snapshot_progress(&mut self, now: Now, link: LinkId) {
-        if let Some(observers) = self.observers_mut() {
-            observers.snapshot_progress(now, link);
-        }
-    }
-
-    /// The connection of an observer that learns from this server is gone.
-    pub(super) fn observer_gone(&mut self, core: &mut Core, link: LinkId) {
-        if let Some(observers) = self.observers_mut() {
-            observers.gone(core, link);
         }
     }
 
@@ -611,14 +575,13 @@ impl Learner {
 
     /// How long the leader may be silent. While this server connects, [`Dialling`] has a limit of its own.
     fn silence_until_ms(&self, core: &Core) -> u64 {
-        let config = core.quorum();
-        let ticks = match &self.phase {
+        let limit_ms = match &self.phase {
             LearnerPhase::Connecting => return u64::MAX,
-            LearnerPhase::Synchronising(synchronisation) if synchronisation.has_joined() => config.sync_limit,
-            LearnerPhase::Serving(_) => config.sync_limit,
-            _ => config.init_limit,
+            LearnerPhase::Synchronising(synchronisation) if synchronisation.has_joined() => core.sync_limit_ms(),
+            LearnerPhase::Serving(_) => core.sync_limit_ms(),
+            _ => core.init_limit_ms(),
         };
-        let until_ms = self.heard_ms + core.ticks_ms(ticks);
+        let until_ms = self.heard_ms + limit_ms;
         let timeout_ms = match &self.phase {
             LearnerPhase::Serving(_) if self.features.has_leases() => core.silence_max_ms(),
             LearnerPhase::Serving(_) => return until_ms,

@@ -116,7 +116,7 @@ impl Leader {
         assert!(core.is_settled(), "a server leads before its history is on disk");
         core.outbox.after_log(Output::Listen(Some(LearnerPort::Quorum)));
         let mut leader = Self {
-            phase: LeaderPhase::Discovery(Discovery::begin(core, now, timeout_ms)),
+            phase: LeaderPhase::Discovery(Discovery::begin(core, now.steady_ms + timeout_ms)),
             learners: LearnerHandlers::new(),
             first_links: BTreeMap::new(),
             duplicates: Duplicates::new(),
@@ -135,27 +135,26 @@ impl Leader {
         leader
     }
 
+    const fn broadcast(&self) -> Option<&Broadcast> {
+        if let LeaderPhase::Broadcast(broadcast) = &self.phase { Some(broadcast) } else { None }
+    }
+
+    const fn broadcast_mut(&mut self) -> Option<&mut Broadcast> {
+        if let LeaderPhase::Broadcast(broadcast) = &mut self.phase { Some(broadcast) } else { None }
+    }
+
     /// The epoch that this leader serves in.
     pub(super) fn epoch(&self) -> Option<Epoch> {
-        match &self.phase {
-            LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) => None,
-            LeaderPhase::Broadcast(broadcast) => Some(broadcast.epoch.number),
-        }
+        Some(self.broadcast()?.epoch.number)
     }
 
     /// What orders writes, once the epoch has begun.
     pub(super) fn coordinator(&self) -> Option<&WriteCoordinator> {
-        match &self.phase {
-            LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) => None,
-            LeaderPhase::Broadcast(broadcast) => Some(&broadcast.coordinator),
-        }
+        Some(&self.broadcast()?.coordinator)
     }
 
     pub(super) fn coordinator_mut(&mut self) -> Option<&mut WriteCoordinator> {
-        match &mut self.phase {
-            LeaderPhase::Discovery(_) | LeaderPhase::Establishment(_) => None,
-            LeaderPhase::Broadcast(broadcast) => Some(&mut broadcast.coordinator),
-        }
+        Some(&mut self.broadcast_mut()?.coordinator)
     }
 
     /// The voters that are connected and have said who they are.
@@ -165,8 +164,7 @@ impl Leader {
 
     /// Whether what is prepared now can still be committed.
     fn takes_writes(&self) -> bool {
-        matches!(&self.phase, LeaderPhase::Broadcast(broadcast) if !broadcast.is_replaced())
-            && self.giving_way.is_none()
+        self.broadcast().is_some_and(|broadcast| !broadcast.is_replaced()) && self.giving_way.is_none()
     }
 
     /// Whether clients may connect.
@@ -254,7 +252,7 @@ impl Leader {
     /// The followers that have this leader's history. A server that has become an observer, and has not heard of it yet, does
     /// not count: it will connect again as an observer.
     fn followers(&self, core: &Core, now: Now) -> BTreeSet<Sid> {
-        let timeout_ms = core.ticks_ms(core.quorum().sync_limit);
+        let timeout_ms = core.sync_limit_ms();
         let is_alive = |learner: &&LearnerHandler| {
             learner.is_synced() && now.steady_ms.saturating_sub(learner.heard_ms) <= timeout_ms
         };
@@ -277,16 +275,14 @@ impl Leader {
         {
             self.acks.forget(sid);
         }
-        if let LeaderPhase::Broadcast(broadcast) = &mut self.phase {
-            // The quorum may have needed it; or it was the last one that had to hear of the next leader.
-            broadcast.check_quorum_soon();
-        }
+        // The quorum may have needed it; or it was the last one that had to hear of the next leader.
+        self.check_quorum_at(0);
         self.report_status(core);
         // Without it, the quorum may need a learner that could wait before.
         self.synchronise_waiting(core);
     }
 
-    fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
+    pub(super) fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
         if let Some(learner) = self.learners.get(&link) {
             Event::ClosedLearner { learner: learner.sid.map(|sid| sid.0), reason }.report();
             core.outbox.close_learner(link);
@@ -472,13 +468,6 @@ impl Leader {
         }
     }
 
-    /// The transfer of a snapshot has ended.
-    pub(super) fn snapshot_sent(&mut self, core: &mut Core, link: LinkId, whole: bool) {
-        if !whole {
-            self.close(core, link, "the snapshot could not be sent");
-        }
-    }
-
     /// Reports this leader and its learners, once it serves.
     fn report_status(&self, core: &mut Core) {
         let LeaderPhase::Broadcast(broadcast) = &self.phase else { return };
@@ -537,11 +526,10 @@ impl Leader {
 
     /// Pings learners, and disconnects those that are silent or do not acknowledge.
     fn ping(&mut self, core: &mut Core, now: Now) {
-        let (first_ms, timeout_ms) = core.timeout_ms();
         let last_proposal = self.epoch().map(|_| core.log.last);
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {
-            if let Some(reason) = learner.late(now.steady_ms, timeout_ms, first_ms) {
+            if let Some(reason) = learner.late(core, now.steady_ms) {
                 late.push((*link, reason));
             }
             learner.note_missing_ack(now.steady_ms, last_proposal);
@@ -563,11 +551,8 @@ impl Leader {
         if self.can_admit_duplicate() {
             return 0;
         }
-        let phase_ms = match &self.phase {
-            LeaderPhase::Discovery(discovery) => discovery.until_ms,
-            LeaderPhase::Establishment(establishment) => establishment.until_ms,
-            LeaderPhase::Broadcast(broadcast) => broadcast.next_deadline(core),
-        };
+        let phase_ms = self.broadcast().map(|broadcast| broadcast.next_deadline(core));
+        let phase_ms = phase_ms.or(self.timeout().map(|(until_ms, _)| until_ms)).unwrap_or(u64::MAX);
         phase_ms.min(self.ping_at_ms).min(self.giving_way.map_or(u64::MAX, |giving_way| giving_way.until_ms))
     }
 }

@@ -157,12 +157,13 @@ impl LearnerHandler {
     }
 
     /// Why it has to be disconnected, if it has to (zab.md 2): it is silent, or does not acknowledge.
-    pub(super) fn late(&self, now_ms: u64, timeout_ms: u64, first_ms: u64) -> Option<&'static str> {
+    pub(super) fn late(&self, core: &Core, now_ms: u64) -> Option<&'static str> {
+        let timeout_ms = core.sync_limit_ms();
         let silence_max_ms = match self.stage {
             LearnerStage::Serving => timeout_ms,
             // It has nothing to say until the epoch begins.
             LearnerStage::Synced => u64::MAX,
-            _ => first_ms,
+            _ => core.init_limit_ms(),
         };
         if now_ms.saturating_sub(self.heard_ms) > silence_max_ms {
             return Some("it has sent nothing for too long");

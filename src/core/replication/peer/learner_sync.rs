@@ -7,9 +7,8 @@ use super::Output;
 use super::core::Core;
 use super::learner_handler::{LearnerHandler, LearnerHandlers, LearnerStage};
 use super::role_status::Mode;
-use crate::config::QuorumConfig;
 use crate::metrics::{BasicSummary, Counter};
-use crate::replication::zab::{LearnerLog, LoggedTxn, Packet, SyncPlan, plan_sync};
+use crate::replication::zab::{LoggedTxn, Packet, SyncPlan, plan_sync};
 use crate::wire::ids::{LinkId, Zxid};
 
 /// The epoch into which learners are synchronised.
@@ -34,26 +33,13 @@ pub(super) enum SyncMethod {
 /// A learner that has to be disconnected, and why.
 pub(super) type Rejected = (LinkId, &'static str);
 
-/// How many learners are being synchronised at this time. Those that get txns from memory are done at once, and do not count.
-struct Concurrent {
-    /// They are sent a snapshot.
-    snapshots: usize,
-    /// Txns are read from the log on disk for them.
-    log_reads: usize,
-}
-
-impl Concurrent {
-    fn count(learners: &LearnerHandlers, snapshots: usize) -> Self {
-        let reads_log = |learner: &&LearnerHandler| matches!(learner.stage, LearnerStage::ReadingLog { .. });
-        Self { snapshots, log_reads: learners.values().filter(reads_log).count() }
-    }
-
-    const fn is_full_for(&self, plan: &SyncPlan, config: &QuorumConfig) -> bool {
-        match plan {
-            SyncPlan::Snap => self.snapshots >= config.snap_syncs_max,
-            SyncPlan::Log { .. } => self.log_reads >= config.diff_syncs_max,
-            SyncPlan::Diff { .. } | SyncPlan::Trunc { .. } => false,
-        }
+/// Whether as many learners as allowed are being synchronised like this. Those that get txns from memory are done at once.
+fn is_throttled(learners: &LearnerHandlers, core: &Core, plan: SyncPlan) -> bool {
+    let reading = learners.values().filter(|learner| matches!(learner.stage, LearnerStage::ReadingLog { .. }));
+    match plan {
+        SyncPlan::Snap => core.snapshots.transfers() >= core.quorum().snap_syncs_max,
+        SyncPlan::Log { .. } => reading.count() >= core.quorum().diff_syncs_max,
+        SyncPlan::Diff { .. } | SyncPlan::Trunc { .. } => false,
     }
 }
 
@@ -94,7 +80,6 @@ fn synchronise(
     link: LinkId,
     epoch: LearnersEpoch,
 ) -> Option<Rejected> {
-    let concurrent = Concurrent::count(learners, core.snapshots.transfers());
     let learner = learners.get(&link)?;
     let LearnerStage::Unsynced(zxid) = learner.stage else { return None };
     let applied = core.database.read().last_zxid();
@@ -113,14 +98,13 @@ fn synchronise(
     {
         return None;
     }
-    let learner_log = LearnerLog { zxid, features: learner.features };
     let config = core.quorum();
-    let mut plan = plan_sync(&core.log.history, last, learner_log, config.force_snapshot_sync);
+    let mut plan = plan_sync(&core.log.history, last, zxid, learner.features, config.force_snapshot_sync);
     if matches!(plan, SyncPlan::Log { .. }) && config.log_sync_factor.is_none() {
         plan = SyncPlan::Snap;
     }
     // Followers are never throttled: without them there is no quorum.
-    if learner.is_observer() && concurrent.is_full_for(&plan, config) {
+    if learner.is_observer() && is_throttled(learners, core, plan) {
         return Some((link, "too many other learners are being synchronised; it has to reconnect later"));
     }
     let learner = learners.get_mut(&link)?;
@@ -128,14 +112,10 @@ fn synchronise(
     learner.send_unleased(core);
     debug!(learner = learner.sid.map(|sid| sid.0), has = %zxid, last = %last, ?plan, "synchronising a learner");
     match plan {
-        SyncPlan::Diff { from, to } => {
-            core.outbox.send_to_learner(link, &Packet::Diff(to));
+        SyncPlan::Diff { from, .. } | SyncPlan::Trunc { to: from } => {
+            let packet = if let SyncPlan::Diff { to, .. } = plan { Packet::Diff(to) } else { Packet::Trunc(from) };
+            core.outbox.send_to_learner(link, &packet);
             core.outbox.committed_to_learner(link, core.log.history.after(from));
-            send_new_leader(learners, core, link, epoch, SyncMethod::Txns);
-        }
-        SyncPlan::Trunc { to } => {
-            core.outbox.send_to_learner(link, &Packet::Trunc(to));
-            core.outbox.committed_to_learner(link, core.log.history.after(to));
             send_new_leader(learners, core, link, epoch, SyncMethod::Txns);
         }
         SyncPlan::Log { from, until } => {

@@ -126,7 +126,7 @@ impl QuorumPeer {
             debug!(leader = leader.0, round = election.round(), "the election is decided");
             self.core.outbox.after_log(Output::ElectionEnded);
             self.core.detector.search_ended(now);
-            let timeout_ms = self.core.ticks_ms(self.core.quorum().init_limit);
+            let timeout_ms = self.core.init_limit_ms();
             self.take_role(now, leader, timeout_ms, wake);
         }
     }

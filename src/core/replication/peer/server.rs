@@ -5,7 +5,7 @@ use std::task::Waker;
 
 use super::config::PeerConfig;
 use super::core::{Core, refuse_all};
-use super::following::Learner;
+use super::following::{Learner, Observers};
 use super::leading::Leader;
 use super::leave::{HandOver, Leave, Outcome};
 use super::local_sessions::LocalSessions;
@@ -50,8 +50,28 @@ pub(super) enum Role {
     Following(Box<Learner>),
 }
 
+/// Who handles the learners of a server.
+enum LearnerMaster<'a> {
+    Leader(&'a mut Leader),
+    ObserverMaster(&'a mut Observers),
+    Nobody,
+}
+
+impl Role {
+    fn master(&mut self) -> LearnerMaster<'_> {
+        match self {
+            Self::Leading(leader) => LearnerMaster::Leader(leader),
+            Self::Following(learner) => {
+                learner.observers_mut().map_or(LearnerMaster::Nobody, LearnerMaster::ObserverMaster)
+            }
+            Self::Standalone(_) | Self::WindingUp { .. } | Self::Looking { .. } => LearnerMaster::Nobody,
+        }
+    }
+}
+
 /// How long a server that has to stop waits for requests in flight, ms.
 const FAREWELL_MS: u64 = 2000;
+const NOT_SENT: &str = "the snapshot could not be sent";
 
 impl QuorumPeer {
     /// A server with the state that was recovered from disk.
@@ -196,11 +216,13 @@ impl QuorumPeer {
                 }
             }
             Input::DiskFull(full) => self.disk_full(full)?,
-            Input::SnapshotSent(number, whole) => match (&mut self.role, self.core.end_walk(number)) {
-                (Role::Leading(leader), Some(link)) => leader.snapshot_sent(&mut self.core, link, whole),
-                (Role::Following(learner), Some(link)) => learner.snapshot_sent(&mut self.core, link, whole),
-                (_, _) => {}
-            },
+            Input::SnapshotSent(number, whole) => {
+                match (self.role.master(), self.core.end_walk(number).filter(|_| !whole)) {
+                    (LearnerMaster::Leader(leader), Some(link)) => leader.close(&mut self.core, link, NOT_SENT),
+                    (LearnerMaster::ObserverMaster(master), Some(link)) => master.close(&mut self.core, link, NOT_SENT),
+                    (_, _) => {}
+                }
+            }
             Input::SnapshotWritten(number, durable) => {
                 self.core.snapshot_written(number, durable);
                 if let Role::Following(learner) = &mut self.role {
@@ -216,32 +238,30 @@ impl QuorumPeer {
                     Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
                 }
             }
-            Input::LearnerConnected(link) => match &mut self.role {
-                Role::Leading(leader) => leader.learner_connected(&mut self.core, now, link),
-                Role::Following(learner) => learner.observer_connected(&mut self.core, now, link),
-                Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {
-                    self.core.outbox.close_learner(link);
-                }
+            Input::LearnerConnected(link) => match self.role.master() {
+                LearnerMaster::Leader(leader) => leader.learner_connected(&mut self.core, now, link),
+                LearnerMaster::ObserverMaster(master) => master.connected(&mut self.core, now, link),
+                LearnerMaster::Nobody => self.core.outbox.close_learner(link),
             },
             Input::FromLearner(link, packets) => match &mut self.role {
                 Role::Leading(leader) => leader.learner_packets(&mut self.core, now, link, packets, wake)?,
                 Role::Following(learner) => learner.observer_packets(&mut self.core, now, link, packets, wake),
                 Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
             },
-            Input::SnapshotProgress(link) => match &mut self.role {
-                Role::Leading(leader) => leader.snapshot_progress(&self.core, now, link),
-                Role::Following(learner) => learner.snapshot_progress(now, link),
-                Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
+            Input::SnapshotProgress(link) => match self.role.master() {
+                LearnerMaster::Leader(leader) => leader.snapshot_progress(&self.core, now, link),
+                LearnerMaster::ObserverMaster(master) => master.snapshot_progress(now, link),
+                LearnerMaster::Nobody => {}
             },
-            Input::LearnerGone(link) => match &mut self.role {
-                Role::Leading(leader) => leader.learner_gone(&mut self.core, link),
-                Role::Following(learner) => learner.observer_gone(&mut self.core, link),
-                Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
+            Input::LearnerGone(link) => match self.role.master() {
+                LearnerMaster::Leader(leader) => leader.learner_gone(&mut self.core, link),
+                LearnerMaster::ObserverMaster(master) => master.gone(&mut self.core, link),
+                LearnerMaster::Nobody => {}
             },
-            Input::LogRead(link, txns) => match &mut self.role {
-                Role::Leading(leader) => leader.log_read(&mut self.core, link, txns),
-                Role::Following(learner) => learner.log_read(&mut self.core, link, txns),
-                Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
+            Input::LogRead(link, txns) => match self.role.master() {
+                LearnerMaster::Leader(leader) => leader.log_read(&mut self.core, link, txns),
+                LearnerMaster::ObserverMaster(master) => master.log_read(&mut self.core, link, txns),
+                LearnerMaster::Nobody => {}
             },
             Input::LeaderConnected(link) => {
                 if let Role::Following(learner) = &mut self.role {

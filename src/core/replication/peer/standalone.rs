@@ -22,7 +22,8 @@ impl Standalone {
     pub(super) fn begin(core: &mut Core, now: Now) -> Result<Self, Leave> {
         let last = core.log.last;
         core.commit(last);
-        let coordinator = WriteCoordinator::begin(core, now, last)?;
+        let mut coordinator = WriteCoordinator::begin(core, now, last);
+        coordinator.close_orphans(core, now)?;
         core.fork_if_written();
         core.report_status(RoleStatus { mode: Mode::Standalone, serves: true, since: last, ..RoleStatus::default() });
         Ok(Self { coordinator })

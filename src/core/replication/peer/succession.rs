@@ -16,11 +16,6 @@ pub(super) fn pause_max_ms(core: &Core) -> u64 {
     core.peer_timeout_ms() * 2 / 3
 }
 
-/// How long a follower has to keep up before it gets the leadership for its priority, ms.
-fn steady_ms(core: &Core) -> u64 {
-    core.ticks_ms(core.quorum().sync_limit)
-}
-
 fn is_heard(learner: &LearnerHandler, core: &Core, now: Now) -> bool {
     now.steady_ms <= learner.heard_ms + core.peer_timeout_ms()
 }
@@ -34,7 +29,7 @@ pub(super) fn keeps_up(learner: &LearnerHandler, core: &Core, now: Now) -> bool 
 /// soon, that server did not last as the leader.
 pub(super) fn recent_attempts(core: &Core, now: Now, sid: Sid) -> Backoff {
     let mut attempts = core.attempts.get(&sid).copied().unwrap_or_default();
-    attempts.forget_after(4 * WAIT_FACTOR_MAX * steady_ms(core), now.steady_ms);
+    attempts.forget_after(4 * WAIT_FACTOR_MAX * core.sync_limit_ms(), now.steady_ms);
     attempts
 }
 
@@ -189,7 +184,7 @@ impl<'a> Succession<'a> {
             if core.is_draining(core.me()) {
                 return attempts == Backoff::NONE || now.steady_ms >= at_ms + factor * core.config.settings.tick_ms;
             }
-            let has_waited = |since_ms: u64| now.steady_ms >= since_ms.max(at_ms) + factor * steady_ms(core);
+            let has_waited = |since_ms: u64| now.steady_ms >= since_ms.max(at_ms) + factor * core.sync_limit_ms();
             // A rolling change of the static configuration must not be set back.
             learner.steady_since_ms.is_some_and(has_waited) && !core.members.has_other_voters(sid, core.members())
         };

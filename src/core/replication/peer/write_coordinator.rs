@@ -42,7 +42,7 @@ fn apply_limits(core: &Core, prepare: &mut TxnPreparer, tree: &Tree) {
 
 impl WriteCoordinator {
     /// Begins after the txn `last`. All sessions get their full timeouts again, and no connection has them yet.
-    pub(super) fn begin(core: &mut Core, now: Now, last: Zxid) -> Result<Self, Leave> {
+    pub(super) fn begin(core: &mut Core, now: Now, last: Zxid) -> Self {
         core.database.write().follow(true);
         core.fit_data_limit_to_tree();
         let mut sessions = Sessions::new(core.config.settings.tick_ms);
@@ -56,20 +56,14 @@ impl WriteCoordinator {
             prepare
         };
         let reap_at_ms = now.steady_ms + core.config.settings.container_check_ms;
-        let mut serving = Self {
+        Self {
             prepare,
             sessions,
             local: core.take_local_sessions(),
             ended: EndedSessions::default(),
             reap_at_ms,
             expiring: BTreeMap::new(),
-        };
-        if core.config.ensemble.is_some() {
-            // Step 7 of docs/replication.md. An Apache learner may already have a snapshot with this txn's zxid.
-            serving.propose_nothing(core, now)?;
         }
-        serving.close_orphans(core, now)?;
-        Ok(serving)
     }
 
     /// Applies what is committed, and sends the responses to clients.
@@ -91,14 +85,13 @@ impl WriteCoordinator {
             core.clients.close_connection(connection, wake);
             if self.local.is_some() {
                 // A learner that is further behind than this has been disconnected.
-                let (init_ms, sync_ms) = core.timeout_ms();
-                self.ended.insert(now, session, init_ms + 2 * sync_ms);
+                self.ended.insert(now, session, core.init_limit_ms() + 2 * core.sync_limit_ms());
             }
         }
     }
 
     /// Ends sessions that have ephemerals but are missing in the session table, which should not happen (SE-08).
-    fn close_orphans(&mut self, core: &mut Core, now: Now) -> Outcome {
+    pub(super) fn close_orphans(&mut self, core: &mut Core, now: Now) -> Outcome {
         let mut orphans: Vec<_> = {
             let database = core.database.read();
             let sessions = database.tree().ephemeral_sessions();

@@ -103,15 +103,6 @@ impl History {
     }
 }
 
-/// What decides how a learner is synchronised.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LearnerLog {
-    /// The last txn in its log.
-    pub zxid: Zxid,
-    /// Apache servers may truncate their logs at the wrong place (storage.md 6).
-    pub features: PeerFeatures,
-}
-
 /// How a learner is synchronised.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SyncPlan {
@@ -139,11 +130,10 @@ pub enum SyncPlan {
 }
 
 /// Chooses how a learner is synchronised, by the table of zab.md 4. `last` is the leader's last txn, or the beginning of its
-/// epoch. Where the choice of an Apache leader can be unsafe, this returns [`SyncPlan::Snap`], which is always correct (zab.md
-/// 12.1).
+/// epoch, and `p` the learner's. Where the choice of an Apache leader can be unsafe, this returns [`SyncPlan::Snap`], which is always
+/// correct (zab.md 12.1).
 #[must_use]
-pub fn plan_sync(history: &History, last: Zxid, learner: LearnerLog, force_snapshot: bool) -> SyncPlan {
-    let p = learner.zxid;
+pub fn plan_sync(history: &History, last: Zxid, p: Zxid, learner: PeerFeatures, force_snapshot: bool) -> SyncPlan {
     if force_snapshot || p == Zxid(-1) {
         return SyncPlan::Snap;
     }
@@ -179,9 +169,9 @@ pub fn plan_sync(history: &History, last: Zxid, learner: LearnerLog, force_snaps
     }
 }
 
-/// TRUNC to `to` if that is safe: within one epoch, never to its beginning, and only for a zkd learner.
-fn truncate(to: Zxid, p: Zxid, learner: LearnerLog) -> SyncPlan {
-    if learner.features.is_zkd() && to.epoch() == p.epoch() && to.counter() != 0 {
+/// TRUNC to `to` if that is safe: within one epoch, never to its beginning, and only for a zkd learner (storage.md 6).
+fn truncate(to: Zxid, p: Zxid, learner: PeerFeatures) -> SyncPlan {
+    if learner.is_zkd() && to.epoch() == p.epoch() && to.counter() != 0 {
         SyncPlan::Trunc { to }
     } else {
         SyncPlan::Snap

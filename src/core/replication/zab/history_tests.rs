@@ -38,7 +38,7 @@ impl Leader {
     /// zkd's response, written as in the table: the packet, and how many txns follow it.
     fn answer(&self, zxid: Zxid, is_zkd: bool) -> String {
         let after = |zxid| self.history.after(zxid).count();
-        let (packet, count) = match plan_sync(&self.history, self.last, learner_log(zxid, is_zkd), false) {
+        let (packet, count) = match plan_sync(&self.history, self.last, zxid, features(is_zkd), false) {
             SyncPlan::Diff { from, to } => (format!("DIFF {}", said(to)), after(from)),
             SyncPlan::Trunc { to } => (format!("TRUNC {}", said(to)), after(to)),
             SyncPlan::Snap => ("SNAP".to_owned(), 0),
@@ -66,8 +66,8 @@ const fn z(epoch: i32, counter: u32) -> Zxid {
     Zxid::new(epoch, counter)
 }
 
-fn learner_log(zxid: Zxid, is_zkd: bool) -> LearnerLog {
-    LearnerLog { zxid, features: if is_zkd { PeerFeatures::OWN } else { PeerFeatures::Apache } }
+const fn features(is_zkd: bool) -> PeerFeatures {
+    if is_zkd { PeerFeatures::OWN } else { PeerFeatures::Apache }
 }
 
 #[test]
@@ -135,8 +135,7 @@ fn a_leader_without_its_oldest_txns_in_memory() {
 #[test]
 fn with_force_snapshot_every_learner_gets_one() {
     let history = history(&txns(1, 1..=3));
-    let learner = learner_log(z(1, 3), true);
-    assert_eq!(plan_sync(&history, z(1, 3), learner, true), SyncPlan::Snap);
+    assert_eq!(plan_sync(&history, z(1, 3), z(1, 3), PeerFeatures::OWN, true), SyncPlan::Snap);
 }
 
 #[test]
@@ -183,7 +182,7 @@ proptest! {
 
         let zxid = has.last().copied().unwrap_or(Zxid::ZERO);
         let after = |zxid| leader.history.after(zxid).map(|(zxid, _)| *zxid);
-        match plan_sync(&leader.history, leader.last, learner_log(zxid, is_zkd), false) {
+        match plan_sync(&leader.history, leader.last, zxid, features(is_zkd), false) {
             SyncPlan::Diff { from, to } => {
                 prop_assert_eq!((from, to), (zxid, leader.last));
                 has.extend(after(from));

@@ -29,7 +29,7 @@ pub use election::{Election, ElectionConfig, ElectionLink, LinkStep};
 pub use ensemble::{Ensemble, EnsembleError};
 pub use ensemble_record::EnsembleRecord;
 pub use epoch_history::{EnsembleId, EpochHistory, EpochStart};
-pub use history::{History, LearnerLog, LoggedTxn, SyncPlan, plan_sync};
+pub use history::{History, LoggedTxn, SyncPlan, plan_sync};
 pub use member_card::MemberCard;
 pub use membership::Membership;
 pub use move_message::{MoveMessage, MoveRequest};

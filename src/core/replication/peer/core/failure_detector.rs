@@ -100,7 +100,7 @@ impl FailureDetector {
 impl Core {
     /// How long a serving zkd leader, or its quorum, may be silent at present, ms.
     pub(crate) fn silence_max_ms(&self) -> u64 {
-        let (detector, (_, sync_ms)) = (&self.detector, self.timeout_ms());
+        let (detector, sync_ms) = (&self.detector, self.sync_limit_ms());
         let grown_ms = detector.needless_timeouts.excusing(1).grow(self.peer_timeout_ms(), sync_ms);
         let election_ms = ELECTION_STEPS * (detector.flushes.ms() + detector.round_trips.ms());
         if detector.has_overdue_session { sync_ms } else { grown_ms.max(election_ms).min(sync_ms) }
@@ -109,20 +109,19 @@ impl Core {
     /// A peer that was last heard at `heard_ms` is heard again. Returns until when its silence is no sign of failure, ms.
     pub(crate) fn excused_until_ms(&self, heard_ms: u64, now: Now) -> u64 {
         let gap_ms = now.steady_ms.saturating_sub(heard_ms.max(self.pauses.listening_since_ms()));
-        now.steady_ms + (EXCUSE_PER_GAP * gap_ms).min(self.timeout_ms().1)
+        now.steady_ms + (EXCUSE_PER_GAP * gap_ms).min(self.sync_limit_ms())
     }
 
     /// The time for a step of joining a leader, if `usual_ms` is enough on a fast network, ms.
     pub(crate) fn join_timeout_ms(&self, usual_ms: u64) -> u64 {
-        let (init_ms, sync_ms) = self.timeout_ms();
         let network_ms = self.detector.search_ms.max(self.detector.round_trips.ms());
-        let first_ms = usual_ms + (JOIN_PER_SEARCH * network_ms).min(sync_ms);
-        self.detector.failed_joins.grow(first_ms, init_ms.max(usual_ms))
+        let first_ms = usual_ms + (JOIN_PER_SEARCH * network_ms).min(self.sync_limit_ms());
+        self.detector.failed_joins.grow(first_ms, self.init_limit_ms().max(usual_ms))
     }
 
     /// How long a leader's log may make no progress while its followers commit without it, ms.
     pub(crate) fn log_stall_max_ms(&self) -> u64 {
-        self.detector.disk_failures.grow(2 * self.timeout_ms().1, u64::MAX)
+        self.detector.disk_failures.grow(2 * self.sync_limit_ms(), u64::MAX)
     }
 
     /// Whether an election would renew the session of a client that seems dead, and that has ephemerals.
@@ -143,7 +142,7 @@ impl Core {
     /// Times the flushes, and forgets old timeouts. A member calls it after every input.
     pub(crate) fn update_detector(&mut self, now: Now) {
         let (durable, is_synced) = (self.log.durable.zxid(), self.is_log_synced());
-        let (forget_ms, stall_max_ms) = (FORGET_SYNC_LIMITS * self.timeout_ms().1, self.log_stall_max_ms());
+        let (forget_ms, stall_max_ms) = (FORGET_SYNC_LIMITS * self.sync_limit_ms(), self.log_stall_max_ms());
         let detector = &mut self.detector;
         if let Some((_, since_ms)) = detector.flush.take_if(|(at, _)| *at != durable || is_synced) {
             detector.flushes.note(since_ms, now);

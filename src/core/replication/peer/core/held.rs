@@ -104,7 +104,7 @@ impl Core {
     }
 
     fn hold_open_connections(&mut self, now: Now, upstream: Upstream) {
-        let until_ms_max = now.steady_ms + self.ticks_ms(self.quorum().sync_limit);
+        let until_ms_max = now.steady_ms + self.sync_limit_ms();
         let (database, held) = (self.database.read(), &mut self.clients.held);
         let (from_ms, reported_ms) = match upstream {
             Upstream::Older { reached_ms } => (reached_ms, reached_ms),

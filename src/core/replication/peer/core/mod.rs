@@ -166,11 +166,6 @@ impl Core {
         (self.peer_timeout_ms() / 3).clamp(2, 2 * HEARTBEAT_MAX_MS)
     }
 
-    /// How long a leader that was replaced by a reconfiguration waits for its followers to leave, ms.
-    pub(super) fn leave_timeout_ms(&self) -> u64 {
-        self.ticks_ms(self.quorum().sync_limit)
-    }
-
     /// How long a leader that could not be joined is passed over, ms: long enough for the others to elect another one.
     pub(super) fn avoid_ms(&self) -> u64 {
         self.config.settings.tick_ms.max(AVOID_FINALIZE_WAITS * self.finalize_ms())
@@ -185,10 +180,14 @@ impl Core {
         self.config.settings.tick_ms * u64::from(ticks)
     }
 
-    /// How long a learner may be silent, ms: until it is synchronised, and from then on (zab.md 2).
-    pub(super) fn timeout_ms(&self) -> (u64, u64) {
-        let config = self.quorum();
-        (self.ticks_ms(config.init_limit), self.ticks_ms(config.sync_limit))
+    /// `initLimit`: how long a learner may be silent until it is synchronised (zab.md 2), ms.
+    pub(super) fn init_limit_ms(&self) -> u64 {
+        self.ticks_ms(self.quorum().init_limit)
+    }
+
+    /// `syncLimit`: how long it may be silent from then on, ms.
+    pub(super) fn sync_limit_ms(&self) -> u64 {
+        self.ticks_ms(self.quorum().sync_limit)
     }
 
     /// An epoch file is written.

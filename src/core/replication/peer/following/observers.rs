@@ -21,7 +21,7 @@ use crate::wire::proto::OpCode;
 
 /// The observers that learn from this server.
 #[derive(Debug)]
-pub(super) struct Observers {
+pub(crate) struct Observers {
     epoch: LearnersEpoch,
     learners: LearnerHandlers,
     /// The last txn that was sent to the observers.
@@ -61,26 +61,26 @@ impl Observers {
         core.outbox.after_log(Output::Listen(None));
     }
 
-    pub(super) fn connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
+    pub(crate) fn connected(&mut self, core: &mut Core, now: Now, link: LinkId) {
         core.outbox.learner_connected(link);
         self.learners.insert(link, LearnerHandler::new(link, now.steady_ms));
     }
 
     /// An observer has received more of its snapshot.
-    pub(super) fn snapshot_progress(&mut self, now: Now, link: LinkId) {
+    pub(crate) fn snapshot_progress(&mut self, now: Now, link: LinkId) {
         if let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage < LearnerStage::Synced) {
             learner.heard_ms = now.steady_ms;
         }
     }
 
     /// An observer's connection is gone.
-    pub(super) fn gone(&mut self, core: &mut Core, link: LinkId) {
+    pub(crate) fn gone(&mut self, core: &mut Core, link: LinkId) {
         if remove_learner(&mut self.learners, core, link).is_some() {
             self.report_status(core);
         }
     }
 
-    fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
+    pub(crate) fn close(&mut self, core: &mut Core, link: LinkId, reason: &str) {
         if let Some(learner) = self.learners.get(&link) {
             Event::ClosedObserver { observer: learner.sid.map(|sid| sid.0), reason }.report();
             core.outbox.close_learner(link);
@@ -190,17 +190,10 @@ impl Observers {
     }
 
     /// The log on disk was read for an observer.
-    pub(super) fn log_read(&mut self, core: &mut Core, link: LinkId, txns: Option<Vec<LoggedTxn>>) {
+    pub(crate) fn log_read(&mut self, core: &mut Core, link: LinkId, txns: Option<Vec<LoggedTxn>>) {
         self.pass_on(core, None);
         let rejected = log_read(&mut self.learners, core, link, txns, self.epoch);
         self.reject(core, rejected);
-    }
-
-    /// The transfer of a snapshot has ended.
-    pub(super) fn snapshot_sent(&mut self, core: &mut Core, link: LinkId, whole: bool) {
-        if !whole {
-            self.close(core, link, "the snapshot could not be sent");
-        }
     }
 
     /// The leader has answered the heartbeat that this server sent at `sent_ms`.
@@ -320,10 +313,9 @@ impl Observers {
             return;
         }
         self.ping_at_ms = now.steady_ms + core.heartbeat_ms();
-        let (first_ms, timeout_ms) = core.timeout_ms();
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {
-            late.extend(learner.late(now.steady_ms, timeout_ms, first_ms).map(|reason| (*link, reason)));
+            late.extend(learner.late(core, now.steady_ms).map(|reason| (*link, reason)));
             if learner.is_forwarded_to() {
                 core.outbox.send_to_learner(*link, &Packet::Ping(self.passed_on));
             }

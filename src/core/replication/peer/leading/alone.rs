@@ -2,7 +2,7 @@
 
 use std::task::Waker;
 
-use super::{Leader, LeaderPhase};
+use super::Leader;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::Outcome;
 use crate::replication::zab::Oracle;
@@ -39,9 +39,7 @@ impl Leader {
         now: Now,
         wake: &mut Vec<Waker>,
     ) -> Outcome {
-        if let LeaderPhase::Broadcast(broadcast) = &mut self.phase {
-            broadcast.check_quorum_soon();
-        }
+        self.check_quorum_at(0);
         self.try_agree(core, now);
         self.try_join(core, now, wake);
         self.try_begin(core, now)

@@ -50,7 +50,7 @@ struct Replaced {
 
 impl Broadcast {
     /// Begins the epoch. Everything in this leader's history is committed.
-    pub(super) fn begin(core: &mut Core, now: Now, epoch: NewEpoch) -> Result<Self, Leave> {
+    pub(super) fn begin(core: &mut Core, now: Now, epoch: NewEpoch) -> Self {
         core.note_leader(now, core.me());
         // A quorum of the previous configurations has joined this epoch, so they can elect nobody with an older history.
         core.write_record(epoch.history.clone(), vec![core.members().clone()]);
@@ -61,12 +61,12 @@ impl Broadcast {
         // This may complete a reconfiguration of the last leader, and the new members may not include this server as a voter.
         // The others see that at UPTODATE, and hold an election.
         let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(core.me(), next));
-        let until_ms = now.steady_ms + core.leave_timeout_ms();
+        let until_ms = now.steady_ms + core.sync_limit_ms();
         let replaced = (!leads_on).then_some(Replaced { successor: None, until_ms });
         core.commit(zxid);
         core.publish_members(now);
-        Ok(Self {
-            coordinator: WriteCoordinator::begin(core, now, zxid)?,
+        Self {
+            coordinator: WriteCoordinator::begin(core, now, zxid),
             epoch,
             since_ms: now.steady_ms,
             unheard: core.database.read().tree().ephemeral_sessions().collect(),
@@ -74,7 +74,7 @@ impl Broadcast {
             check_at_ms: now.steady_ms + core.config.settings.tick_ms,
             transfer: Transfer::NotBegun,
             replaced,
-        })
+        }
     }
 
     /// Whether the learners were told of another leader.
@@ -85,16 +85,6 @@ impl Broadcast {
     /// This leader follows `successor` as soon as its quorum has left, and at `until_ms` at the latest.
     pub(super) const fn replace_by(&mut self, successor: Sid, until_ms: u64) {
         self.replaced = Some(Replaced { successor: Some(successor), until_ms });
-    }
-
-    /// Checks at the next tick whether a quorum follows.
-    pub(super) const fn check_quorum_soon(&mut self) {
-        self.check_at_ms = 0;
-    }
-
-    /// Gives a learner that was just admitted a tick to synchronise, before the quorum is checked.
-    pub(super) fn check_quorum_later(&mut self, core: &Core, now: Now) {
-        self.check_at_ms = now.steady_ms + core.config.settings.tick_ms;
     }
 
     pub(super) fn next_deadline(&self, core: &Core) -> u64 {
@@ -140,8 +130,7 @@ impl Leader {
             learner.acked = learner.acked.max(learner.synced_upto);
         }
         Event::MemberJoined { server: learner.sid.map(|sid| sid.0), observer: learner.is_observer() }.report();
-        let follower = learner.follower();
-        let method = learner.synced_by;
+        let (follower, method) = (learner.follower(), learner.synced_by);
         if let Some(sid) = follower.filter(|_| learner.acked > Zxid::ZERO) {
             self.acks.note(sid, learner.acked);
         }
@@ -209,7 +198,7 @@ impl Leader {
             let successor = designated_leader(&self.learners, core, next);
             leader = successor.unwrap_or(me);
             Event::Replaced { successor: successor.map(|sid| sid.0) }.report();
-            broadcast.replaced = Some(Replaced { successor, until_ms: now.steady_ms + core.leave_timeout_ms() });
+            broadcast.replaced = Some(Replaced { successor, until_ms: now.steady_ms + core.sync_limit_ms() });
         }
         let designated = leader.0.into();
         let commit = |zxid| Packet::CommitAndActivate { zxid, designated };
@@ -255,6 +244,11 @@ impl Leader {
             self.synchronise_waiting(core);
         }
         self.poll_digests(core, now);
+    }
+
+    /// Sets the time of the next [`Leader::check_quorum`], ms.
+    pub(super) fn check_quorum_at(&mut self, at_ms: u64) {
+        self.broadcast_mut().into_iter().for_each(|broadcast| broadcast.check_at_ms = at_ms);
     }
 
     /// Ends the role if no quorum follows any more (EN-14). A leader that was replaced waits for that, and for a limited time.

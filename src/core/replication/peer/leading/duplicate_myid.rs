@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Leader, LeaderPhase};
+use super::Leader;
 use crate::replication::peer::Output;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::{earlier_connection, sid_of};
@@ -73,9 +73,8 @@ impl Leader {
                 self.close(core, earlier, "it has sent nothing for too long, and the same server has connected again");
             }
             if self.duplicates.remove(&link).is_some() {
-                if let LeaderPhase::Broadcast(broadcast) = &mut self.phase {
-                    broadcast.check_quorum_later(core, now);
-                }
+                // It gets a tick to synchronise.
+                self.check_quorum_at(now.steady_ms + core.config.settings.tick_ms);
                 self.admit(core, now, link, later.info)?;
             }
         }

@@ -27,8 +27,11 @@ pub(super) struct Discovery {
 }
 
 impl Discovery {
-    pub(super) fn begin(core: &Core, now: Now, timeout_ms: u64) -> Self {
-        Self { highest: least_epoch(core), told: [core.me()].into(), until_ms: now.steady_ms + timeout_ms }
+    /// The new epoch has to be above the newest that was promised, and above the epoch of the active members: the next members have
+    /// the zxid of a txn as their version, which has to be newer.
+    pub(super) fn begin(core: &Core, until_ms: u64) -> Self {
+        let highest = core.epochs.accepted.max(core.promised).max(core.membership().newest().zxid().epoch());
+        Self { highest, told: [core.me()].into(), until_ms }
     }
 }
 
@@ -76,7 +79,7 @@ impl Establishment {
 
     /// Gives the quorum `initLimit` from now on.
     pub(super) fn extend(&mut self, core: &Core, now: Now) {
-        self.until_ms = now.steady_ms + core.ticks_ms(core.quorum().init_limit);
+        self.until_ms = now.steady_ms + core.init_limit_ms();
     }
 
     /// What this leader waits for.
@@ -130,7 +133,7 @@ impl Leader {
         let epoch = NewEpoch { number, history, joined_ms: 0 };
         name_first_configuration(core, epoch.zxid());
         core.disk_work(Output::WriteEpoch(EpochFile::Accepted, number));
-        let (own, until_ms) = (core.own_history().reported(), now.steady_ms + core.ticks_ms(core.quorum().init_limit));
+        let (own, until_ms) = (core.own_history().reported(), now.steady_ms + core.init_limit_ms());
         let step = EstablishmentStep::Comparing { compared: BTreeSet::new() };
         self.phase = LeaderPhase::Establishment(Establishment { epoch, own, until_ms, step });
         let introduced = self.learners.values().filter(|learner| learner.stage == LearnerStage::Introduced);
@@ -245,23 +248,22 @@ impl Leader {
             return Ok(());
         }
         let epoch = std::mem::take(epoch);
-        self.phase = LeaderPhase::Broadcast(Box::new(Broadcast::begin(core, now, epoch)?));
+        self.phase = LeaderPhase::Broadcast(Box::new(Broadcast::begin(core, now, epoch)));
         for learner in self.learners.values_mut().filter(|learner| learner.stage == LearnerStage::Synced) {
             learner.let_serve(&mut core.outbox, now);
         }
         // The establishment may have taken longer than a lease lasts.
         self.confirmation.request();
         self.report_status(core);
+        if let Some(coordinator) = self.coordinator_mut() {
+            // This must be the first txn: an Apache learner may already have a snapshot with its zxid.
+            coordinator.propose_nothing(core, now)?;
+            coordinator.close_orphans(core, now)?;
+        }
         self.update_unleased(core, now);
         self.synchronise_waiting(core);
         Ok(())
     }
-}
-
-/// The new epoch has to be above this one: the newest that was promised, and the epoch of the active members. The next
-/// members have the zxid of a txn as their version, which has to be newer.
-fn least_epoch(core: &Core) -> Epoch {
-    core.epochs.accepted.max(core.promised).max(core.membership().newest().zxid().epoch())
 }
 
 /// The configuration that an ensemble began with gets the first leader's epoch as its version. So it is newer than the

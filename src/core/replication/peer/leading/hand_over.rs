@@ -52,12 +52,11 @@ fn tell(core: &mut Core, (request, link): Asker, successor: Result<Sid, String>)
 
 impl Leader {
     fn transfer(&self) -> Option<&Transfer> {
-        if let LeaderPhase::Broadcast(broadcast) = &self.phase { Some(&broadcast.transfer) } else { None }
+        Some(&self.broadcast()?.transfer)
     }
 
     fn set_transfer(&mut self, transfer: Transfer) -> Option<Transfer> {
-        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return None };
-        Some(std::mem::replace(&mut broadcast.transfer, transfer))
+        Some(std::mem::replace(&mut self.broadcast_mut()?.transfer, transfer))
     }
 
     /// Whether this leader must make no txn, because its successor would lack it.
@@ -66,8 +65,7 @@ impl Leader {
     }
 
     pub(super) fn pause_mut(&mut self) -> Option<&mut Pause> {
-        let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return None };
-        if let Transfer::Paused(pause) = &mut broadcast.transfer { Some(pause) } else { None }
+        if let Transfer::Paused(pause) = &mut self.broadcast_mut()?.transfer { Some(pause) } else { None }
     }
 
     fn succession<'a>(&'a self, core: &'a Core, now: Now) -> Succession<'a> {

@@ -89,10 +89,10 @@ impl Leader {
 
     /// Sends a snapshot, which needs no disk, to the learners that have waited too long for txns from this server's log.
     pub(super) fn give_up_reading(&mut self, core: &mut Core, now: Now) {
-        let ((init_ms, sync_ms), is_stalled) = (core.timeout_ms(), core.detector.log_stalled_ms(now) >= DISK_STALL_MS);
+        let is_stalled = core.detector.log_stalled_ms(now) >= DISK_STALL_MS;
         let is_overdue = |learner: &&LearnerHandler| {
             matches!(learner.stage, LearnerStage::ReadingLog { .. })
-                && (is_stalled || now.steady_ms > learner.heard_ms + sync_ms.min(init_ms / 2))
+                && (is_stalled || now.steady_ms > learner.heard_ms + core.sync_limit_ms().min(core.init_limit_ms() / 2))
         };
         for link in self.learners.values().filter(is_overdue).map(|learner| learner.link).collect::<Vec<_>>() {
             self.log_read(core, link, None);

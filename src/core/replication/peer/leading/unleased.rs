@@ -59,7 +59,7 @@ impl Leader {
     pub(super) fn inherit_unleased(&mut self, core: &mut Core, now: Now) {
         // The last leader has lost its quorum by now. It, an observer master and a learner each take `syncLimit` to notice.
         let hops = 2 + u64::from(core.quorum().observer_master_port.is_some());
-        let end_ms = now.steady_ms + hops * core.timeout_ms().1 + core.config.settings.tick_ms;
+        let end_ms = now.steady_ms + hops * core.sync_limit_ms() + core.config.settings.tick_ms;
         let members = core.membership().configurations().flat_map(|members| members.servers());
         let everybody = members.map(|(sid, _)| (sid, OPEN_ENDED)).collect();
         let mut list = core.provenance.unleased.take().unwrap_or(everybody);
@@ -75,7 +75,7 @@ impl Leader {
     pub(super) fn update_unleased(&mut self, core: &mut Core, now: Now) {
         let (Some(_), unleased) = (self.epoch(), &mut self.unleased) else { return };
         let serving = || self.learners.values().filter(|learner| learner.is_serving());
-        let end_ms = now.steady_ms + core.timeout_ms().1 + core.config.settings.tick_ms;
+        let end_ms = now.steady_ms + core.sync_limit_ms() + core.config.settings.tick_ms;
         unleased.direct.values_mut().for_each(|until_ms| *until_ms = end_ms.min(*until_ms));
         let without_leases = serving().filter(|learner| !learner.features.has_leases()).filter_map(|one| one.sid);
         unleased.direct.extend(without_leases.map(|sid| (sid, OPEN_ENDED)));
