@@ -422,6 +422,7 @@ impl Leader {
     /// A learner has told the cards that it knows. It is the authority only for the first: its own, or that of an observer
     /// that learns from it.
     fn share_cards(&mut self, core: &mut Core, link: LinkId, cards: &[(Sid, MemberCard)]) {
+        cards.iter().take(1).for_each(|(sid, _)| self.unleased.connected(*sid));
         if core.learn_cards(cards, 1) {
             self.send_cards(core);
         } else if let Some(all) = core.known_cards() {

@@ -23,17 +23,18 @@ pub(super) struct Unleased {
     direct: BTreeMap<Sid, u64>,
     /// For each learner: it has reported all activity of its clients before this time, ms.
     pub(super) reported_ms: BTreeMap<Sid, u64>,
-    /// Observers that may be learning from an observer master. This leader does not see when they leave.
+    /// Observers that may be learning from an observer master. This leader does not see them leave.
     pub(super) relayed: BTreeSet<Sid>,
     /// A txn after the last addition to the list. Once it is committed, every later leader has that list.
     pub(super) barrier: Zxid,
 }
 
 impl Unleased {
-    /// A member has connected, so it has closed the connections of its earlier role.
+    /// A member has connected, here or at an observer master, so it has closed the connections of its earlier role.
     pub(super) fn connected(&mut self, sid: Sid) {
         self.inherited.remove(&sid);
         self.direct.remove(&sid);
+        self.relayed.remove(&sid);
     }
 
     /// Whether a session that is due can expire. `owners` are the learners' names as owners of sessions.
