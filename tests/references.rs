@@ -9,7 +9,7 @@ const PROTOCOL: &str = "docs/protocol";
 /// The files and directories to check, relative to the root. Recorded traffic and data is not included.
 const PLACES: [&str; 10] =
     ["src", "tests", "scripts", "examples", "benches", "fuzz/fuzz_targets", "conf", "docs", "Dockerfile", ""];
-const TEXTS: [&str; 8] = ["rs", "md", "txt", "py", "toml", "cfg", "service", ""];
+const TEXTS: [&str; 9] = ["rs", "md", "txt", "py", "pml", "toml", "cfg", "service", ""];
 
 struct Text {
     /// Relative to the root.

@@ -348,7 +348,8 @@ fn a_workflow_runs_every_test_program() {
         folders.flat_map(|folder| list(&folder)).filter(|file| read(file).contains("__main__")).collect();
     assert!(programs.len() > 50, "{programs:?}");
     programs.extend(list("scripts").into_iter().filter(|script| script.starts_with("scripts/test-")));
-    programs.extend(["instructions", "simulate", "planted-bugs", "fuzz"].map(|name| format!("scripts/{name}")));
+    let other_scripts = ["instructions", "simulate", "planted-bugs", "check-models", "fuzz"];
+    programs.extend(other_scripts.map(|name| format!("scripts/{name}")));
     programs.retain(|program| !commands.contains(program.trim_start_matches("tests/compat/")));
     complain("test programs that neither CI nor the nightly workflow runs", &programs);
 }

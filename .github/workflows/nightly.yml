@@ -54,6 +54,8 @@ jobs:
             command: scripts/simulate --minutes 120 --from "$((GITHUB_RUN_NUMBER * 100000000))"
           - name: Planted bugs
             command: scripts/planted-bugs
+          - name: Models
+            command: apt-get install -y -qq --no-install-recommends spin && scripts/check-models
           - name: arm64
             command: scripts/test-arm64
           - name: macOS, as far as Linux can check it
