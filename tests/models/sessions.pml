@@ -27,7 +27,7 @@
      fail  NO_MARGIN            one_holder       a leader waits for exactly syncLimit after it has closed the connection
      fail  PAUSE_NOT_COUNTED    one_holder       a deposed leader does not count the time for which its process was stopped
      fail  EARLY_PING           one_holder       the answer to any PING shows that the client has left
-     fail  SLOW_REVALIDATE      one_holder       the client's silence counts from when the answer to its REVALIDATE was sent
+     fail  SLOW_REVALIDATE      one_holder       two thirds of the timeout after the answer to its REVALIDATE, a client has left
      fail  BY_OWNER             one_holder       a leader waits for the Apache member only while that is the session's owner
      fail  OWNER_ENDS_WAIT      one_holder       a new leader does not wait if the session has an owner in its epoch
      fail  NO_QUORUM            one_holder       a leader renews a lease without a quorum's confirmation
@@ -46,8 +46,8 @@
 #define EXPIRY_MAX (2 * SYNC_LIMIT + TICK)
 
 mtype = { nobody, zkd, apache, current, deposed, closed, REVALIDATE, PING, TOUCHED, UNTOUCHED };
-/* What the answer to a PING shows: that the answer to a REVALIDATE has arrived, or that the client has left. */
-mtype = { nothing, has_arrived, has_left };
+/* What the answer to a PING shows: nothing, or that the client has left. */
+mtype = { nothing, has_left };
 
 /* The client. */
 mtype server = nobody;          /* where its connection is */
@@ -79,11 +79,10 @@ byte closed_wait;               /* until that member can no longer be serving on
 byte inherited_wait;            /* until it can no longer be serving under an earlier leader */
 bool replicated;                /* whether the member is in the set, and a txn has been committed since it was added */
 bool exposed;                   /* whether the client may be connected to that member under this leader */
-bool answered;                  /* whether it has answered a REVALIDATE since it sent its last PING */
 mtype ping = nobody;            /* what the answer to the outstanding PING will show, if there is one */
 
 /* The deposed leader that the Apache member can still reach. */
-byte deposed_timer;             /* until it steps down (F2) */
+byte deposed_timer;             /* until it steps down (F1) */
 bool deposed_replicated;
 
 /* For the invariants. */
@@ -125,7 +124,7 @@ inline leave_leader() {
   if :: server == apache -> disconnect_client() :: else fi
 }
 
-inline forget_connection() { attached = false; answered = false; ping = nobody; silent = 0 }
+inline forget_connection() { attached = false; ping = nobody; silent = 0 }
 
 /* The deposed leader hears from its quorum for another DELAY, and then sends packets for up to syncLimit. */
 inline elect(inherits) {
@@ -199,22 +198,20 @@ active proctype leader() {
   :: d_step { !expired && IN_SET && !replicated -> replicated = true }                              /* a txn is committed */
   :: d_step { !expired && link == current && from_apache ? [REVALIDATE] && (replicated || EARLY_REVALIDATE) ->
        from_apache ? _; to_apache ! REVALIDATE; owner = apache; exposed = true; hear();
-       answered = !SLOW_REVALIDATE;
        if :: ping != nobody -> ping = nothing :: else fi }
   /* Only the PINGs whose answers matter are sent, one at a time. */
   :: d_step { !expired && link == current && ping == nobody && exposed ->
        to_apache ! PING;
-       ping = (answered -> has_arrived : (TIMEOUT - deadline >= GIVE_UP || EARLY_PING -> has_left : nothing));
-       answered = false }
-  /* The answer to the first PING after a REVALIDATE counts as hearing of the session: the client's timer may have begun then. */
+       ping = (deadline == 0 || SLOW_REVALIDATE && TIMEOUT - deadline >= GIVE_UP || EARLY_PING -> has_left : nothing) }
+  /* Two thirds of the timeout are not enough: the client's timer begins only when the answer to its REVALIDATE has arrived. */
   :: d_step { !expired && link == current && (from_apache ? [TOUCHED] || from_apache ? [UNTOUCHED]) ->
        if
-       :: from_apache ? [TOUCHED] || ping == has_arrived -> hear()
+       :: from_apache ? [TOUCHED] -> hear()
        :: from_apache ? [UNTOUCHED] && ping == has_left -> exposed = false
        :: else
        fi;
        from_apache ? _; ping = nobody }
-  :: d_step { !expired && attached ->                                                               /* F2, F9, or a reset */
+  :: d_step { !expired && attached ->                                                               /* F1, F3, or a reset */
        if :: link == current -> link = closed; serves = DELAY + SYNC_LIMIT :: else fi;
        forget_connection(); closed_wait = SYNC_LIMIT + (NO_MARGIN -> 0 : TICK) }
   /* The next leader may have any set, or none, unless a quorum has stored that the member is in it. */

@@ -51,6 +51,10 @@ pub struct Session {
     pub closing: bool,
     /// Whether the client has moved to a learner, and the log does not show that yet.
     pub needs_claim: bool,
+    /// Whether it is older than the leader's epoch, so that it may be at a member which follows an earlier leader.
+    pub is_inherited: bool,
+    /// Whether its client has connected to a member without leases in this epoch. It may be there whoever the owner is.
+    pub was_unleased: bool,
     /// Shared with the connection.
     pub heartbeat: Arc<Heartbeat>,
     id: SessionId,
@@ -120,6 +124,8 @@ impl Sessions {
                 owner: None,
                 closing: false,
                 needs_claim: false,
+                is_inherited: false,
+                was_unleased: false,
                 heartbeat: Arc::default(),
                 id,
                 bucket,
@@ -178,9 +184,9 @@ impl Sessions {
         self.expire_if(now, |_| true)
     }
 
-    /// The same, but a session for which `may_expire` is false is due again at the next tick.
+    /// The same, but a session for which `may_expire` is false is due again after a quarter of a tick.
     pub fn expire_if(&mut self, now: Now, may_expire: impl Fn(&Session) -> bool) -> Vec<SessionId> {
-        let (mut expired, next_tick) = (Vec::new(), self.bucket(now.steady_ms, 0));
+        let (mut expired, soon_ms) = (Vec::new(), bucket(now.steady_ms, 0, self.tick_ms.div_ceil(4)));
         while let Some(due) = self.buckets.first_entry().filter(|due| *due.key() <= now.steady_ms) {
             let (at, ids) = due.remove_entry();
             for id in ids {
@@ -190,7 +196,7 @@ impl Sessions {
                 };
                 let bucket = bucket(session.heartbeat.heard_ms(), session.timeout_ms, self.tick_ms);
                 if bucket > now.steady_ms || !may_expire(session) {
-                    let bucket = bucket.max(next_tick);
+                    let bucket = bucket.max(soon_ms);
                     session.bucket = bucket;
                     self.buckets.entry(bucket).or_default().push(id);
                 } else {

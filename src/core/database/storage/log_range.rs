@@ -12,7 +12,8 @@ use crate::wire::ids::Zxid;
 /// txns after it, or if they have more than `bytes_max` bytes.
 ///
 /// If a leader has replaced the database of this server, txns are missing in the log. Between two epochs the zxids do
-/// not show such a gap. The snapshot that was written at that time shows it.
+/// not show such a gap. The snapshot that was written at that time shows it. On an Apache learner it can have the
+/// zxid of the epoch's first txn, which is logged after it.
 ///
 /// # Errors
 /// Damage in the log, and disk errors.
@@ -27,7 +28,7 @@ pub fn read_txns_between(
     let io = |error| LogFault::Io(error).at("the log", 0);
     let snapshots = list_snapshots(disk).map_err(io)?;
     let leads = |previous: Zxid, next: Zxid| {
-        let is_between = |zxid: Zxid| previous < zxid && zxid < next;
+        let is_between = |zxid: Zxid| previous < zxid && zxid <= next;
         previous.epoch() == next.epoch() || !snapshots.iter().any(|file| is_between(file.zxid))
     };
     let (files, _) = files_to_replay(disk, before).map_err(io)?;
@@ -107,6 +108,9 @@ mod tests {
         let disk = log(&[(1, 1), (1, 2), (3, 1), (3, 2)]);
         disk.put(Dir::Snapshots, "snapshot.100000002", "");
         assert_eq!(range(&disk, (1, 1), (3, 2), 1000), Some(vec![(1, 2), (3, 1)]), "one of what is in the log");
+        let replaced = log(&[(1, 1), (1, 2), (3, 1), (3, 2)]);
+        replaced.put(Dir::Snapshots, "snapshot.300000001", "");
+        assert_eq!(range(&replaced, (1, 1), (3, 2), 1000), None, "the second txn may have been discarded");
         disk.put(Dir::Snapshots, "snapshot.200000005", "");
         assert_eq!(range(&disk, (1, 1), (3, 2), 1000), None);
         assert_eq!(range(&disk, (1, 1), (3, 1), 1000), None);

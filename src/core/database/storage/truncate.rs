@@ -27,6 +27,8 @@ pub struct Truncation {
     pub logs: Vec<String>,
     /// The log to cut, and its new size in bytes.
     pub cut: Option<(String, u64)>,
+    /// Snapshots of the beginning of an epoch. They are removed last, because they may hide discarded txns in the log.
+    pub covers: Vec<String>,
 }
 
 impl Truncation {
@@ -67,8 +69,10 @@ pub fn plan_truncation(disk: &dyn Disk, target: Zxid, body_bytes_max: usize) -> 
 /// # Errors
 /// Disk errors.
 pub fn plan_cleanup_after_snapshot(disk: &dyn Disk, target: Zxid, body_bytes_max: usize) -> io::Result<Truncation> {
-    let snapshots = list_snapshots(disk)?.into_iter().filter(|file| file.zxid > target).map(|file| file.name).collect();
-    let mut plan = Truncation { snapshots, ..Truncation::default() };
+    let mut plan = Truncation::default();
+    for file in list_snapshots(disk)?.into_iter().filter(|file| file.zxid > target) {
+        if file.zxid.counter() > 1 { &mut plan.snapshots } else { &mut plan.covers }.push(file.name);
+    }
     let mut logs = list_logs(disk)?;
     while let Some(last) = logs.pop() {
         if last.zxid > target {
@@ -109,14 +113,14 @@ pub fn carry_out(disk: &dyn Disk, plan: &Truncation) -> io::Result<()> {
         // Flushes after each file: an older file must not be gone while a newer one is still there.
         disk.sync_dir(Dir::Logs)?;
     }
-    for name in last {
+    if let Some((name, size)) = &plan.cut {
+        disk.truncate(Dir::Logs, name, *size)?;
+    }
+    for name in last.iter().chain(&plan.covers) {
         disk.remove(Dir::Snapshots, name)?;
         disk.sync_dir(Dir::Snapshots)?;
     }
-    match &plan.cut {
-        Some((name, size)) => disk.truncate(Dir::Logs, name, *size),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 /// Finds the newest good snapshot without effects of txns above `target`. Returns its zxid and the names of the

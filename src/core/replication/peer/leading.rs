@@ -369,6 +369,8 @@ impl Leader {
                 }
                 if request.op == OpCode::SYNC {
                     self.sync(core, link);
+                } else if request.op == OpCode::CREATE_SESSION {
+                    self.note_served(now, link, request.session);
                 }
             }
             Packet::Heartbeat(_) => self.send_confirmed(core, link, packet),
@@ -490,8 +492,7 @@ impl Leader {
         if !self.is_handing_over()
             && let LeaderPhase::Broadcast(broadcast) = &mut self.phase
         {
-            let may_expire = |session: &_| self.unleased.may_expire(session, &self.first_links);
-            broadcast.coordinator.tick(core, now, may_expire, wake)?;
+            broadcast.coordinator.tick(core, now, |session| self.unleased.may_expire(session), wake)?;
         }
         self.admit_duplicates(core, now)?;
         if let Some((until_ms, awaited)) = self.timeout()
@@ -528,10 +529,18 @@ impl Leader {
     /// Pings learners, and disconnects those that are silent or do not acknowledge.
     fn ping(&mut self, core: &mut Core, now: Now) {
         let last_proposal = self.epoch().map(|_| core.log.last);
+        // The next leader relies on this limit, however long this server has been stopped (C7).
+        let confirmed_ms = self
+            .broadcast()
+            .map_or(now.steady_ms, |broadcast| broadcast.since_ms)
+            .max(core.database.read().confirmed_ms());
+        let is_unconfirmed = now.steady_ms.saturating_sub(confirmed_ms) > core.sync_limit_ms();
         let mut late = Vec::new();
         for (link, learner) in &mut self.learners {
             if let Some(reason) = learner.late(core, now.steady_ms) {
                 late.push((*link, reason));
+            } else if is_unconfirmed && learner.is_serving() && !learner.features.has_leases() {
+                late.push((*link, "it has no leases, and no quorum has confirmed this leader for syncLimit"));
             }
             learner.note_missing_ack(now.steady_ms, last_proposal);
             if learner.is_forwarded_to() && learner.is_observer() {

@@ -83,17 +83,14 @@ fn synchronise(
     let learner = learners.get(&link)?;
     let LearnerStage::Unsynced(zxid) = learner.stage else { return None };
     let applied = core.database.read().last_zxid();
-    // Until its first txn is applied, the beginning of the epoch stands for the tree.
-    let last = if epoch.has_begun { applied.max(epoch.zxid) } else { applied };
-    // An Apache server waits until this one has overtaken it, unless the epoch cannot begin without it.
-    let has_more = has_more(learner, zxid, last);
-    // An observer may come from another server, with txns whose COMMIT has not reached this observer master yet.
-    let is_ahead = learner.is_observer()
-        && zxid > last
-        && zxid.epoch() == epoch.zxid.epoch()
-        && core.role_status.mode != Mode::Leader;
-    if has_more && (epoch.has_begun || !is_needed(learners, core, link, last))
-        || is_ahead
+    // An observer master may follow a leader whose epoch has no txns.
+    let is_master = core.role_status.mode == Mode::Follower;
+    let last = if is_master { applied.max(epoch.zxid) } else { applied };
+    let (has_more, is_of_this_epoch) = (has_more(learner, zxid, last), zxid.epoch() >= epoch.zxid.epoch());
+    // An Apache server waits until this one has overtaken it, unless there is no quorum without it. An observer may come from another
+    // server, with txns whose COMMIT has not reached this master yet.
+    if has_more && (is_of_this_epoch || !is_needed(learners, core, link, last))
+        || is_master && is_of_this_epoch && zxid > last
         || learner.may_have_committed > Some(last)
     {
         return None;

@@ -49,7 +49,7 @@ impl WriteCoordinator {
         let prepare = {
             let database = core.database.read();
             for (&id, &timeout_ms) in database.sessions() {
-                sessions.track(now, id, timeout_ms);
+                sessions.track(now, id, timeout_ms).is_inherited = true;
             }
             let mut prepare = TxnPreparer::new(core.config.prepare(), database.tree(), last);
             apply_limits(core, &mut prepare, database.tree());

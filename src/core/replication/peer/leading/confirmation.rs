@@ -30,7 +30,7 @@ pub(super) struct Confirmation {
     syncs: VecDeque<(SyncBarrier, LinkId)>,
     /// Responses that grant leases, each with its round.
     leases: VecDeque<(u64, LinkId, Packet)>,
-    /// Those of them that also wait for the commit of an expiry.
+    /// The responses that also wait for a commit: of an expiry, or of the barrier of rule C7.
     after_expiry: BTreeMap<Zxid, Vec<(LinkId, Packet)>>,
 }
 
@@ -132,14 +132,12 @@ impl Leader {
             core.outbox.send_to_learner(link, &Packet::Sync);
         }
         while let Some(first) = self.confirmation.after_expiry.first_entry().filter(|first| *first.key() <= committed) {
-            first.remove().iter().for_each(|(link, response)| core.outbox.send_to_learner(*link, response));
+            for (link, response) in first.remove() {
+                self.send_lease(core, now, link, response);
+            }
         }
-        while let Some((_, link, mut response)) =
-            self.confirmation.leases.pop_front_if(|(round, ..)| *round <= confirmed)
-        {
-            let expiry = if let Packet::Revalidated { session, valid } = &mut response {
-                // The session may have ended while the response waited.
-                *valid &= self.coordinator().is_some_and(|coordinator| coordinator.is_alive(*session));
+        while let Some((_, link, response)) = self.confirmation.leases.pop_front_if(|(round, ..)| *round <= confirmed) {
+            let expiry = if let Packet::Revalidated { session, .. } = &response {
                 let expiry = self.coordinator().and_then(|coordinator| coordinator.expiring.get(session).copied());
                 expiry.max(Some(self.unleased.barrier))
             } else {
@@ -147,9 +145,18 @@ impl Leader {
             };
             match expiry.filter(|expiry| *expiry > committed) {
                 Some(expiry) => self.confirmation.after_expiry.entry(expiry).or_default().push((link, response)),
-                None => core.outbox.send_to_learner(link, &response),
+                None => self.send_lease(core, now, link, response),
             }
         }
+    }
+
+    fn send_lease(&mut self, core: &mut Core, now: Now, link: LinkId, mut response: Packet) {
+        if let Packet::Revalidated { session, valid } = &mut response {
+            // The session may have ended while the response waited.
+            *valid &= self.coordinator().is_some_and(|coordinator| coordinator.is_alive(*session));
+            self.note_served(now, link, *session);
+        }
+        core.outbox.send_to_learner(link, &response);
     }
 
     fn count_answers(&mut self, core: &mut Core, now: Now) {

@@ -101,7 +101,6 @@ impl Leader {
         let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
         learner.introduce(info);
         let (sid, follower) = (learner.sid, learner.follower());
-        sid.into_iter().for_each(|sid| self.unleased.connected(sid));
         let voter = follower.is_some_and(|sid| core.membership().is_voter(sid));
         debug!(learner = sid.map(|sid| sid.0), observer = info.observer, voter, "a learner has connected");
         if let LeaderPhase::Discovery(discovery) = &mut self.phase {
@@ -185,6 +184,7 @@ impl Leader {
     ) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         learner.stage = LearnerStage::Unsynced(zxid);
+        learner.sid.into_iter().for_each(|sid| self.unleased.connected(sid));
         let LeaderPhase::Establishment(Establishment { own, step: EstablishmentStep::Comparing { compared }, .. }) =
             &mut self.phase
         else {

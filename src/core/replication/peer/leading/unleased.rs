@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Leader;
-use crate::database::session::{Session, SessionOwner};
+use crate::database::session::Session;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::learner_handler::LearnerStage;
-use crate::wire::ids::{LinkId, Now, Sid, Zxid};
+use crate::wire::ids::{LinkId, Now, SessionId, Sid, Zxid};
 
 /// In place of the time at which a member stops serving: it has a leader.
 const OPEN_ENDED: u64 = u64::MAX;
@@ -30,23 +30,19 @@ pub(super) struct Unleased {
 }
 
 impl Unleased {
-    /// A member has connected, here or at an observer master, so it has closed the connections of its earlier role.
+    /// A member has accepted this epoch, here or at an observer master, so it no longer serves in an earlier role.
     pub(super) fn connected(&mut self, sid: Sid) {
         self.inherited.remove(&sid);
         self.direct.remove(&sid);
         self.relayed.remove(&sid);
     }
 
-    /// Whether a session that is due can expire. `owners` are the learners' names as owners of sessions.
-    pub(super) fn may_expire(&self, session: &Session, owners: &BTreeMap<Sid, LinkId>) -> bool {
-        // A client gives up its connection after this time without a response.
-        let given_up_ms = session.heartbeat.heard_ms() + u64::from(session.timeout_ms.unsigned_abs()) * 2 / 3;
-        match session.owner {
-            None | Some(SessionOwner::Kept(_)) => self.inherited.is_empty(),
-            Some(SessionOwner::Connection(_)) => true,
-            Some(SessionOwner::Learner(link)) => (self.direct.keys().filter(|sid| owners.get(sid) == Some(&link)))
-                .all(|sid| self.reported_ms.get(sid) >= Some(&given_up_ms)),
-        }
+    /// Whether a session that is due can expire.
+    pub(super) fn may_expire(&self, session: &Session) -> bool {
+        let due_ms = session.heartbeat.heard_ms() + u64::from(session.timeout_ms.unsigned_abs());
+        let has_reported = |sid| self.reported_ms.get(sid) >= Some(&due_ms);
+        (!session.is_inherited || self.inherited.is_empty())
+            && (!session.was_unleased || self.direct.keys().all(has_reported))
     }
 
     fn list(&self) -> BTreeMap<Sid, u64> {
@@ -64,7 +60,13 @@ impl Leader {
         let members = core.membership().configurations().flat_map(|members| members.servers());
         let everybody = members.map(|(sid, _)| (sid, OPEN_ENDED)).collect();
         let mut list = core.provenance.unleased.take().unwrap_or(everybody);
-        let is_here = |sid| sid == core.me() || self.learners.values().any(|learner| learner.sid == Some(sid));
+        let is_here = |sid| {
+            sid == core.me()
+                || self
+                    .learners
+                    .values()
+                    .any(|learner| learner.sid == Some(sid) && learner.stage > LearnerStage::EpochSent)
+        };
         let has_sessions = !core.database.read().sessions().is_empty();
         list.retain(|sid, until_ms| has_sessions && !is_here(*sid) && *until_ms > now.steady_ms);
         list.values_mut().for_each(|until_ms| *until_ms = end_ms.min(*until_ms));
@@ -100,6 +102,16 @@ impl Leader {
         core.store_unleased(list);
         for learner in self.learners.values().filter(|learner| learner.stage > LearnerStage::EpochSent) {
             learner.send_unleased(core);
+        }
+    }
+
+    /// A learner is told that it may serve a session.
+    pub(super) fn note_served(&mut self, now: Now, link: LinkId, session: SessionId) {
+        if self.learners.get(&link).is_some_and(|learner| !learner.features.has_leases())
+            && let Some(session) = self.coordinator_mut().and_then(|coordinator| coordinator.sessions.get_mut(session))
+        {
+            session.was_unleased = true;
+            session.heartbeat.touch(now.steady_ms);
         }
     }
 
