@@ -2,7 +2,7 @@
 //! durable. Under load the batches grow by themselves, because txns accumulate while the previous batch is flushed.
 //!
 //! If the disk is full, the thread waits for space: no waiting txn has been acknowledged. It reports that only after a moment,
-//! because a purge may be under way, and the report ends a member's role. If a write or a flush fails, the thread ends. The
+//! because a purge may be under way, and the report ends a member's role. If a write or a flush fails, the writer ends. The
 //! content of the file is then unknown, and another flush would only hide that (storage.md 10).
 
 use std::convert::Infallible;
@@ -71,7 +71,7 @@ impl LogOptions {
 pub enum LogReport {
     /// A batch is on stable storage.
     Durable {
-        /// The proof foreverything up to the last txn of the batch.
+        /// The proof for everything up to the last txn of the batch.
         durable: Durable,
         /// The number of txns in the batch.
         txns: usize,
@@ -94,7 +94,7 @@ pub enum LogReport {
     Full(String),
     /// There is space again, and the batch that waited is written.
     SpaceAgain,
-    /// The log thread has ended because of an error. Txns after the last [`LogReport::Durable`] may be lost.
+    /// The writer has ended because of an error. Txns after the last [`LogReport::Durable`] may be lost.
     Failed(String),
 }
 
@@ -268,8 +268,8 @@ struct LogThread {
     report: Box<dyn Fn(LogReport) + Send>,
 }
 
-/// The thread must end: it was stopped or has failed.
-struct ThreadEnds;
+/// The writer must end: it was stopped or has failed.
+struct WriterEnds;
 
 impl LogThread {
     fn run(mut self) {
@@ -277,10 +277,10 @@ impl LogThread {
             let next = self.gather(command);
             let outcome = self.write().and_then(|()| match next {
                 Some(LogCommand::Roll) => self.roll(),
-                Some(LogCommand::Stop) => self.roll().and(Err(ThreadEnds)),
+                Some(LogCommand::Stop) => self.roll().and(Err(WriterEnds)),
                 Some(LogCommand::Append(..)) | None => Ok(()),
             });
-            if let Err(ThreadEnds) = outcome {
+            if let Err(WriterEnds) = outcome {
                 return;
             }
         }
@@ -313,7 +313,7 @@ impl LogThread {
         }
     }
 
-    fn write(&mut self) -> Result<(), ThreadEnds> {
+    fn write(&mut self) -> Result<(), WriterEnds> {
         if self.batch.is_empty() {
             return Ok(());
         }
@@ -353,7 +353,7 @@ impl LogThread {
     }
 
     /// Tries the batch again until there is space, or the writer is stopped.
-    fn wait_for_space(&mut self, mut error: BatchError) -> Result<(), ThreadEnds> {
+    fn wait_for_space(&mut self, mut error: BatchError) -> Result<(), WriterEnds> {
         let (began, mut reported) = (Instant::now(), false);
         loop {
             let full = match error {
@@ -384,7 +384,7 @@ impl LogThread {
         }
     }
 
-    fn roll(&mut self) -> Result<(), ThreadEnds> {
+    fn roll(&mut self) -> Result<(), WriterEnds> {
         match self.segments.roll() {
             Ok(()) => Ok(()),
             Err(BatchError::Full(error)) => self.fail(error.to_string()),
@@ -392,9 +392,9 @@ impl LogThread {
         }
     }
 
-    fn fail(&self, text: String) -> Result<(), ThreadEnds> {
+    fn fail(&self, text: String) -> Result<(), WriterEnds> {
         (self.report)(LogReport::Failed(text));
-        Err(ThreadEnds)
+        Err(WriterEnds)
     }
 }
 

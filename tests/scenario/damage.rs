@@ -19,6 +19,17 @@ impl World {
         Ok(())
     }
 
+    /// Completes the flush that is under way, writes the txns that wait, and cuts the power.
+    pub(crate) fn crash_with_hole(&mut self, node: Node) -> Result<(), String> {
+        let disk = self.disk(node);
+        let log = &mut self.process(node).storage.log;
+        log.flushed(&disk).and_then(|_| log.start(&disk)).map_err(|error| error.to_string())?;
+        let file = log.current().ok_or("it writes no log")?;
+        self.end(node);
+        disk.lose_first_unflushed_sector(Dir::Logs, &file);
+        Ok(())
+    }
+
     /// Changes a znode without a txn.
     pub(crate) fn alter(&mut self, node: Node, path: &str) {
         let mut database = self.process(node).storage.database.write();

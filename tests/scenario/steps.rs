@@ -12,6 +12,7 @@
 //! times · watch N                      print the time of each line · print all that N sends, receives and writes
 //! start N.. · stop N · kill N · crash N          SIGTERM · SIGKILL · power cut, which loses unflushed data
 //! crash N before|behind W              a power cut right before or after W: flush, snapshot, acceptedEpoch, currentEpoch, truncate, forget, setAside, members
+//! crash N with a hole                  a held flush returns; a power cut then loses only the first sector of the next batch
 //! spoil snapshot.100000005 of N         the disk has damaged a file
 //! flip log.100000001 of N at 150 · at -5        a bit flips in this byte of a file, or in this one from its end
 //! scrub N · set selfRepair false       N checks its files, and replaces what is damaged · members do not repair themselves
@@ -133,6 +134,7 @@ impl World {
                 server.crash = Some((when == "before", work.to_owned()));
                 Ok(())
             }
+            ["crash", id, "with", "a", "hole"] => self.crash_with_hole(node(id)?),
             ["crash", ref servers @ ..] => {
                 nodes(servers)?.into_iter().for_each(|server| self.crash(server));
                 Ok(())

@@ -18,6 +18,14 @@ struct Inode {
     flushed: Vec<u8>,
 }
 
+impl Inode {
+    /// Whether the unflushed bytes go on for the length of a small record after their first sector.
+    fn could_get_hole(&self) -> bool {
+        let end = |bytes: &[u8]| bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        end(&self.live) > (end(&self.flushed) + 1).next_multiple_of(SECTOR) + 64
+    }
+}
+
 /// A change of a directory that is not flushed yet.
 enum Pending {
     Put(Name, usize),
@@ -230,6 +238,20 @@ impl SimDisk {
         state.inodes.iter_mut().for_each(|inode| inode.live.clone_from(&inode.flushed));
     }
 
+    /// The power is cut, and a file keeps all unflushed data except for its first sector.
+    #[allow(dead_code, reason = "the scenarios' power cuts")]
+    pub(crate) fn lose_first_unflushed_sector(&self, dir: Dir, name: &str) {
+        let flushed = self.flushed_length(dir, name);
+        {
+            let mut state = self.state.borrow_mut();
+            let inode = state.inode(&(dir, name.to_owned())).expect("a file that exists");
+            let inode = &mut state.inodes[inode];
+            inode.flushed.clone_from(&inode.live);
+            inode.flushed[flushed..(flushed + 1).next_multiple_of(SECTOR)].fill(0);
+        }
+        self.lose_unflushed();
+    }
+
     /// The power is cut: unflushed data is lost, torn or kept at random.
     pub(crate) fn power_cut(&self, random: &mut fastrand::Rng) {
         let mut state = self.state.borrow_mut();
@@ -259,8 +281,31 @@ impl SimDisk {
     }
 }
 
-/// The content of a file after a crash during a write: the new bytes up to a random place, perhaps with some garbage.
+/// The content of a file after a crash during a write.
 fn torn(inode: &Inode, random: &mut fastrand::Rng) -> Vec<u8> {
+    if random.bool() { any_sectors(inode, random) } else { prefix(inode, random) }
+}
+
+/// Before a flush, a disk stores sectors in any order: each has its old or its new content. The file's length is stored separately.
+fn any_sectors(inode: &Inode, random: &mut fastrand::Rng) -> Vec<u8> {
+    let mut bytes = inode.flushed.clone();
+    bytes.resize(inode.live.len(), 0);
+    let changed = bytes.chunks_mut(SECTOR).zip(inode.live.chunks(SECTOR)).filter(|(stored, written)| stored != written);
+    let loses_only_first = random.bool();
+    for (index, (stored, written)) in changed.enumerate() {
+        let is_stored = if loses_only_first { index > 0 } else { random.bool() };
+        if is_stored {
+            stored.copy_from_slice(written);
+        }
+    }
+    if inode.flushed.len() < bytes.len() && random.u32(0..4) == 0 {
+        bytes.truncate(random.usize(inode.flushed.len()..bytes.len()));
+    }
+    bytes
+}
+
+/// The new bytes up to a random place, perhaps with some garbage.
+fn prefix(inode: &Inode, random: &mut fastrand::Rng) -> Vec<u8> {
     let same = inode.live.iter().zip(&inode.flushed).take_while(|(a, b)| a == b).count();
     let kept = match random.u32(0..4) {
         0 => same,
@@ -280,6 +325,8 @@ fn torn(inode: &Inode, random: &mut fastrand::Rng) -> Vec<u8> {
     bytes
 }
 
+/// The smallest unit that a disk writes, bytes.
+const SECTOR: usize = 512;
 /// Padded files grow in units of this size, bytes.
 const PAD: usize = 512;
 
@@ -354,6 +401,10 @@ impl Disk for SimDisk {
 
     fn sync_file(&self, dir: Dir, name: &str) -> io::Result<()> {
         let mut state = self.state.borrow_mut();
+        // Few flushes can leave a hole before a whole record, so a fuse does not let one pass.
+        if state.fuse.is_some() && state.inodes[state.inode(&(dir, name.to_owned()))?].could_get_hole() {
+            state.fuse = Some(0);
+        }
         state.step()?;
         let inode = state.inode(&(dir, name.to_owned()))?;
         let inode = &mut state.inodes[inode];

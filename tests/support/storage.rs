@@ -10,6 +10,7 @@ use zkd_core::database::auth::AuthConfig;
 use zkd_core::database::pipeline::{Database, SharedDatabase};
 use zkd_core::database::storage::compression::Compression;
 use zkd_core::database::storage::epochs::{open_epochs, standalone_epochs};
+use zkd_core::database::storage::flushed_zxid::create_flushed;
 use zkd_core::database::storage::last_logged::{remove_last_logged, write_last_logged};
 use zkd_core::database::storage::recovery::{DatabaseOrigin, RecoveryOptions, recover, remove_initialize_marker};
 use zkd_core::database::storage::repair::{Damage, recover_or_repair};
@@ -108,6 +109,7 @@ impl Storage {
         if damage.is_none() {
             // A server starts without this record if the disk is full.
             let _full = write_last_logged(&**disk, recovered.last_zxid, "");
+            create_flushed(&**disk).map_err(|error| error.to_string())?;
         }
         let epochs = match &damage {
             Some(damage) => damage.epochs,
@@ -151,7 +153,8 @@ pub(crate) fn write_snapshot_file(disk: &SimDisk, start: &SnapshotStart, body: &
     })
 }
 
-/// Removes the files that only zkd writes. What is left is what an Apache server would have written.
+/// Removes the files that only zkd writes. What is left is what an Apache server would have written, and an empty
+/// `flushedZxid`, without which an interrupted write may need an operator.
 pub(crate) fn remove_text_files(disk: &SimDisk) {
     let _may_be_missing = disk.remove(Dir::Snapshots, EnsembleRecord::FILE);
     remove_last_logged(disk).and_then(|()| disk.sync_dir(Dir::Snapshots)).expect("a disk that works");

@@ -20,6 +20,7 @@ use crate::database::pipeline::{Database, SharedDatabase};
 use crate::database::storage::epochs::{
     EpochFile, Epochs, is_epoch_of_restore, open_epochs, read_epoch, standalone_epochs,
 };
+use crate::database::storage::flushed_zxid::create_flushed;
 use crate::database::storage::log_files::list_logs;
 use crate::database::storage::misnamed_files::{describe, misnamed_files};
 use crate::database::storage::recovery::{DatabaseOrigin, Recovered, remove_initialize_marker};
@@ -101,6 +102,8 @@ impl ServerData {
         if damage.is_none() {
             last_logged.note_durable(recovered.last_zxid);
             last_logged.write();
+            // If this fails, the next start may take an interrupted write for damage, which loses nothing.
+            let _best_effort = create_flushed(&*disk);
         }
         last_logged.follow_log()?;
         let epochs = match (&damage, &settings.ensemble) {

@@ -15,6 +15,10 @@ use crate::wire::ids::Zxid;
 
 /// The modulus of both sums of Adler-32.
 const ADLER_MODULUS: i64 = 65_521;
+/// The smallest unit that a disk writes, bytes. Until a flush returns, it may store the sectors of a write in any order.
+const SECTOR: usize = 512;
+/// Every record begins with this many zeros: the upper half of its checksum.
+const LEADING_ZEROS: usize = 4;
 
 /// Whether recovery has failed because files are damaged. It has not if the settings, the permissions or the version of the
 /// server do not fit the files.
@@ -75,7 +79,40 @@ pub(super) fn is_intact_record(disk: &dyn Disk, file: &str, offset: u64) -> io::
 /// If the bad record at `offset` differs from a good one in a single byte, returns the zxid of that one. An interrupted write
 /// lacks whole sectors or its end, so such a record was complete once, and may have been acknowledged.
 pub(super) fn altered_txn(disk: &dyn Disk, file: &str, offset: u64, body_bytes_max: usize) -> io::Result<Option<Zxid>> {
-    Ok(original_zxid(&read_record(disk, file, offset, body_bytes_max)?))
+    let record = read_record(disk, file, offset, body_bytes_max)?;
+    Ok(original_zxid(&record).filter(|_| !lacks_first_sector(&record, offset)))
+}
+
+/// Whether a sector that was never written explains the bad record, or the bad file header, at `offset`. Such a sector reads as
+/// zeros, except for the earlier records in it. The next good record begins at `next`.
+pub(super) fn has_unwritten_sector(
+    disk: &dyn Disk,
+    file: &str,
+    (offset, next): (u64, u64),
+    body_bytes_max: usize,
+) -> io::Result<bool> {
+    let record = read_record(disk, file, offset, body_bytes_max.saturating_add(SECTOR))?;
+    if lacks_first_sector(&record, offset) {
+        return Ok(true);
+    }
+    let length = split_prefix(&record).map_or(0, |(_, length, _)| u64::from(u32::from_be_bytes(length)));
+    let length = (length + RECORD_OVERHEAD as u64).min(next.saturating_sub(offset));
+    let mut starts = (rest_of_sector(offset)..record.len()).step_by(SECTOR).take_while(|at| (*at as u64) < length);
+    // The data of a znode may fill a sector with zeros too.
+    Ok(starts.any(|at| begins_with_zeros(&record[at..], SECTOR)) && original_zxid(&record).is_none())
+}
+
+fn lacks_first_sector(record: &[u8], offset: u64) -> bool {
+    rest_of_sector(offset) > LEADING_ZEROS && begins_with_zeros(record, rest_of_sector(offset))
+}
+
+/// The number of bytes from `offset` to the start of the next sector.
+const fn rest_of_sector(offset: u64) -> usize {
+    SECTOR - (offset % SECTOR as u64) as usize
+}
+
+fn begins_with_zeros(bytes: &[u8], count: usize) -> bool {
+    bytes.get(..count).is_some_and(|head| head.iter().all(|byte| *byte == 0))
 }
 
 /// If `error` is about a last record of which only the end byte is wrong, corrects that byte and returns true. A crash can cause

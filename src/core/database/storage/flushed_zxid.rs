@@ -1,12 +1,15 @@
 //! The file `flushedZxid`: how far the log was flushed a moment ago. It shows that a disk has lost the end of the log.
 //!
 //! Unlike `lastLoggedZxid` it follows the log closely, and costs no flush. So in a copy of a running server's directory it is often
-//! newer than the log. The file names its own inode, by which a copy is recognised. An orderly stop removes it.
+//! newer than the log. The file names its own inode, by which a copy is recognised.
+//!
+//! The file exists from the start of a server to its orderly stop. So even without a zxid it shows that the end of the log may not
+//! have been flushed.
 
 use std::io;
 
 use super::disk::{Dir, Disk, read_if_exists};
-use super::last_logged::{LastLogged, accepted_epoch};
+use super::last_logged::{LastLogged, accepted_epoch, read_last_logged};
 use crate::wire::ids::{Epoch, Zxid};
 
 /// The name of the file, which is beside the logs so that a snapshot of their volume has both in one state.
@@ -15,7 +18,7 @@ pub const FLUSHED_FILE: &str = "flushedZxid";
 /// What the file tells.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Flushed {
-    /// It is missing, or a crash has damaged it.
+    /// It is missing or empty, or a crash has damaged it.
     Unknown,
     /// The directory was copied from a server that had not been stopped.
     Copied,
@@ -43,6 +46,34 @@ pub(super) fn read_flushed(disk: &dyn Disk) -> io::Result<Flushed> {
         Some((.., identity)) if identity != disk.identity(Dir::Logs, FLUSHED_FILE)? => Flushed::Copied,
         Some((zxid, epoch, _)) => Flushed::UpTo(LastLogged { zxid, epoch, data_log_dir: String::new() }),
     })
+}
+
+/// Whether the server was interrupted, and neither this file nor `lastLoggedZxid` records a flush of a txn after `last`. Without
+/// the file nothing shows how far the log was flushed, as in the directories of an Apache server, so all of it counts as flushed.
+pub(super) fn may_be_unflushed_after(disk: &dyn Disk, last: Zxid) -> io::Result<bool> {
+    let Some(bytes) = read_if_exists(disk, Dir::Logs, FLUSHED_FILE)? else { return Ok(false) };
+    let flushed = parse(&String::from_utf8_lossy(&bytes)).map(|(zxid, ..)| zxid);
+    Ok(flushed.max(read_last_logged(disk)?.last.map(|logged| logged.zxid)) <= Some(last))
+}
+
+/// Creates the file if it is missing, so that it survives a power cut. A server calls this before it appends to the log, and only if
+/// the log is intact: afterwards, a hole that `lastLoggedZxid` does not cover passes for an interrupted write.
+///
+/// # Errors
+/// Disk errors.
+pub fn create_flushed(disk: &dyn Disk) -> io::Result<()> {
+    if disk.size(Dir::Logs, FLUSHED_FILE).is_err() {
+        disk.overwrite(Dir::Logs, FLUSHED_FILE, b"")?;
+    }
+    disk.sync_dir(Dir::Logs)
+}
+
+/// Removes the zxid from the file, if there is one.
+pub(super) fn clear_flushed(disk: &dyn Disk) -> io::Result<()> {
+    match disk.truncate(Dir::Logs, FLUSHED_FILE, 0) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        cleared => cleared,
+    }
 }
 
 /// Records that everything up to `zxid` is on stable storage.

@@ -14,7 +14,7 @@ use std::io;
 
 use super::disk::{Dir, Disk, read_if_exists};
 use super::epochs::{EpochError, EpochFile, read_epoch};
-use super::flushed_zxid::FLUSHED_FILE;
+use super::flushed_zxid::clear_flushed;
 use crate::wire::ids::{Epoch, Zxid};
 
 /// The name of the files.
@@ -118,13 +118,14 @@ pub(super) fn write_incomplete(disk: &dyn Disk, last: &LastLogged) -> io::Result
     write(disk, &LastLogged { epoch: INCOMPLETE_DATABASE, ..last.clone() })
 }
 
-/// Removes the files, and `flushedZxid`. The caller knows that the database in the directories is complete, or is about to be.
+/// Removes the files, and empties `flushedZxid`. The caller knows that the database in the directories is complete, or is about to be.
 ///
 /// # Errors
 /// Disk errors.
 pub fn remove_last_logged(disk: &dyn Disk) -> io::Result<()> {
-    for (dir, name) in [(Dir::Logs, FLUSHED_FILE)].into_iter().chain(DIRS.map(|dir| (dir, LAST_LOGGED_FILE))) {
-        match disk.remove(dir, name) {
+    clear_flushed(disk)?;
+    for dir in DIRS {
+        match disk.remove(dir, LAST_LOGGED_FILE) {
             Ok(()) => disk.sync_dir(dir)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),

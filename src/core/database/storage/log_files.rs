@@ -3,12 +3,16 @@
 //! This module decides which damage is tolerated (storage.md 2.2). A crash damages only the end of the file that was being
 //! written. That file is the last one, unless the server has begun another file after the crash, with the very next txn. Any
 //! other missing or damaged txn has been acknowledged, so its loss is an error, unless the snapshot has that txn.
+//!
+//! That end is everything after the last flush. A power cut may keep later sectors of it and not earlier ones, so good records can
+//! follow a hole. Recovery cuts them off, and a running server never has such a hole.
 
 use std::io::{self, Read};
 use std::slice;
 
-use super::damage::{altered_txn, is_intact_record};
+use super::damage::{altered_txn, has_unwritten_sector, is_intact_record};
 use super::disk::{Dir, Disk};
+use super::flushed_zxid::may_be_unflushed_after;
 use super::repeats::EarlierRecords;
 use super::txn_log::{HEADER_LENGTH, LogError, LogFault, LogReader, LogStep, Rest};
 use crate::wire::ids::Zxid;
@@ -125,6 +129,8 @@ pub enum TailKind {
     Torn,
     /// A record whose checksum or length is wrong.
     BadRecord,
+    /// A sector of an unflushed write that never reached the disk, and then other sectors that did.
+    Reordered,
 }
 
 /// Iterates over all txns after a zxid, through all files.
@@ -148,6 +154,8 @@ pub struct LogWalk<'d> {
     is_tail_altered: bool,
     /// See [`LogWalk::skipped_damage`].
     skipped_damage: Option<u64>,
+    /// See [`LogWalk::after_crash`].
+    is_after_crash: bool,
 }
 
 impl<'d> LogWalk<'d> {
@@ -168,7 +176,15 @@ impl<'d> LogWalk<'d> {
             tail: None,
             is_tail_altered: false,
             skipped_damage: None,
+            is_after_crash: false,
         }
+    }
+
+    /// For files that no server may have recovered yet: the log ends at a hole after the last recorded flush, whatever follows.
+    #[must_use]
+    pub const fn after_crash(mut self) -> Self {
+        self.is_after_crash = true;
+        self
     }
 
     /// Goes to the next txn. Returns `None` at the end of the log. [`body`](Self::body) has the bytes of the txn.
@@ -236,6 +252,10 @@ impl<'d> LogWalk<'d> {
         let open =
             |at| self.disk.open(Dir::Logs, &file.name, at).map_err(|error| LogFault::Io(error).at(&file.name, 0));
         let reader = match LogReader::open(open(0)?, &file.name, self.body_bytes_max) {
+            // With `forceSync=no` a file gets its name before its first sector is flushed.
+            Err(LogError { fault: LogFault::Header { .. }, .. }) if self.is_reordered(0, 0)? => {
+                return Ok(self.end_file(0, TailKind::Reordered, false));
+            }
             Err(error @ LogError { fault: LogFault::Header { .. }, .. }) if self.is_in_skipped_part() => {
                 let offset = HEADER_LENGTH as u64;
                 if !is_intact_record(self.disk, &file.name, offset).unwrap_or(false) {
@@ -248,6 +268,15 @@ impl<'d> LogWalk<'d> {
         };
         self.reader = Some(reader);
         Ok(true)
+    }
+
+    /// Whether a power cut before a flush explains the bad bytes from `offset` to the good record at `next`.
+    fn is_reordered(&self, offset: u64, next: u64) -> Result<bool, LogError> {
+        let io = |error| LogFault::Io(error).at(&self.file, offset);
+        Ok(self.is_after_crash
+            && self.files.len() == 0
+            && has_unwritten_sector(self.disk, &self.file, (offset, next), self.body_bytes_max).map_err(io)?
+            && may_be_unflushed_after(self.disk, self.done).map_err(io)?)
     }
 
     /// Whether the file can still have txns that the caller has already.
@@ -284,7 +313,7 @@ impl<'d> LogWalk<'d> {
     }
 
     /// Handles a place without a good record. Returns true if the reader has skipped damage among txns that are not needed, and
-    /// false if the file ends here. A damaged record is the end only if no good record follows.
+    /// false if the file ends here. A damaged record is the end only if no good record follows, or if it was never flushed.
     fn skip_or_end(&mut self, step: Result<LogStep, LogError>) -> Result<bool, LogError> {
         let (is_last_file, is_skipped) = (self.files.len() == 0, self.is_in_skipped_part());
         let Some(reader) = &mut self.reader else { return Ok(false) };
@@ -306,7 +335,14 @@ impl<'d> LogWalk<'d> {
                 self.skipped_damage.get_or_insert(offset);
                 return Ok(true);
             }
-            (Rest::Records, _) => return Err(fault.at(&self.file, offset)),
+            (Rest::Records, _) => {
+                // Zeros cannot make a length too large.
+                let (next, is_too_long) = (reader.offset(), matches!(fault, LogFault::Length { .. }));
+                if is_too_long || !self.is_reordered(offset, next)? {
+                    return Err(fault.at(&self.file, offset));
+                }
+                return Ok(self.end_file(offset, TailKind::Reordered, false));
+            }
             (Rest::Padding, TailKind::Hole) => return Ok(self.end_file(offset, TailKind::Clean, false)),
             (Rest::Garbage, TailKind::Hole) => return Ok(self.end_file(offset, kind, false)),
             (Rest::Padding | Rest::Garbage, _) => {}

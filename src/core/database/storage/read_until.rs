@@ -71,7 +71,7 @@ pub fn each_txn(
         let Some(first) = files.first() else { return Ok(gaps) };
         // After a gap, reading resumes with the txn after it. Otherwise it begins with the first txn of a file.
         let done = if gaps.is_empty() { first.zxid } else { next };
-        let mut walk = LogWalk::new(disk, &files, Zxid(done.0.saturating_sub(1)), RECORD_BYTES_MAX);
+        let mut walk = LogWalk::new(disk, &files, Zxid(done.0.saturating_sub(1)), RECORD_BYTES_MAX).after_crash();
         loop {
             match walk.advance() {
                 Ok(None) => return Ok(gaps),

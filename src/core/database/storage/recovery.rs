@@ -1,7 +1,7 @@
 //! Recovery: the newest good snapshot is loaded, and then every txn that the log has after it (storage.md 7).
 //!
 //! The disk changes only after everything was read and found good. Then traces of a crash are removed: an incomplete
-//! last record is cut off, a log file without content is deleted. Damage that a crash does not explain is an error: the
+//! last write is cut off, a log file without content is deleted. Damage that a crash does not explain is an error: the
 //! files stay as they are. A member may then [repair itself](super::repair). Otherwise the server does not start, and the
 //! message tells the operator what to do.
 
@@ -105,7 +105,7 @@ pub enum RecoveryNote {
     SnapshotDamaged(SnapshotError),
     /// A log file without content was removed.
     BlankLogRemoved(String),
-    /// The last record of the log was incomplete or damaged, and was cut off.
+    /// The last write to the log was incomplete or damaged, and was cut off.
     TailCut(Tail),
     /// There are other bytes after the padding of a log file. They were left there and are not read.
     HoleLeft(Tail),
@@ -151,6 +151,13 @@ impl fmt::Display for RecoveryNote {
                     f,
                     "truncated {file} at byte {offset}: its last transaction has a wrong checksum or length, and is \
                      assumed to be an interrupted write that was never acknowledged"
+                )
+            }
+            RecoveryNote::TailCut(Tail { file, offset, kind: TailKind::Reordered }) => {
+                write!(
+                    f,
+                    "truncated {file} at byte {offset}: a block after the last recorded flush reads as zeros, so the \
+                     transactions from there on are assumed to be an interrupted write that was never acknowledged"
                 )
             }
             RecoveryNote::TailCut(Tail { file, offset, .. }) => {
@@ -490,7 +497,7 @@ impl Replayed {
         match tail.kind {
             TailKind::Clean => {}
             TailKind::Hole => notes.push(RecoveryNote::HoleLeft(tail)),
-            TailKind::Torn | TailKind::BadRecord => notes.push(RecoveryNote::TailCut(tail)),
+            TailKind::Torn | TailKind::BadRecord | TailKind::Reordered => notes.push(RecoveryNote::TailCut(tail)),
         }
         Ok(self.files)
     }
@@ -507,7 +514,7 @@ pub(super) fn replay(
     target: &mut impl RecoveryTarget,
 ) -> Result<Replayed, RecoveryError> {
     let (files, blank) = files_to_replay(disk, done)?;
-    let mut walk = LogWalk::new(disk, &files, done, body_bytes_max);
+    let mut walk = LogWalk::new(disk, &files, done, body_bytes_max).after_crash();
     let (mut last, mut count) = (done, 0);
     let may_be_purged = !damaged.is_empty()
         && list_logs(disk)?
@@ -547,8 +554,8 @@ fn apply(walk: &LogWalk<'_>, zxid: Zxid, target: &mut impl RecoveryTarget) -> Re
     })
 }
 
-/// Cuts off an incomplete or damaged last record, which was never acknowledged. A file without any other record is
-/// removed.
+/// Cuts off an incomplete or damaged last write, which was never acknowledged. Its good records must go too: the server will use
+/// their zxids for other txns. A file without any other record is removed.
 fn mend(disk: &dyn Disk, tail: &Tail) -> io::Result<()> {
     if !tail.needs_cut() {
         return Ok(());
@@ -562,7 +569,7 @@ fn mend(disk: &dyn Disk, tail: &Tail) -> io::Result<()> {
 
 impl Tail {
     const fn needs_cut(&self) -> bool {
-        matches!(self.kind, TailKind::Torn | TailKind::BadRecord)
+        matches!(self.kind, TailKind::Torn | TailKind::BadRecord | TailKind::Reordered)
     }
 }
 

@@ -10,6 +10,7 @@ use super::damage::{is_damage, mend_end_byte};
 use super::disk::{Dir, Disk, read_if_exists, temporary_name};
 use super::durable::Durable;
 use super::epochs::{EpochError, EpochFile, Epochs, open_epochs, read_epoch};
+use super::flushed_zxid::create_flushed;
 use super::last_logged::{read_last_logged, remove_last_logged};
 use super::log_files::list_logs;
 use super::memory_disk::MemoryDisk;
@@ -226,7 +227,7 @@ impl RepairStep {
                 disk.sync_dir(Dir::Logs)?;
                 disk.sync_dir(Dir::Snapshots)
             }
-            Self::Finish => remove_marker(disk),
+            Self::Finish => create_flushed(disk).and_then(|()| remove_marker(disk)),
         }
     }
 }
