@@ -17,16 +17,11 @@ use super::server_error::ServerError;
 use super::settings::{ServerSettings, absolute};
 use super::snapshot_writer::SnapshotTask;
 use crate::database::pipeline::{Database, SharedDatabase};
-use crate::database::storage::epochs::{
-    EpochFile, Epochs, is_epoch_of_restore, open_epochs, read_epoch, standalone_epochs,
-};
+use crate::database::storage::epochs::{Epochs, is_epoch_of_restore, open_epochs, standalone_epochs};
 use crate::database::storage::flushed_zxid::create_flushed;
-use crate::database::storage::log_files::list_logs;
 use crate::database::storage::misnamed_files::{describe, misnamed_files};
 use crate::database::storage::recovery::{DatabaseOrigin, Recovered, remove_initialize_marker};
 use crate::database::storage::repair::{Damage, RepairCause, RepairHistory};
-use crate::database::storage::snapshot_files::list_snapshots;
-use crate::database::storage::{Dir, Disk};
 use crate::database::tree::TreeOptions;
 use crate::disk::{RealDisk, load_database_timed};
 use crate::events::Event;
@@ -71,7 +66,6 @@ impl ServerData {
         }
         warn_of_misnamed_files(&disk);
         let tree = settings.tree_options(hash_seed);
-        forget_unused_database(settings, &*disk).map_err(ServerError::Snapshot)?;
         let repairs = RepairHistory::load(&*disk).map_err(ServerError::Snapshot)?;
         let may_repair = may_repair(settings, &repairs, now);
         let (mut database, history, recovered, damage) = load(settings, &disk, tree, metrics, may_repair)?;
@@ -217,19 +211,4 @@ fn load(
     }
     .report();
     Ok((database, history, recovered, damage))
-}
-
-/// The packages start a standalone server on a new host. With `bootstrapOnce`, its empty database must not pass for a member's.
-fn forget_unused_database(settings: &ServerSettings, disk: &dyn Disk) -> std::io::Result<()> {
-    let bootstraps_once = settings.ensemble.as_ref().is_some_and(|it| it.config.election.bootstrap_wait_ms.is_some());
-    if bootstraps_once
-        && !settings.recovery.autocreate
-        && matches!(read_epoch(disk, EpochFile::Current), Ok(None))
-        && list_logs(disk)?.is_empty()
-        && let [only] = &*list_snapshots(disk)?
-        && only.zxid == Zxid::ZERO
-    {
-        disk.remove(Dir::Snapshots, &only.name)?;
-    }
-    Ok(())
 }

@@ -8,6 +8,7 @@ pub mod compression;
 mod damage;
 pub mod disk;
 pub mod durable;
+mod empty_database;
 pub mod epochs;
 pub mod flushed_zxid;
 pub mod last_backup;

@@ -12,6 +12,7 @@ use super::compression::Compression;
 use super::damage::is_altered_snapshot;
 use super::disk::{Dir, Disk};
 use super::durable::Durable;
+use super::empty_database::{forget_initialized, may_vote_empty};
 use super::flushed_zxid::{Flushed, read_flushed};
 use super::last_logged::{LAST_LOGGED_FILE, LastLogged, read_last_logged, remove_last_logged, write_incomplete};
 use super::log_files::{LogFile, LogWalk, Tail, TailKind, files_to_replay, list_logs};
@@ -41,7 +42,7 @@ pub trait RecoveryTarget: SnapshotSink {
 /// The settings of recovery.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecoveryOptions {
-    /// `zookeeper.db.autocreate`: an empty directory counts as a new database, not as a lost one.
+    /// `zookeeper.db.autocreate`: an empty directory, or a database without a txn, counts as new, not as lost.
     pub autocreate: bool,
     /// `zookeeper.snapshot.trust.empty`: if there are logs and no snapshot, the logs are replayed from an empty tree.
     pub trust_empty_snapshot: bool,
@@ -86,7 +87,7 @@ pub enum DatabaseOrigin {
     Snapshot(SnapshotFile, Trailer),
     /// A new database. The caller writes `snapshot.0` now and then calls [`remove_initialize_marker`].
     New,
-    /// The directory is empty and may have held a database, or logged txns are missing. The server must not vote. It can only
+    /// The database is empty and may have replaced another, or logged txns are missing. The server must not vote. It can only
     /// join an existing leader.
     Lost,
     /// An empty tree, because a setting says so and there are only logs. The caller writes a snapshot after the
@@ -111,7 +112,7 @@ pub enum RecoveryNote {
     HoleLeft(Tail),
     /// There is an `initialize` marker.
     MarkerFound,
-    /// See [`DatabaseOrigin::Lost`]: there are no files.
+    /// See [`DatabaseOrigin::Lost`]: there is no txn.
     NotVoting,
     /// See [`DatabaseOrigin::Lost`]: logged txns are missing.
     TxnsMissing(MissingTxns),
@@ -168,7 +169,7 @@ impl fmt::Display for RecoveryNote {
             }
             RecoveryNote::MarkerFound => f.write_str("found the file initialize: this server may vote with an empty database"),
             RecoveryNote::NotVoting => f.write_str(
-                "no snapshot and no log, db.autocreate=false or bootstrapOnce=true forbids a new database, and neither dataDir \
+                "the database is empty, db.autocreate=false or bootstrapOnce=true forbids a new database, and neither dataDir \
                  nor dataLogDir contains a file named initialize: not voting until a leader has sent the database",
             ),
             RecoveryNote::TxnsMissing(missing) => write!(
@@ -306,11 +307,17 @@ pub fn recover(
     if let Some(error) = log.altered_tail.take().filter(|_| options.is_ensemble_member && !marker) {
         return Err(error.into());
     }
-    if has_lost_txns(disk, options, marker, log.last, &mut notes)? {
+    let mut is_lost = has_lost_txns(disk, options, marker, log.last, &mut notes)?;
+    let needs_permission = log.last == Zxid::ZERO && options.is_ensemble_member && !options.autocreate;
+    if !is_lost && (origin == DatabaseOrigin::Lost || needs_permission && !may_vote_empty(disk, marker)?) {
+        notes.push(RecoveryNote::NotVoting);
+        is_lost = true;
+    }
+    if is_lost {
         target.reset();
         (origin, log.last, log.count) = (DatabaseOrigin::Lost, Zxid(-1), 0);
-    } else if origin == DatabaseOrigin::Lost {
-        notes.push(RecoveryNote::NotVoting);
+    } else if log.last > Zxid::ZERO {
+        forget_initialized(disk)?;
     }
     let (last_zxid, replayed) = (log.last, log.count);
     match &origin {

@@ -3,6 +3,7 @@
 use super::*;
 use crate::database::storage::MemoryDisk;
 use crate::database::storage::compression::Compression;
+use crate::database::storage::epochs::open_epochs;
 use crate::database::storage::flushed_zxid::{FLUSHED_FILE, create_flushed, write_flushed};
 use crate::database::storage::last_logged::{LAST_LOGGED_FILE, write_last_logged};
 use crate::database::storage::log_range::read_txns_between;
@@ -131,6 +132,48 @@ fn the_initialize_marker_makes_an_empty_directory_new_and_is_removed() {
     remove_initialize_marker(&disk).expect("memory");
     assert!(disk.get(Dir::LogRoot, "initialize").is_none());
     assert!(matches!(run(&disk, careful).1.expect("a database").origin, DatabaseOrigin::Snapshot(..)));
+}
+
+/// Recovers a member with `db.autocreate=false`, and returns whether it votes.
+fn votes(disk: &MemoryDisk) -> bool {
+    let recovered = run(disk, RecoveryOptions { autocreate: false, ..member() }).1.expect("starts");
+    if recovered.origin == DatabaseOrigin::New {
+        snapshot(disk, 0);
+        remove_initialize_marker(disk).expect("memory");
+    }
+    open_epochs(disk, recovered.last_zxid).expect("epochs that fit");
+    recovered.origin != DatabaseOrigin::Lost
+}
+
+#[test]
+fn a_database_without_a_txn_is_empty_until_a_leader_has_replaced_it() {
+    for was_member in [false, true] {
+        let disk = MemoryDisk::new();
+        snapshot(&disk, 0);
+        if was_member {
+            open_epochs(&disk, Zxid::ZERO).expect("memory");
+        }
+        assert!(!votes(&disk) && !votes(&disk), "{was_member}");
+        disk.put(Dir::Snapshots, "acceptedEpoch", "3");
+        assert!(!votes(&disk), "a crash before the leader's database has arrived");
+        disk.put(Dir::Snapshots, "currentEpoch", "3");
+        assert!(votes(&disk), "an ensemble with epochs and no txn");
+    }
+}
+
+#[test]
+fn an_initialized_member_votes_after_a_restart_before_its_first_election() {
+    for has_snapshot in [false, true] {
+        let disk = MemoryDisk::new();
+        if has_snapshot {
+            snapshot(&disk, 0);
+        }
+        assert!(!votes(&disk));
+        disk.put(Dir::DataRoot, "initialize", "");
+        assert!(votes(&disk) && disk.get(Dir::DataRoot, "initialize").is_none() && votes(&disk), "{has_snapshot}");
+        log(&disk, &[1]);
+        assert!(votes(&disk) && disk.get(Dir::Snapshots, "initialized").is_none(), "{has_snapshot}");
+    }
 }
 
 /// zkServer-initialize.sh puts the marker into dataDir only.
