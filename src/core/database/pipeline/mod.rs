@@ -21,6 +21,7 @@
 mod activity;
 mod answer;
 mod audit;
+mod bulk_work;
 mod client_connection;
 mod commit;
 mod database;
@@ -32,6 +33,7 @@ mod pending_usage;
 mod prepare;
 mod read;
 mod read_tally;
+mod reaper;
 mod session_request;
 mod shared_output;
 mod statistics;
@@ -42,6 +44,7 @@ mod znode_loader;
 pub use activity::{Activity, BusyPaths, RequestStage, SlowRequest, path_of_request};
 pub(crate) use audit::login_failed;
 pub use audit::{audit_action, audit_server, logged_in};
+pub use bulk_work::BulkPace;
 pub use client_connection::{
     ClientConnection, ClientPortKind, ConnectionInfo, ConnectionPhase, ConnectionState, FrameArrival, LongRead,
     ReceiveTurn, Received, UnsentMemory, WritePermit, WriteRequest, disconnect, keep_alive, receive, receive_too_long,
@@ -56,6 +59,7 @@ pub use prepare::{
     refuse_unsafe_for_apache,
 };
 pub use read::unshared_response_bytes;
+pub use reaper::Reaper;
 pub use session_request::{SessionRequest, receive_connect_request};
 pub use statistics::{ConnectionStatistics, Latency, ServerStatistics};
 pub use trace::{RunningTrace, TraceEvent, TraceKind, TraceSink, TracedClient, Tracer};

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use self::limits::WriteLimits;
+use super::bulk_work::BulkPace;
 use super::early_refusal::{CHECKS_LIMIT, are_too_many_checks};
 use super::outstanding_changes::{ChangeCounts, FutureAcl, FutureContents, FutureZnode, OutstandingChanges};
 use crate::config::Config;
@@ -73,6 +74,8 @@ pub struct TxnPreparer {
     config: PrepareConfig,
     outstanding: OutstandingChanges,
     limits: WriteLimits,
+    /// Counts the txns that no client has requested.
+    pub(crate) pace: BulkPace,
     last_zxid: Zxid,
     /// A buffer in which log records are encoded one after the other. Each is then split off.
     arena: BytesMut,
@@ -114,7 +117,8 @@ impl TxnPreparer {
     #[must_use]
     pub fn new(config: PrepareConfig, tree: &Tree, last_zxid: Zxid) -> Self {
         let outstanding = OutstandingChanges::new(tree.options().hash_seed, tree.digest());
-        Self { config, outstanding, limits: WriteLimits::default(), last_zxid, arena: BytesMut::new() }
+        let (limits, pace) = Default::default();
+        Self { config, outstanding, limits, pace, last_zxid, arena: BytesMut::new() }
     }
 
     /// The zxid of the last prepared txn.
@@ -125,6 +129,7 @@ impl TxnPreparer {
 
     /// Removes the changes up to `zxid`, which the tree now contains.
     pub fn applied(&mut self, zxid: Zxid) -> ChangeCounts {
+        self.pace.applied(zxid);
         self.outstanding.applied(zxid)
     }
 
@@ -224,18 +229,24 @@ impl TxnPreparer {
 
     /// Prepares the end of a session. `cxid` is the number of the client's request, or 0 if the session has expired.
     pub fn close_session(&mut self, now: Now, tree: &Tree, session: SessionId, cxid: i32) -> Prepared {
-        self.txn(now, tree, Requester::of(session, cxid), OpCode::CLOSE_SESSION, |this, context, out| {
-            this.close(context, out);
-            Ok(Box::default())
-        })
+        let prepared =
+            self.txn(now, tree, Requester::of(session, cxid), OpCode::CLOSE_SESSION, |this, context, out| {
+                this.close(context, out);
+                Ok(Box::default())
+            });
+        self.pace.count_txn(now, &prepared, tree.num_ephemerals_of(session));
+        prepared
     }
 
     /// Prepares the removal of a container or TTL znode by the reaper (semantics.md 4.9).
-    pub fn delete_container(&mut self, now: Now, tree: &Tree, path: &str) -> Prepared {
-        self.txn(now, tree, Requester::of(SessionId::NONE, 0), OpCode::DELETE_CONTAINER, |this, context, out| {
+    pub(super) fn delete_container(&mut self, now: Now, tree: &Tree, path: &str) -> Prepared {
+        let nobody = Requester::of(SessionId::NONE, 0);
+        let prepared = self.txn(now, tree, nobody, OpCode::DELETE_CONTAINER, |this, context, out| {
             this.reap(context, path, out)?;
             Ok(Box::default())
-        })
+        });
+        self.pace.count_txn(now, &prepared, 1);
+        prepared
     }
 
     fn txn(

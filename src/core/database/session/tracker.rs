@@ -4,12 +4,15 @@
 //! A request does not move its session to another bucket. The thread that receives it only stores the time in the
 //! session's [`Heartbeat`]. When a bucket is due, sessions that were active since then move to a later one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::Heartbeat;
 use crate::wire::id_table::{HasId, IdTable};
 use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId};
+
+/// [`Sessions::expire`] returns at most this many sessions.
+const SLICE_SESSIONS: usize = 1000;
 
 /// The bounds of a session timeout (CL-12).
 #[derive(Clone, Copy, Debug)]
@@ -95,13 +98,18 @@ pub struct Sessions {
     tick_ms: u64,
     by_id: IdTable<Box<Session>>,
     buckets: BTreeMap<u64, Vec<SessionId>>,
+    /// The sessions that were silent when their bucket was due, with that bucket. They are not closing yet.
+    overdue: VecDeque<(SessionId, u64)>,
+    /// The time of the last call of [`Sessions::expire_next`], ms.
+    expired_ms: u64,
 }
 
 impl Sessions {
     /// No sessions; `tick_ms` is `tickTime`.
     #[must_use]
     pub fn new(tick_ms: u64) -> Self {
-        Self { tick_ms: tick_ms.max(1), by_id: IdTable::default(), buckets: BTreeMap::new() }
+        let (by_id, buckets, overdue) = Default::default();
+        Self { tick_ms: tick_ms.max(1), by_id, buckets, overdue, expired_ms: 0 }
     }
 
     /// Adds a session, or changes the timeout of an existing one. Either way it counts as active now.
@@ -173,40 +181,53 @@ impl Sessions {
         self.by_id.is_empty()
     }
 
-    /// When [`Sessions::expire`] is due next.
+    /// When [`Sessions::expire_next`] is due next.
     #[must_use]
     pub fn next_deadline(&self) -> Option<u64> {
-        self.buckets.keys().next().copied()
+        let overdue_ms = (!self.overdue.is_empty()).then_some(self.expired_ms + 1);
+        self.buckets.keys().next().copied().into_iter().chain(overdue_ms).min()
     }
 
-    /// Marks expired sessions as closing, and returns them in the order of their ids.
-    pub fn expire(&mut self, now: Now) -> Vec<SessionId> {
-        self.expire_if(now, |_| true)
-    }
-
-    /// The same, but a session for which `may_expire` is false is due again after a quarter of a tick.
-    pub fn expire_if(&mut self, now: Now, may_expire: impl Fn(&Session) -> bool) -> Vec<SessionId> {
-        let (mut expired, soon_ms) = (Vec::new(), bucket(now.steady_ms, 0, self.tick_ms.div_ceil(4)));
+    /// Marks the next expired session as closing, and returns it. Those that are found together come in the order of their ids. The
+    /// caller may stop at any time: a session that is active again before its turn does not expire. One for which `may_expire`
+    /// is false is due again after a quarter of a tick.
+    pub fn expire_next(&mut self, now: Now, may_expire: &impl Fn(&Session) -> bool) -> Option<SessionId> {
+        self.expired_ms = now.steady_ms;
+        let mut found = Vec::new();
         while let Some(due) = self.buckets.first_entry().filter(|due| *due.key() <= now.steady_ms) {
             let (at, ids) = due.remove_entry();
-            for id in ids {
-                let Some(session) = self.by_id.get_mut(id).filter(|session| session.bucket == at && !session.closing)
-                else {
-                    continue;
-                };
-                let bucket = bucket(session.heartbeat.heard_ms(), session.timeout_ms, self.tick_ms);
-                if bucket > now.steady_ms || !may_expire(session) {
-                    let bucket = bucket.max(soon_ms);
-                    session.bucket = bucket;
-                    self.buckets.entry(bucket).or_default().push(id);
-                } else {
-                    session.closing = true;
-                    expired.push(id);
-                }
+            found.extend(ids.into_iter().map(|id| (id, at)).filter(|entry| self.is_expired(now, *entry, may_expire)));
+        }
+        found.sort_unstable();
+        self.overdue.extend(found);
+        while let Some(entry @ (id, _)) = self.overdue.pop_front() {
+            if self.is_expired(now, entry, may_expire) {
+                self.get_mut(id)?.closing = true;
+                return Some(id);
             }
         }
-        expired.sort_unstable();
-        expired
+        None
+    }
+
+    /// Marks a slice of the expired sessions as closing, and returns them.
+    pub fn expire(&mut self, now: Now) -> Vec<SessionId> {
+        std::iter::from_fn(|| self.expire_next(now, &|_| true)).take(SLICE_SESSIONS).collect()
+    }
+
+    /// Checks a session that was taken from the bucket `at`. If it was active meanwhile, it moves to a later bucket.
+    fn is_expired(&mut self, now: Now, (id, at): (SessionId, u64), may_expire: &impl Fn(&Session) -> bool) -> bool {
+        let Some(session) = self.by_id.get_mut(id).filter(|session| session.bucket == at && !session.closing) else {
+            return false;
+        };
+        let bucket = match bucket(session.heartbeat.heard_ms(), session.timeout_ms, self.tick_ms) {
+            due if due <= now.steady_ms && !may_expire(session) => bucket(now.steady_ms, 0, self.tick_ms.div_ceil(4)),
+            due => due,
+        };
+        if bucket > now.steady_ms {
+            session.bucket = bucket;
+            self.buckets.entry(bucket).or_default().push(id);
+        }
+        bucket <= now.steady_ms
     }
 
     /// For each tick, the sessions that will expire then unless they become active again, in the order of their ids.
@@ -271,6 +292,18 @@ mod tests {
         sessions.track(at(0), SessionId(1), 40_000);
         sessions.track(at(1000), SessionId(1), 4000);
         assert_eq!(sessions.expire(at(6000)), [SessionId(1)]);
+    }
+
+    #[test]
+    fn many_sessions_expire_in_slices_unless_they_return_before_their_turn() {
+        let mut sessions = Sessions::new(2000);
+        for id in 1..=1002 {
+            sessions.track(at(0), SessionId(id), 4000);
+        }
+        assert_eq!((sessions.expire(at(6000)).len(), sessions.next_deadline()), (1000, Some(6001)));
+        sessions.extend(at(6000), SessionId(1001), 4000);
+        assert_eq!(sessions.expire(at(6001)), [SessionId(1002)]);
+        assert_eq!(sessions.expire(at(12_000)), [SessionId(1001)]);
     }
 
     #[test]

@@ -81,8 +81,8 @@ pub struct Tree {
     nodes: ZnodeTable,
     acls: AclTable,
     ephemerals: BTreeMap<SessionId, BTreeSet<ZnodeId>>,
-    containers: BTreeSet<ZnodeId>,
-    ttls: BTreeSet<ZnodeId>,
+    /// The containers and TTL znodes.
+    reapable: BTreeSet<ZnodeId>,
     quotas: Quotas,
     digest: u64,
     /// The lengths of all paths and data in bytes. The root counts twice, as in Apache.
@@ -118,8 +118,7 @@ impl Tree {
             nodes: ZnodeTable::new(options.hash_seed, root),
             acls: AclTable::new(options.hash_seed),
             ephemerals: BTreeMap::new(),
-            containers: BTreeSet::new(),
-            ttls: BTreeSet::new(),
+            reapable: BTreeSet::new(),
             quotas: Quotas::default(),
             digest: 0,
             bytes: 1,
@@ -201,11 +200,8 @@ impl Tree {
             ZnodeOwner::Session(session) => {
                 self.ephemerals.entry(session).or_default().insert(id);
             }
-            ZnodeOwner::Container => {
-                self.containers.insert(id);
-            }
-            ZnodeOwner::Ttl(_) => {
-                self.ttls.insert(id);
+            ZnodeOwner::Container | ZnodeOwner::Ttl(_) => {
+                self.reapable.insert(id);
             }
         }
     }
@@ -221,11 +217,8 @@ impl Tree {
                     }
                 }
             }
-            ZnodeOwner::Container => {
-                self.containers.remove(&id);
-            }
-            ZnodeOwner::Ttl(_) => {
-                self.ttls.remove(&id);
+            ZnodeOwner::Container | ZnodeOwner::Ttl(_) => {
+                self.reapable.remove(&id);
             }
         }
     }

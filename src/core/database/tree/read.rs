@@ -292,21 +292,26 @@ impl Tree {
         self.nodes.subtree(ROOT).map(|id| (self.nodes.path(id), ZnodeRef { tree: self, id }))
     }
 
-    /// The containers and TTL znodes that can be deleted at `wall_ms` (semantics.md 4.9). If `never_used_ms` is above
-    /// 0, this includes containers that never had a child in all that time.
-    #[must_use]
-    pub fn reapable(&self, wall_ms: i64, never_used_ms: i64) -> Vec<String> {
-        let empty = |id: &ZnodeId| self.nodes.num_children(*id) == 0;
-        let containers = self.containers.iter().copied().filter(empty).filter(|&id| {
+    /// The containers and TTL znodes after `after`, each with its path if it can be deleted at `wall_ms` (semantics.md 4.9). If
+    /// `never_used_ms` is above 0, that includes containers that never had a child in all that time.
+    pub(crate) fn reap_candidates(
+        &self,
+        after: Option<ZnodeId>,
+        wall_ms: i64,
+        never_used_ms: i64,
+    ) -> impl Iterator<Item = (ZnodeId, Option<String>)> {
+        let rest = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        self.reapable.range(rest).map(move |&id| {
             let stat = self.nodes.stat(id);
-            stat.cversion > 0 || (never_used_ms > 0 && wall_ms - stat.mtime > never_used_ms)
-        });
-        let ttls = self.ttls.iter().copied().filter(empty).filter(|&id| match self.owner(id) {
-            // 3.5.3 accepted a TTL that is 0 after encoding. Such a znode is never deleted.
-            ZnodeOwner::Ttl(ttl_ms) => ttl_ms != 0 && wall_ms - self.nodes.stat(id).mtime > ttl_ms,
-            ZnodeOwner::Nobody | ZnodeOwner::Session(_) | ZnodeOwner::Container => false,
-        });
-        containers.chain(ttls).map(|id| self.nodes.path(id)).collect()
+            let age_ms = wall_ms.saturating_sub(stat.mtime);
+            let is_due = match self.owner(id) {
+                ZnodeOwner::Container => stat.cversion > 0 || never_used_ms > 0 && age_ms > never_used_ms,
+                // 3.5.3 accepted a TTL that is 0 after encoding. Such a znode is never deleted.
+                ZnodeOwner::Ttl(ttl_ms) => ttl_ms != 0 && age_ms > ttl_ms,
+                ZnodeOwner::Nobody | ZnodeOwner::Session(_) => false,
+            };
+            (id, (is_due && self.nodes.num_children(id) == 0).then(|| self.nodes.path(id)))
+        })
     }
 
     /// The nearest quota that applies to `path`: its path, limits and usage.

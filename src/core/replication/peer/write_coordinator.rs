@@ -10,8 +10,8 @@ use super::core::{Core, HeldSession, drop_request, is_claim};
 use super::leave::{Leave, Outcome};
 use super::local_sessions::LocalSessions;
 use crate::database::pipeline::{
-    ClientConnection, Database, Origin, Prepared, Requester, SessionRequest, SyncRequest, TxnPreparer, WriteRequest,
-    makes_ephemeral,
+    ClientConnection, Database, Origin, Prepared, Reaper, Requester, SessionRequest, SyncRequest, TxnPreparer,
+    WriteRequest, makes_ephemeral,
 };
 use crate::database::session::{EndedSessions, Session, SessionOwner, Sessions};
 use crate::database::tree::Tree;
@@ -30,7 +30,7 @@ pub(super) struct WriteCoordinator {
     pub(super) local: Option<LocalSessions>,
     /// Only with local sessions.
     ended: EndedSessions,
-    reap_at_ms: u64,
+    reaper: Reaper,
     /// The txns in flight that end sessions without a request of their clients.
     pub(super) expiring: BTreeMap<SessionId, Zxid>,
 }
@@ -55,13 +55,12 @@ impl WriteCoordinator {
             apply_limits(core, &mut prepare, database.tree());
             prepare
         };
-        let reap_at_ms = now.steady_ms + core.config.settings.container_check_ms;
         Self {
             prepare,
             sessions,
             local: core.take_local_sessions(),
             ended: EndedSessions::default(),
-            reap_at_ms,
+            reaper: Reaper::new(now, &core.config.settings),
             expiring: BTreeMap::new(),
         }
     }
@@ -463,7 +462,8 @@ impl WriteCoordinator {
         // The voters change, and so do their limits.
         self.update_limits(core);
         let has_caught_up = now.steady_ms >= core.pauses.expires_from_ms();
-        for session in if has_caught_up { self.sessions.expire_if(now, may_expire) } else { Vec::new() } {
+        while has_caught_up && self.prepare.pace.has_room(now) {
+            let Some(session) = self.sessions.expire_next(now, &may_expire) else { break };
             Event::SessionExpired { session }.report();
             core.outbox.after_log(Output::SessionExpired(session));
             self.end_session(core, now, session, wake)?;
@@ -471,9 +471,10 @@ impl WriteCoordinator {
         if let Some(local) = &mut self.local {
             local.expire(core, now, wake);
         }
-        if now.steady_ms >= self.reap_at_ms {
-            self.reap_at_ms = now.steady_ms + core.config.settings.container_check_ms.max(1);
-            self.reap(core, now)?;
+        let database = Arc::clone(&core.database);
+        let database = database.read();
+        while let Some(txn) = self.reaper.next_removal(now, &core.config.settings, database.tree(), &mut self.prepare) {
+            propose(core, txn, Origin::NoClientRecorded)?;
         }
         Ok(())
     }
@@ -514,19 +515,6 @@ impl WriteCoordinator {
         propose(core, prepared, Origin::NoClientRecorded)
     }
 
-    fn reap(&mut self, core: &mut Core, now: Now) -> Outcome {
-        let config = &core.config.settings;
-        let most = (config.container_per_minute_max * config.container_check_ms.max(1)).div_ceil(60_000);
-        let database = Arc::clone(&core.database);
-        let database = database.read();
-        let due = database.tree().reapable(now.wall_ms, config.container_never_used_ms);
-        for path in due.iter().take(usize::try_from(most).unwrap_or(usize::MAX)) {
-            let prepared = self.prepare.delete_container(now, database.tree(), path);
-            propose(core, prepared, Origin::NoClientRecorded)?;
-        }
-        Ok(())
-    }
-
     /// When [`WriteCoordinator::tick`] is due. Nothing expires while the expiry cannot be logged.
     pub(super) fn next_deadline(&self, core: &Core) -> Option<u64> {
         if core.disk_full || core.stopping {
@@ -534,7 +522,8 @@ impl WriteCoordinator {
         }
         let local = self.local.as_ref().and_then(|local| local.next_deadline(core));
         let global = self.sessions.next_deadline().map(|at_ms| at_ms.max(core.pauses.expires_from_ms()));
-        Some(global.into_iter().chain(local).fold(self.reap_at_ms, u64::min))
+        let bulk = self.prepare.pace.earliest(global.unwrap_or(u64::MAX).min(self.reaper.due_ms()));
+        bulk.into_iter().chain(local).min()
     }
 }
 

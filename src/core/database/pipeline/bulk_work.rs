@@ -1,0 +1,70 @@
+//! Paces the work that a leader starts by itself: expiring sessions, and removing containers and TTL znodes.
+//!
+//! Any number of those can be due at once, and no client's window limits them. So the work is done in slices, between which the event
+//! loop sends heartbeats and serves clients, and it pauses while too many of its txns are in flight.
+//!
+//! Work is measured in *steps*. One step is a look at a znode.
+
+use std::collections::VecDeque;
+
+use super::prepare::Prepared;
+use crate::wire::ids::{Now, Zxid};
+
+/// The steps of a txn, and of each znode that it removes.
+const CHANGE_STEPS: usize = 20;
+/// A txn takes one more step for this many bytes.
+const BYTES_PER_STEP: usize = 16;
+/// A slice ends after this many steps, which remove about 450 containers. There is at most one slice per millisecond.
+const SLICE_STEPS: usize = 20_000;
+/// No txn is added while those in flight have this many steps. That is at most 5 MB, plus the last txn.
+const IN_FLIGHT_STEPS: usize = 16 * SLICE_STEPS;
+
+/// The bulk work that was done recently.
+#[derive(Debug, Default)]
+pub struct BulkPace {
+    /// The time of the last slice, ms.
+    slice_ms: u64,
+    slice_steps: usize,
+    /// The txns that are not applied yet, oldest first, with their steps.
+    in_flight: VecDeque<(Zxid, usize)>,
+    /// The sum of the steps in `in_flight`.
+    in_flight_steps: usize,
+}
+
+impl BulkPace {
+    /// Whether more work may be done now.
+    #[must_use]
+    pub fn has_room(&self, now: Now) -> bool {
+        self.earliest(now.steady_ms) == Some(now.steady_ms)
+    }
+
+    /// When work that is due at `due_ms` may be done. `None`: txns have to be applied first.
+    #[must_use]
+    pub fn earliest(&self, due_ms: u64) -> Option<u64> {
+        let free_ms = self.slice_ms + u64::from(self.slice_steps >= SLICE_STEPS);
+        (self.in_flight_steps < IN_FLIGHT_STEPS).then_some(due_ms.max(free_ms))
+    }
+
+    pub(super) const fn count_steps(&mut self, now: Now, steps: usize) {
+        if now.steady_ms > self.slice_ms {
+            (self.slice_ms, self.slice_steps) = (now.steady_ms, 0);
+        }
+        self.slice_steps += steps;
+    }
+
+    /// Counts a txn that removes this many znodes.
+    pub(super) fn count_txn(&mut self, now: Now, prepared: &Prepared, znodes: usize) {
+        let Prepared::Txn { zxid, body, .. } = prepared else { return };
+        let steps = (1 + znodes) * CHANGE_STEPS + body.len() / BYTES_PER_STEP;
+        self.count_steps(now, steps);
+        self.in_flight.push_back((*zxid, steps));
+        self.in_flight_steps += steps;
+    }
+
+    /// The txns up to `last` are applied.
+    pub(super) fn applied(&mut self, last: Zxid) {
+        while let Some((_, steps)) = self.in_flight.pop_front_if(|(zxid, _)| *zxid <= last) {
+            self.in_flight_steps -= steps;
+        }
+    }
+}
