@@ -90,6 +90,12 @@ impl ServerAddress {
 }
 
 impl ServerSpec {
+    /// All hosts and ports in this entry.
+    pub fn places(&self) -> impl Iterator<Item = (&str, u16)> {
+        let peers = self.addresses.iter().flat_map(|at| [(&*at.host, at.quorum_port), (&*at.host, at.election_port)]);
+        peers.chain([&self.client, &self.secure_client].into_iter().flatten().map(|at| (&*at.host, at.port)))
+    }
+
     /// The addresses at which this server listens for other servers. With `on_all`, it listens on all addresses of the machine.
     #[must_use]
     pub fn listen(&self, on_all: bool, port: impl Fn(&ServerAddress) -> u16) -> Vec<String> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::health::{Liveness, failures_tolerated};
-use super::member_entry::{NewEntry, places};
+use super::member_entry::NewEntry;
 use crate::config::{Config, ServerRole, ServerSpec, is_wildcard};
 use crate::replication::zab::Ensemble;
 use crate::wire::ids::Sid;
@@ -205,7 +205,7 @@ fn not_a_member(current: &Ensemble, sid: Sid) -> String {
 
 /// Where a server listens, with its own host in place of a wildcard.
 fn sockets(server: &ServerSpec) -> BTreeSet<(&str, u16)> {
-    places(server).map(|(host, port)| (if is_wildcard(host) { host_of(server) } else { host }, port)).collect()
+    server.places().map(|(host, port)| (if is_wildcard(host) { host_of(server) } else { host }, port)).collect()
 }
 
 #[cfg(test)]

@@ -53,10 +53,10 @@ pub fn parse_entry(text: &str, current: &Ensemble) -> Result<NewEntry, String> {
         server.secure_client =
             itself.map_or_else(|| usual(&models, &host, |it| &it.secure_client), |it| it.secure_client.clone());
     }
-    if let Some((host, _)) = places(&server).find(|(host, _)| !host.chars().all(is_host_character)) {
+    if let Some((host, _)) = server.places().find(|(host, _)| !host.chars().all(is_host_character)) {
         return Err(invalid(&format!("{host:?} is not a host name or an IP address")));
     }
-    if places(&server).any(|(_, port)| port == 0) {
+    if server.places().any(|(_, port)| port == 0) {
         return Err(invalid("a port must be from 1 to 65535"));
     }
     if server.addresses.iter().any(|address| is_wildcard(&address.host)) {
@@ -70,12 +70,6 @@ pub fn parse_id(text: &str) -> Result<Sid, String> {
     let digits = text.trim().trim_start_matches("server.");
     let shown: String = text.chars().take(40).collect();
     digits.parse().map(Sid).map_err(|_| format!("invalid server id {shown:?}: expected a number from 0 to 255"))
-}
-
-/// All hosts and ports in an entry.
-pub fn places(server: &ServerSpec) -> impl Iterator<Item = (&str, u16)> {
-    let peers = server.addresses.iter().flat_map(|at| [(&*at.host, at.quorum_port), (&*at.host, at.election_port)]);
-    peers.chain([&server.client, &server.secure_client].into_iter().flatten().map(|at| (&*at.host, at.port)))
 }
 
 const fn is_host_character(c: char) -> bool {

@@ -190,7 +190,7 @@ fn ensemble(
 ) -> Result<EnsembleSettings, SettingsError> {
     let (quorum, ticks_ms) = (&config.quorum, |ticks: u32| config.tick_ms.saturating_mul(ticks.into()));
     let me = config.my_id.ok_or(SettingsError::NoMyId)?;
-    let ensemble = Ensemble::from_config(config)?;
+    let ensemble = Ensemble::from_members(config.members.clone())?;
     if ensemble.server(me).is_none() && config.own_server_entry.is_none() {
         return Err(SettingsError::NotAMember(me.0));
     }

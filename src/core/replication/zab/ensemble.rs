@@ -3,11 +3,11 @@
 //! A quorum is a majority of the voters. If the configuration has groups, it is a majority of the weight in each of a majority
 //! of the groups. Two quorums always have a voter in common: all guarantees of Zab rest on that.
 
-use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 
-use crate::config::{Config, ConfigError, DynamicConfig, ServerRole, ServerSpec};
+use crate::config::{ConfigError, DynamicConfig, ServerRole, ServerSpec};
 use crate::wire::ids::{Sid, Zxid};
 
 /// The servers of a configuration, and its quorums.
@@ -88,14 +88,6 @@ impl Ensemble {
         }
         self.groups = Some(Groups { of, weights });
         Ok(self)
-    }
-
-    /// The ensemble in this server's configuration.
-    ///
-    /// # Errors
-    /// See [`EnsembleError`].
-    pub fn from_config(config: &Config) -> Result<Self, EnsembleError> {
-        Self::from_members(config.members.clone())
     }
 
     /// Reads the text that servers send each other.
@@ -230,8 +222,9 @@ impl fmt::Display for Ensemble {
             writeln!(f, "server.{}={server}", sid.0)?;
         }
         if let Some(groups) = &self.groups {
-            for (group, sids) in groups.lines() {
-                writeln!(f, "group.{group}={sids}")?;
+            for group in groups.of.values().collect::<BTreeSet<_>>() {
+                let sids = groups.of.iter().filter(|(_, of)| *of == group).map(|(sid, _)| sid.0.to_string());
+                writeln!(f, "group.{group}={}", sids.collect::<Vec<_>>().join(":"))?;
             }
             for (sid, weight) in &groups.weights {
                 writeln!(f, "weight.{}={weight}", sid.0)?;
@@ -255,17 +248,6 @@ impl Groups {
         groups.retain(|_, (_, total)| *total > 0);
         groups.values().filter(|(sum, total)| *sum > *total / 2).count() > groups.len() / 2
     }
-
-    /// Each group with its servers as `1:2:3`.
-    fn lines(&self) -> BTreeMap<u64, String> {
-        let mut lines: BTreeMap<u64, String> = BTreeMap::new();
-        for (sid, group) in &self.of {
-            let line = lines.entry(*group).or_default();
-            let between = if line.is_empty() { "" } else { ":" };
-            let _ = write!(line, "{between}{}", sid.0);
-        }
-        lines
-    }
 }
 
 #[cfg(test)]
@@ -273,6 +255,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::config::Config;
 
     fn servers(participants: u8, observers: u8) -> Vec<ServerSpec> {
         let server = |id, role| ServerSpec::parse(id, &format!("host{id}:2888:3888:{role}"));
@@ -387,12 +370,12 @@ mod tests {
     #[test]
     fn an_ensemble_is_read_from_a_servers_configuration() {
         let text = "dataDir=/d\ninitLimit=5\nsyncLimit=2\nserver.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2:observer\n";
-        let config = |groups: &str| Config::parse("zoo.cfg", &format!("{text}{groups}"), &[]).unwrap();
-        let ensemble = Ensemble::from_config(&config("")).unwrap();
+        let config = |groups: &str| Config::parse("zoo.cfg", &format!("{text}{groups}"), &[]).unwrap().members;
+        let ensemble = Ensemble::from_members(config("")).unwrap();
         assert_eq!((ensemble.version(), ensemble.servers().count(), ensemble.voters().count()), (0, 3, 2));
-        let grouped = Ensemble::from_config(&config("group.1=1:2\nweight.2=3")).unwrap();
+        let grouped = Ensemble::from_members(config("group.1=1:2\nweight.2=3")).unwrap();
         assert_eq!((grouped.weight(Sid(2)), is_quorum(&grouped, &[2])), (3, true));
-        assert_eq!(Ensemble::from_config(&config("group.1=1")), Err(EnsembleError::Ungrouped(Sid(2))));
+        assert_eq!(Ensemble::from_members(config("group.1=1")), Err(EnsembleError::Ungrouped(Sid(2))));
     }
 
     fn line() -> impl Strategy<Value = String> {

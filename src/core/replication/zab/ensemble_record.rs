@@ -43,19 +43,18 @@ impl EnsembleRecord {
         let sids = text.lines().find_map(|line| line.strip_prefix(UNLEASED));
         let unleased = sids.and_then(|sids| sids.split_whitespace().map(|sid| sid.parse().ok().map(Sid)).collect());
         let mut record = Self { unleased, ..Self::default() };
-        let mut members: Option<String> = None;
-        for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
-            if line == MEMBERS {
-                record.close(members.replace(String::new()))?;
-            } else if let Some(members) = &mut members {
-                members.push_str(line);
-                members.push('\n');
-            } else {
-                let start = epoch(line).ok_or_else(|| format!("{line:?} is not a valid epoch entry"))?;
-                record.epochs.begin(start);
-            }
+        let lines: Vec<_> =
+            text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+        let mut sections = lines.split(|line| *line == MEMBERS);
+        for line in sections.next().unwrap_or_default() {
+            record.epochs.begin(epoch(line).ok_or_else(|| format!("{line:?} is not a valid epoch entry"))?);
         }
-        record.close(members)?;
+        for members in sections {
+            if !members.iter().any(|line| line.starts_with("version=")) {
+                return Err("a configuration in it is incomplete".to_owned());
+            }
+            record.configurations.push(Ensemble::parse(&members.join("\n")).map_err(|error| error.to_string())?);
+        }
         if record == Self::default() && !text.trim_start().starts_with('#') {
             return Err("it is empty".to_owned());
         }
@@ -77,16 +76,6 @@ impl EnsembleRecord {
     /// If the disk fails.
     pub fn save(&self, disk: &dyn Disk) -> io::Result<()> {
         disk.replace(Dir::Snapshots, Self::FILE, &mut |out| write!(out, "{self}")).map(drop)
-    }
-
-    fn close(&mut self, members: Option<String>) -> Result<(), String> {
-        if let Some(members) = members {
-            if !members.lines().any(|line| line.starts_with("version=")) {
-                return Err("a configuration in it is incomplete".to_owned());
-            }
-            self.configurations.push(Ensemble::parse(&members).map_err(|error| error.to_string())?);
-        }
-        Ok(())
     }
 }
 

@@ -211,9 +211,8 @@ impl Membership {
     fn change(&mut self, transition: Transition) -> bool {
         let is_news = self.transition != transition;
         self.transition = transition;
-        let mut reported = std::mem::take(&mut self.reported);
-        reported.retain(|sid, _| !self.may_lead(*sid));
-        self.reported = reported;
+        self.reported =
+            std::mem::take(&mut self.reported).into_iter().filter(|(sid, _)| !self.may_lead(*sid)).collect();
         self.check();
         is_news
     }

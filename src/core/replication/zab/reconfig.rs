@@ -2,10 +2,9 @@
 //! (semantics.md 4.7). Also reads the configuration from a txn.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use super::{Ensemble, Membership};
-use crate::config::{Config, DynamicConfig, ServerRole, ServerSpec};
+use crate::config::{Config, DynamicConfig, ServerRole, ServerSpec, is_loopback, is_wildcard};
 use crate::wire::ids::{Sid, Zxid};
 use crate::wire::proto::{ErrorCode, OpCode, Reconfig};
 use crate::wire::txn::{LogEntry, Txn};
@@ -99,17 +98,7 @@ fn items(list: Option<&str>) -> impl Iterator<Item = &str> {
 
 /// The addresses at which a server listens, without those that every machine has.
 fn places(server: &ServerSpec) -> BTreeSet<(&str, u16)> {
-    let peers = server.addresses.iter().flat_map(|address| {
-        [(address.host.as_str(), address.quorum_port), (address.host.as_str(), address.election_port)]
-    });
-    let clients = [&server.client, &server.secure_client].into_iter().flatten();
-    let all = peers.chain(clients.map(|client| (client.host.as_str(), client.port)));
-    all.filter(|(host, _)| !is_everywhere(host)).collect()
-}
-
-/// Whether every machine has this address.
-fn is_everywhere(host: &str) -> bool {
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified() || ip.is_loopback())
+    server.places().filter(|(host, _)| !is_wildcard(host) && !is_loopback(host)).collect()
 }
 
 /// The members that a txn proposes, if it is a reconfiguration. Their version is the txn's zxid, whatever the text says.

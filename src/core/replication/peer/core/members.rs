@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{Core, OracleAnswer};
-use crate::config::{ServerAddress, ServerSpec};
+use crate::config::ServerSpec;
 use crate::events::Event;
 use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
@@ -18,7 +18,7 @@ use crate::wire::ids::{Now, Sid, Zxid};
 use crate::wire::path::CONFIG;
 
 /// Who belongs to the ensemble, and whose votes are needed.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Members {
     /// `None` on a standalone server.
     pub(crate) membership: Option<Membership>,
@@ -35,15 +35,8 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    pub(super) const fn new(membership: Option<Membership>) -> Self {
-        Self {
-            membership,
-            oracle_answer: None,
-            last_heard: (None, None),
-            voters_of: BTreeMap::new(),
-            data_limits: BTreeMap::new(),
-            given_tree_bytes: 0,
-        }
+    pub(super) fn new(membership: Option<Membership>) -> Self {
+        Self { membership, ..Self::default() }
     }
 
     /// The configuration in a notification.
@@ -108,8 +101,10 @@ impl Core {
         let (last, history) = (self.log.last, self.members_in_tree());
         if !self.reconfigures() {
             self.require_recorded_quorums();
-        } else if self.members.membership.as_mut().is_some_and(|membership| membership.recover(last, history)) {
-            self.members_changed();
+        } else {
+            self.change_members(|membership| membership.recover(last, history));
+            // The database has just been loaded from disk.
+            self.snapshots.has_unlogged = false;
         }
         self.publish_members(now);
     }
@@ -124,10 +119,7 @@ impl Core {
 
     /// This server has taken over another history, whose last members are these. What it knew of others is void.
     pub(crate) fn rewrite_members(&mut self, history: Option<Ensemble>) {
-        if self.reconfigures() && self.members.membership.as_mut().is_some_and(|membership| membership.rewrite(history))
-        {
-            self.members_changed();
-        }
+        self.reconfigure(|membership| membership.rewrite(history));
     }
 
     /// A txn is about to be logged. If it proposes members, their quorum is required from this txn on.
@@ -141,27 +133,18 @@ impl Core {
 
     /// Members are proposed. If they are known already, or older, nothing changes.
     pub(crate) fn propose_members(&mut self, members: Ensemble) {
-        if self.reconfigures() && self.members.membership.as_mut().is_some_and(|membership| membership.propose(members))
-        {
-            self.members_changed();
-        }
+        self.reconfigure(|membership| membership.propose(members));
     }
 
     /// Everything up to `upto` is committed. Members that were proposed by then are active.
     pub(crate) fn commit_members(&mut self, upto: Zxid) {
-        let kept_log = self.keeps_log();
-        if self.members.membership.as_mut().is_some_and(|membership| membership.commit(upto)) {
-            self.members_in_force(kept_log);
-        }
+        self.reconfigure(|membership| membership.commit(upto));
     }
 
     /// Other servers say that these members are active. Returns true if this server did not know (election.md 6).
     pub(crate) fn adopt_members(&mut self, now: Now, members: Ensemble) -> bool {
-        let kept_log = self.keeps_log();
-        let is_news =
-            self.reconfigures() && self.members.membership.as_mut().is_some_and(|membership| membership.adopt(members));
+        let is_news = self.reconfigure(|membership| membership.adopt(members));
         if is_news {
-            self.members_in_force(kept_log);
             self.publish_members(now);
         }
         is_news
@@ -178,39 +161,45 @@ impl Core {
     /// `reconfigEnabled` only a newer configuration tells something.
     pub(crate) fn learn_candidates(&mut self, from: Sid, members: &Ensemble) {
         let is_outdated = self.reconfigures() && members.version() <= self.members().version();
-        let Some(membership) = &mut self.members.membership else { return };
-        if !is_outdated && (membership.is_voter(from) || membership.is_electable(from)) && membership.learn(members) {
+        let is_known = self.membership().is_voter(from) || self.membership().is_electable(from);
+        if !is_outdated && is_known && self.change_members(|membership| membership.learn(members)) {
             info!(
                 from = from.0,
                 members = one_line(members),
                 "another server's configuration lists voters that are not in this server's configuration"
             );
-            self.members_changed();
         }
     }
 
     /// This server serves, so it no longer needs the configurations of others.
     pub(crate) fn forget_reported(&mut self) {
-        if self.members.membership.as_mut().is_some_and(Membership::forget_reported) {
-            self.members_changed();
-        }
+        self.change_members(Membership::forget_reported);
     }
 
-    fn members_in_force(&mut self, kept_log: bool) {
-        // The tree of a lost or damaged database must not reach the disk, where it would pass for a history.
-        let has_database = self.log.last >= Zxid::ZERO && !self.awaits_repair();
-        self.snapshots.has_unlogged |= !kept_log && self.wants_log() && has_database;
-        Event::MembersChanged { version: self.members().zxid(), members: &one_line(self.members()) }.report();
-        self.members_changed();
+    /// Like [`Self::change_members`], but only with `reconfigEnabled`.
+    fn reconfigure(&mut self, change: impl FnOnce(&mut Membership) -> bool) -> bool {
+        self.reconfigures() && self.change_members(change)
     }
 
-    fn members_changed(&mut self) {
-        if let Some(membership) = self.members.membership.clone() {
-            self.outbox.after_log(Output::MembershipChanged(Box::new(membership)));
-            if self.role_status.mode != Mode::Looking && self.role_status.membership.is_some() {
-                self.report_status(self.role_status.clone());
-            }
+    /// Every change of the membership goes through here. `change` returns whether it has changed something, and so does this.
+    fn change_members(&mut self, change: impl FnOnce(&mut Membership) -> bool) -> bool {
+        let kept_log = self.keeps_log();
+        let Some(membership) = &mut self.members.membership else { return false };
+        let version = membership.committed().version();
+        if !change(membership) {
+            return false;
         }
+        if self.members().version() > version {
+            // The tree of a lost or damaged database must not reach the disk, where it would pass for a history.
+            let has_database = self.log.last >= Zxid::ZERO && !self.awaits_repair();
+            self.snapshots.has_unlogged |= !kept_log && self.wants_log() && has_database;
+            Event::MembersChanged { version: self.members().zxid(), members: &one_line(self.members()) }.report();
+        }
+        self.outbox.after_log(Output::MembershipChanged(Box::new(self.membership().clone())));
+        if self.role_status.mode != Mode::Looking && self.role_status.membership.is_some() {
+            self.report_status(self.role_status.clone());
+        }
+        true
     }
 
     /// Puts the active members into `/zookeeper/config`, where clients find them. A reconfiguration in the log does that
@@ -228,10 +217,7 @@ impl Core {
     /// Whether `leader` may lead on when the members `next` are active: it has to be a voter, and to keep its addresses
     /// (zab.md 11).
     pub(crate) fn stays_leader(&self, leader: Sid, next: &Ensemble) -> bool {
-        let place = |server: &ServerSpec| {
-            let at = |address: &ServerAddress| (address.host.clone(), address.quorum_port);
-            server.addresses.iter().map(at).collect::<Vec<_>>()
-        };
+        let place = |server: &ServerSpec| server.listen(false, |address| address.quorum_port);
         let was = self.members().server(leader).map(place);
         next.is_voter(leader) && was.is_none_or(|was| next.server(leader).map(place) == Some(was))
     }
@@ -245,30 +231,28 @@ impl Core {
         let unleased = self.provenance.unleased.as_ref().map(|list| list.keys().copied().collect());
         let record = EnsembleRecord { epochs, configurations, unleased };
         if record != self.provenance.record {
-            self.provenance.record = record;
-            self.outbox.after_log(Output::WriteEnsembleRecord(Box::new(self.provenance.record.clone())));
+            self.provenance.record = record.clone();
+            self.outbox.after_log(Output::WriteEnsembleRecord(Box::new(record)));
             self.require_recorded_quorums();
         }
     }
 
     /// If the static configuration differs from the last leader's, also requires a quorum of that one.
     fn require_recorded_quorums(&mut self) {
-        let (reconfigures, recorded) = (self.reconfigures(), &self.provenance.record.configurations);
-        let Some(membership) = self.members.membership.as_mut().filter(|_| !reconfigures) else { return };
-        if !membership.require(recorded) {
+        let recorded = &self.provenance.record.configurations.clone();
+        if self.reconfigures() || !self.change_members(|membership| membership.require(recorded)) {
             return;
         }
-        for members in membership.previous() {
+        for members in self.membership().previous() {
             warn!(
                 counted_last = one_line(members),
-                configured = one_line(membership.committed()),
+                configured = one_line(self.members()),
                 "the configured voters differ from the last leader's; a majority of both is required until a leader is \
                  established. If that needs removed servers that will never return, stop all members and delete the file {} \
                  from the version-2 directory of each dataDir",
                 EnsembleRecord::FILE
             );
         }
-        self.members_changed();
     }
 
     /// Ends the server: the other servers use different quorums from this one, and only the operator can correct that.
