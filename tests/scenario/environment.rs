@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use zkd_core::operations::member_change::host_of;
 use zkd_core::replication::peer::{Input, LearnerPort, Mode, Output, RoleStatus};
 use zkd_core::replication::zab::{Ensemble, Membership, Notification};
 use zkd_core::wire::ids::{LinkId, Sid};
@@ -85,7 +86,10 @@ impl Environment for World {
     fn write_members(&mut self, node: Node, members: Membership) {
         let ids = |ensemble: &Ensemble| {
             let role = |sid| if ensemble.is_observer(sid) { "o" } else { "" };
-            let ids: Vec<_> = ensemble.servers().map(|(sid, _)| format!("{}{}", sid.0, role(sid))).collect();
+            // Hosts are left out if they have the usual names.
+            let host = |host: &str| if host.starts_with('h') { String::new() } else { format!("={host}") };
+            let entry = |(sid, server): (Sid, _)| format!("{}{}{}", sid.0, role(sid), host(host_of(server)));
+            let ids: Vec<_> = ensemble.servers().map(entry).collect();
             format!("{} of {}", ids.join(" "), ensemble.zxid())
         };
         let next = members.proposed().map(|next| format!(", proposed {}", ids(next)));

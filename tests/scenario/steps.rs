@@ -21,7 +21,7 @@
 //! lose text files of N                  only Apache's files are left, as after a migration or in a copy
 //! record epoch 3 after 0x… on N         N's ensembleRecord has an epoch that was never established
 //! committed 0x… on N                   the content of N's committedZxid
-//! lines of N 1 2 3                      the voters in N's static configuration from its next start on
+//! lines of N 1 2=host 3o                the members in N's files from its next start on: 2 on another host, 3 an observer
 //! initialize N                          the operator creates the marker `initialize` in dataDir
 //! oracle of N says yes|no [for 1 s]    the answer for the process that runs; a yes may expire
 //! hold W of N · release W of N         W does not finish until it is released: flush, snapshot, read
@@ -63,6 +63,17 @@ pub(crate) fn node(word: &str) -> Result<Node, String> {
 
 fn nodes(words: &[&str]) -> Result<Vec<Node>, String> {
     words.iter().map(|word| node(word)).collect()
+}
+
+/// `1`, `2=host`, or `3o` for an observer.
+fn entries(version: i64, words: &[&str]) -> Result<Ensemble, String> {
+    let entry = |word: &&str| {
+        let (id, host) = word.split_once('=').map_or((*word, None), |(id, host)| (id, Some(host.to_owned())));
+        let (id, role) = id.strip_suffix('o').map_or((id, "participant"), |id| (id, "observer"));
+        let host = host.unwrap_or_else(|| format!("h{id}"));
+        ServerSpec::parse(node(id)?, &format!("{host}:2888:3888:{role};2181")).ok_or(format!("{word:?} is no entry"))
+    };
+    Ok(Ensemble::new(version, words.iter().map(entry).collect::<Result<Vec<_>, _>>()?))
 }
 
 impl World {
@@ -206,10 +217,8 @@ impl World {
                 remove_text_files(&server.disk);
                 Ok(())
             }
-            ["lines", "of", id, ref voters @ ..] => {
-                let line = |voter| ServerSpec::parse(voter, &format!("h{voter}:2888:3888;2181"));
-                let members = Ensemble::new(0, nodes(voters)?.into_iter().filter_map(line));
-                self.servers.entry(node(id)?).or_default().members = Some(Membership::settled(members));
+            ["lines", "of", id, ref servers @ ..] => {
+                self.servers.entry(node(id)?).or_default().members = Some(Membership::settled(entries(0, servers)?));
                 Ok(())
             }
             ["initialize", id] => {

@@ -5,7 +5,7 @@
 use std::fmt;
 use std::net::Ipv6Addr;
 
-use super::host_port::{Host, HostPort};
+use super::host_port::{Host, HostPort, is_wildcard};
 
 /// Whether a server votes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -90,6 +90,18 @@ impl ServerAddress {
 }
 
 impl ServerSpec {
+    /// Whether both entries have an address for other servers in common.
+    #[must_use]
+    pub fn shares_address(&self, other: &Self) -> bool {
+        self.addresses.iter().any(|address| other.addresses.contains(address))
+    }
+
+    /// Whether an address for other servers is a wildcard, which says where to listen and not how to reach this server.
+    #[must_use]
+    pub fn has_wildcard(&self) -> bool {
+        self.addresses.iter().any(|address| is_wildcard(&address.host))
+    }
+
     /// All hosts and ports in this entry.
     pub fn places(&self) -> impl Iterator<Item = (&str, u16)> {
         let peers = self.addresses.iter().flat_map(|at| [(&*at.host, at.quorum_port), (&*at.host, at.election_port)]);

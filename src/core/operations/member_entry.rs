@@ -59,7 +59,7 @@ pub fn parse_entry(text: &str, current: &Ensemble) -> Result<NewEntry, String> {
     if server.places().any(|(_, port)| port == 0) {
         return Err(invalid("a port must be from 1 to 65535"));
     }
-    if server.addresses.iter().any(|address| is_wildcard(&address.host)) {
+    if server.has_wildcard() {
         return Err(invalid("the other members need an address at which they can reach this server"));
     }
     Ok(NewEntry { has_role: role.is_some() || server.role == ServerRole::Observer, server })

@@ -1,8 +1,8 @@
 //! Writes the members of the ensemble to the configuration files (storage.md 9, EN-25, EN-26): the committed members, and those
 //! of a proposed reconfiguration. A restarted server reads them there.
 //!
-//! If a file cannot be written, the server continues, reports it, and tries again. After a restart with old members it depends on
-//! finding one of those that knows the new ones.
+//! If a file cannot be written, the server continues, reports it, and tries again. After a restart with old files it depends on
+//! its database, or on another member, to learn the new members.
 
 use std::fs;
 use std::path::{Path, PathBuf};

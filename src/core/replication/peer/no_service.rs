@@ -145,6 +145,7 @@ fn why_no_leader(core: &Core, election: &Election) -> String {
                     file `initialize` in dataDir and restarting"
                 .to_owned();
         }
+        HistoryState::Lost if let Some(reason) = core.members.mismatch => return reason.to_owned(),
         HistoryState::Lost => {
             return format!(
                 "{} is damaged, so this server does not vote until a leader has sent it the database; if the other members \

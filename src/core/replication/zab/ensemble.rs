@@ -207,6 +207,11 @@ impl Ensemble {
         self.voters().eq(other.voters()) && self.groups == other.groups
     }
 
+    /// Both entries of each server that is in both configurations.
+    pub fn common<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (&'a ServerSpec, &'a ServerSpec)> {
+        self.servers().filter_map(|(sid, server)| Some((server, other.server(sid)?)))
+    }
+
     /// Whether both have the same servers with the same roles, addresses and quorums. Like Apache, this treats two configurations
     /// with the same version as equal.
     #[must_use]

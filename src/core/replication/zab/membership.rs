@@ -169,12 +169,6 @@ impl Membership {
     /// At the start, the files may be older or newer than the log, and the log is right. `last` is the last txn in the log, and
     /// `history` are the last members in it. Returns true if that changes something.
     pub fn recover(&mut self, last: Zxid, history: Option<Ensemble>) -> bool {
-        // `zkd recover` writes a database that begins with its members.
-        if let Some(first) = history.as_ref().filter(|members| members.zxid() == last && last.counter() == 0)
-            && self.adopt(first.clone())
-        {
-            return true;
-        }
         // A proposal that is not in the log was never acknowledged, and can be dropped. A configuration that begins with an
         // epoch (counter 0) is in no log.
         let in_file = self.proposed().filter(|proposed| proposed.zxid().counter() == 0 || proposed.zxid() <= last);

@@ -12,10 +12,15 @@ use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
 use crate::replication::peer::role_status::Mode;
 use crate::replication::zab::{
-    Ensemble, EnsembleRecord, EpochHistory, Membership, Notification, Quorums, reconfiguration,
+    Ensemble, EnsembleRecord, EpochHistory, HistoryState, Membership, Notification, Quorums, reconfiguration,
 };
 use crate::wire::ids::{Now, Sid, Zxid};
 use crate::wire::path::CONFIG;
+
+const OTHER_ENSEMBLE: &str = "the members in the database share no address with the server.N entries, so this server does not \
+    vote until a leader has sent it the database; if the data are a copy for another ensemble, write them with `zkd restore`";
+const UNSTORED_EPOCH: &str = "this server is a voter in its database and an observer with syncEnabled=false in its \
+    configuration, so it does not vote until a leader has sent it the database; see `zkd recover` if there is no quorum";
 
 /// Who belongs to the ensemble, and whose votes are needed.
 #[derive(Debug, Default)]
@@ -24,6 +29,8 @@ pub(crate) struct Members {
     pub(crate) membership: Option<Membership>,
     /// The oracle's last answer; `None` without an oracle.
     pub(crate) oracle_answer: Option<OracleAnswer>,
+    /// Why this server has not voted since its start, if its files and its database do not fit together.
+    pub(crate) mismatch: Option<&'static str>,
     /// For each other server, the voters of the static configuration in its last notification.
     voters_of: BTreeMap<Sid, BTreeSet<Sid>>,
     /// The configuration in the last notification, with its text. Most notifications repeat it.
@@ -96,24 +103,97 @@ impl Core {
         Ensemble::parse(text).ok().filter(|members| members.version() == znode.stored_stat().mzxid)
     }
 
-    /// Finds out the members at the start of the server.
+    /// The newest members that the database shows to be committed, if `newest` are those in the tree. A configuration that begins
+    /// an epoch gets into the tree only when it is committed, and a reconfiguration is proposed only when the one before is.
+    fn committed_members(&self, newest: &Ensemble) -> Option<Ensemble> {
+        if newest.zxid().counter() == 0 || newest.zxid() <= self.provenance.known_committed {
+            return Some(newest.clone());
+        }
+        self.log.history.back_from(Zxid(newest.version() - 1)).find_map(|(_, txn)| reconfiguration(txn).ok().flatten())
+    }
+
+    /// Whether these members are newer than all that this server knows, and share no address with the active ones.
+    fn is_foreign(&self, members: &Ensemble) -> bool {
+        members.version() > self.membership().newest().version()
+            && !members.common(self.members()).any(|(one, other)| one.shares_address(other))
+    }
+
+    /// Finds out the members at the start of the server. Committed members outrank the files, which configuration management
+    /// may have put back. But a database that was copied to other hosts must not lead this server to the original's members.
     pub(crate) fn recover_members(&mut self, now: Now) {
-        let (last, history) = (self.log.last, self.members_in_tree());
         if !self.reconfigures() {
             self.require_recorded_quorums();
-        } else {
-            self.change_members(|membership| membership.recover(last, history));
-            // The database has just been loaded from disk.
-            self.snapshots.has_unlogged = false;
+            return self.publish_members(now);
+        }
+        let (last, history) = (self.log.last, self.members_in_tree());
+        let committed = history.as_ref().and_then(|newest| self.committed_members(newest));
+        // Files that a server has written may lack a proposal, even one that replaces all members.
+        let is_in_doubt = |newest: &&Ensemble| {
+            // `zkd recover` writes a database that begins with its members, which may be on other hosts.
+            let is_recovered = newest.zxid() == last && last.counter() == 0;
+            let is_foreign =
+                committed.as_ref().map_or(self.members().version() == 0, |members| self.is_foreign(members));
+            !is_recovered && is_foreign && self.is_foreign(newest)
+        };
+        match history.as_ref().filter(is_in_doubt) {
+            Some(foreign) if self.has_moved_from(foreign) => self.keep_configured_members(foreign),
+            // This server may have been removed, and then its files name a quorum that no longer exists.
+            Some(_) => return self.abstain(OTHER_ENSEMBLE),
+            None => {
+                committed.into_iter().for_each(|members| self.recover_committed(members));
+                self.reconfigure(|membership| membership.recover(last, history));
+            }
         }
         self.publish_members(now);
+    }
+
+    /// Whether this server is one of these foreign members, and its files give them other addresses.
+    fn has_moved_from(&self, foreign: &Ensemble) -> bool {
+        foreign.server(self.me()).is_some()
+            && foreign.common(self.members()).any(|(one, other)| !one.has_wildcard() && !other.has_wildcard())
+    }
+
+    /// The files apply. Without a version, they get one from the next leader that is newer than any in the log.
+    fn keep_configured_members(&mut self, foreign: &Ensemble) {
+        warn!(
+            in_database = one_line(foreign),
+            "the members in the database are at other addresses; this server takes the data for a copy, and uses the server.N \
+             entries of its configuration"
+        );
+        let mut configured = self.members().clone();
+        configured.set_version(0);
+        let settled = Membership::settled(configured);
+        self.change_members(|membership| std::mem::replace(membership, settled) != *membership);
+    }
+
+    fn recover_committed(&mut self, members: Ensemble) {
+        let configured = self.membership().newest();
+        if members.version() > configured.version() && !members.same_members(configured) {
+            warn!(
+                configured = one_line(configured),
+                "the server.N entries are older than the committed members in the database; this server uses the committed \
+                 ones. Change them with `zkd member`, or with `zkd recover --member` if their quorum is lost for good"
+            );
+        }
+        self.change_members(|membership| membership.adopt(members));
+        // The tree is on disk. But if this server has been an observer without a log, it has joined epochs without their txns.
+        if std::mem::take(&mut self.snapshots.has_unlogged) && self.epochs.current > self.log.last.epoch() {
+            self.abstain(UNSTORED_EPOCH);
+        }
+    }
+
+    fn abstain(&mut self, reason: &'static str) {
+        (self.provenance.state, self.members.mismatch) = (HistoryState::Lost, Some(reason));
     }
 
     /// Another database has replaced this server's, or its log was truncated.
     pub(crate) fn reload_members(&mut self, now: Now) {
         let unapplied =
             self.log.in_flight.txns().filter_map(|(_, txn)| reconfiguration(txn).ok().flatten()).next_back();
-        self.rewrite_members(unapplied.or_else(|| self.members_in_tree()));
+        // Until its first epoch, a copy has the members of the original on disk.
+        let is_own =
+            |members: &Ensemble| !self.reconfigures() || self.members().version() > 0 || !self.is_foreign(members);
+        self.rewrite_members(unapplied.or_else(|| self.members_in_tree()).filter(is_own));
         self.publish_members(now);
     }
 
