@@ -2,7 +2,7 @@
 
 use parking_lot::RwLock;
 
-use crate::config::{ServerAddress, ServerSpec};
+use crate::config::{ServerAddress, ServerSpec, is_loopback, is_wildcard};
 use crate::replication::peer::LearnerPort;
 use crate::replication::zab::{Ensemble, Membership};
 use crate::wire::ids::Sid;
@@ -15,6 +15,10 @@ pub struct EnsembleAddresses {
     listen_on_all: bool,
     /// `observerMasterPort`. All servers use the same one.
     master_port: Option<u16>,
+    /// The wildcard in this server's entry at the start. The server keeps listening on it when the entry gets a host for others.
+    own_wildcard: Option<String>,
+    /// Whether other members may run on this host. Otherwise a wildcard in their entries does not lead to them.
+    shares_host: bool,
     known: RwLock<Known>,
 }
 
@@ -39,7 +43,22 @@ impl EnsembleAddresses {
     #[must_use]
     pub fn new(me: Sid, listen_on_all: bool, master_port: Option<u16>, membership: Membership) -> Self {
         let own = membership.committed().server(me).cloned();
-        Self { me, listen_on_all, master_port, known: RwLock::new(Known { membership, own }) }
+        let own_addresses = own.as_ref().map_or(&[][..], |own| &own.addresses);
+        let own_wildcard = own_addresses.iter().map(|address| address.host.clone()).find(|host| is_wildcard(host));
+        let is_neighbour = |other: &ServerAddress| {
+            (is_wildcard(&other.host) || is_loopback(&other.host))
+                && own_addresses.iter().all(|own| own.election_port != other.election_port)
+        };
+        let others: Vec<_> = membership.committed().servers().filter(|(sid, _)| *sid != me).collect();
+        let shares_host = others.is_empty() || others.iter().flat_map(|(_, other)| &other.addresses).any(is_neighbour);
+        Self {
+            me,
+            listen_on_all,
+            master_port,
+            own_wildcard,
+            shares_host,
+            known: RwLock::new(Known { membership, own }),
+        }
     }
 
     /// Uses `line` for this server if the membership does not contain it.
@@ -84,6 +103,12 @@ impl EnsembleAddresses {
         self.port_number(port).map_or_else(Vec::new, |number| self.addresses_of(sid, number))
     }
 
+    /// Whether any configuration has this server.
+    #[must_use]
+    pub fn knows(&self, sid: Sid) -> bool {
+        self.known.read().membership.server(sid).is_some()
+    }
+
     /// The election addresses that other servers use for this server.
     #[must_use]
     pub fn own_election(&self) -> Vec<String> {
@@ -120,17 +145,21 @@ impl EnsembleAddresses {
     }
 
     fn listen(&self, port: impl Fn(&ServerAddress) -> u16) -> Vec<String> {
-        self.known.read().own.as_ref().map_or_else(Vec::new, |own| own.listen(self.listen_on_all, port))
+        let Some(mut own) = self.known.read().own.clone() else { return Vec::new() };
+        if let Some(wildcard) = self.own_wildcard.as_ref().filter(|_| !own.has_wildcard()) {
+            own.addresses.iter_mut().for_each(|address| address.host.clone_from(wildcard));
+        }
+        own.listen(self.listen_on_all, port)
     }
 
     fn addresses_of(&self, sid: Sid, port: impl Fn(&ServerAddress) -> u16) -> Vec<String> {
         let known = self.known.read();
         let mut addresses: Vec<String> = Vec::new();
-        for (_, server) in servers(&known.membership).filter(|(id, _)| *id == sid) {
-            for address in addresses_at(server, &port) {
-                if !addresses.contains(&address) {
-                    addresses.push(address);
-                }
+        let entries = servers(&known.membership).filter(|(id, _)| *id == sid).flat_map(|(_, server)| &server.addresses);
+        for address in entries.filter(|address| self.shares_host || !is_wildcard(&address.host)) {
+            let address = address.at(port(address));
+            if !addresses.contains(&address) {
+                addresses.push(address);
             }
         }
         addresses
@@ -180,6 +209,27 @@ mod tests {
             (on_all.own_election().len(), on_all.listen_elections()),
             (2, vec!["[::]:2".into(), "[::]:4".into()])
         );
+    }
+
+    #[test]
+    fn a_wildcard_is_dialled_only_in_an_ensemble_on_one_host() {
+        let dialled = |at_start: &str| {
+            let addresses = EnsembleAddresses::new(Sid(1), false, None, members(at_start, ""));
+            addresses.set_members(members(at_start, "server.1=a:1:2\nserver.3=0.0.0.0:5:6"));
+            addresses.election(Sid(3))
+        };
+        assert!(dialled("server.1=0.0.0.0:1:2\nserver.2=b:1:2").is_empty());
+        assert!(dialled("server.1=a:1:2\nserver.2=0.0.0.0:1:2").is_empty(), "that would be this server");
+        assert_eq!(dialled("server.1=0.0.0.0:1:2\nserver.2=0.0.0.0:3:4"), ["0.0.0.0:6"]);
+        assert_eq!(dialled("server.1=localhost:1:2\nserver.2=localhost:3:4"), ["0.0.0.0:6"]);
+    }
+
+    #[test]
+    fn a_server_keeps_listening_on_its_wildcard() {
+        let addresses = EnsembleAddresses::new(Sid(1), false, None, members("server.1=0.0.0.0:1:2", ""));
+        addresses.set_members(members("server.1=nat:1:3", ""));
+        assert_eq!(addresses.listen_elections(), ["0.0.0.0:3"]);
+        assert_eq!(addresses.own_election(), ["nat:3"]);
     }
 
     #[test]

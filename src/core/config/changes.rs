@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::dynamic_file::DYNAMIC_FILE;
+use super::dynamic_file::{DYNAMIC_FILE, LISTEN_ON_ALL};
 use super::{
     AcceptedLogins, Config, DynamicConfig, HIDDEN, Key, NoteLevel, OwnLogin, Setting, SettingSource, ValueContext,
     has_secret, keys,
@@ -91,6 +91,10 @@ impl Config {
         let is_rewritten = match key {
             DYNAMIC_FILE => true,
             "peerType" => is_removed,
+            LISTEN_ON_ALL => {
+                let at_start = self.my_id.and_then(|id| self.members.servers.get(&id));
+                new.quorum.listen_on_all && at_start.is_some_and(|own| own.has_wildcard())
+            }
             "clientPort" | "clientPortAddress" => is_removed && own_entry.is_none_or(|own| own.client.is_some()),
             _ => false,
         };
@@ -210,6 +214,18 @@ mod tests {
 
     fn keys_of(changes: &[SettingChange]) -> Vec<&str> {
         changes.iter().map(|change| &*change.key).collect()
+    }
+
+    #[test]
+    fn the_setting_that_takes_over_from_a_wildcard_needs_no_restart() {
+        let needs_restart = |host: &str| {
+            let common = "initLimit=5\nsyncLimit=2\nreconfigEnabled=true\n";
+            let mut running = config(&format!("{common}server.1={host}:1:2\nserver.2=b:1:2"));
+            running.set_my_id("zoo.cfg", Some(1)).expect("a member");
+            let new = config(&format!("{common}dynamicConfigFile=d\nquorumListenOnAllIPs=true"));
+            keys_of(&running.reloaded(&new, None).1.needs_restart).contains(&LISTEN_ON_ALL)
+        };
+        assert!(!needs_restart("0.0.0.0") && needs_restart("a"));
     }
 
     #[test]

@@ -102,6 +102,16 @@ impl ServerSpec {
         self.addresses.iter().any(|address| is_wildcard(&address.host))
     }
 
+    /// Replaces wildcards in the addresses for other servers by a host from `known`, another entry of the same server.
+    pub fn replace_wildcards(&mut self, known: &Self) {
+        let Some(known) = known.addresses.iter().find(|address| !is_wildcard(&address.host)) else { return };
+        for address in self.addresses.iter_mut().filter(|address| is_wildcard(&address.host)) {
+            address.host.clone_from(&known.host);
+        }
+        self.addresses.sort();
+        self.addresses.dedup();
+    }
+
     /// All hosts and ports in this entry.
     pub fn places(&self) -> impl Iterator<Item = (&str, u16)> {
         let peers = self.addresses.iter().flat_map(|at| [(&*at.host, at.quorum_port), (&*at.host, at.election_port)]);
@@ -211,6 +221,20 @@ mod tests {
             (listen("a:1:2;b:5"), listen("a:1:2;[::1]:5")),
             ("b:5".to_owned(), "[0:0:0:0:0:0:0:1]:5".to_owned())
         );
+    }
+
+    #[test]
+    fn only_wildcards_for_other_servers_are_replaced() {
+        for (entry, known, replaced) in [
+            ("0.0.0.0:1:2;3", "a:4:5", "a:1:2;3"),
+            ("[::]:1:2|b:1:2", "0.0.0.0:1:2|b:1:2", "b:1:2"),
+            ("0.0.0.0:1:2", "[::]:1:2", "0.0.0.0:1:2"),
+            ("b:1:2", "a:1:2", "b:1:2"),
+        ] {
+            let mut entry = spec(entry).unwrap();
+            entry.replace_wildcards(&spec(known).unwrap());
+            assert_eq!(Some(entry), spec(replaced));
+        }
     }
 
     #[test]

@@ -27,12 +27,12 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Vec<Setting>, ConfigError>
     Ok(settings)
 }
 
-/// Returns `text` without the settings whose keys `is_dropped` selects, and with one new setting. Comments are lost.
+/// Returns `text` without the settings whose keys `is_dropped` selects, and with the `added` ones. Comments are lost.
 pub(super) fn replace(
     file: &str,
     text: &str,
     is_dropped: impl Fn(&str) -> bool,
-    (key, value): (&str, &str),
+    added: &[(&str, &str)],
 ) -> Result<String, ConfigError> {
     let refuse =
         |line, reason: String| ConfigError::Syntax { place: SettingSource::Line(file.to_owned(), line), reason };
@@ -41,7 +41,7 @@ pub(super) fn replace(
         refuse(before.matches('\n').count() + 1, error.message().to_owned())
     })?;
     drop_below("", &mut table, &is_dropped);
-    table.insert(key.to_owned(), value.into());
+    table.extend(added.iter().map(|(key, value)| ((*key).to_owned(), (*value).into())));
     toml::to_string(&table).map_err(|error| refuse(1, error.to_string()))
 }
 

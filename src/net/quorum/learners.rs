@@ -165,7 +165,7 @@ fn register_traffic(
 
 /// Warns if a learner identifies itself with an id that has no `server.N` entry.
 fn warn_if_unknown(info: &LearnerInfo, from: SocketAddr, addresses: &EnsembleAddresses) {
-    let is_known = |sid: i64| u8::try_from(sid).is_ok_and(|sid| !addresses.election(Sid(sid)).is_empty());
+    let is_known = |sid: i64| u8::try_from(sid).is_ok_and(|sid| addresses.knows(Sid(sid)));
     if !info.sid.is_some_and(is_known) {
         tracing::warn!(
             sid = info.sid,

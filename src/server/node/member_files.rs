@@ -124,8 +124,8 @@ impl MemberFiles {
         let text = decode(&self.read()?);
         let dynamic = fs::canonicalize(&dynamic).with_context(|| format!("find {}", dynamic.display()))?;
         let dynamic = dynamic.to_str().with_context(|| format!("{} is not valid UTF-8", dynamic.display()))?;
-        let client_port_moves = members.server(self.me).is_some_and(|own| own.client.is_some());
-        let text = with_dynamic_file(&self.config.display().to_string(), &text, dynamic, client_port_moves)?;
+        let own = (self.committed.server(self.me), members.server(self.me));
+        let text = with_dynamic_file(&self.config.display().to_string(), &text, dynamic, own)?;
         self.write(&self.config, text.as_bytes()).map(|()| dynamic.into())
     }
 

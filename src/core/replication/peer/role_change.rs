@@ -99,7 +99,7 @@ impl QuorumPeer {
     /// election begins again with them (election.md 6).
     pub(super) fn learn_members(&mut self, now: Now, from: Sid, heard: &Notification) -> Outcome {
         let Some(members) = self.core.members.parse(heard) else { return Ok(()) };
-        self.core.note_static_config(from, &members);
+        self.core.note_config(from, &members);
         let (Role::Looking { .. }, Some(election)) = (&self.role, &mut self.election) else { return Ok(()) };
         let is_news = self.core.adopt_members(now, members.clone());
         [members].iter().chain(&heard.second_members()).for_each(|members| self.core.learn_candidates(from, members));

@@ -142,6 +142,15 @@ impl Ensemble {
         self.version = version;
     }
 
+    /// Replaces wildcard addresses by the hosts that `known` has for the same servers.
+    #[must_use]
+    pub fn without_wildcards(mut self, known: &Self) -> Self {
+        for (sid, server) in Arc::make_mut(&mut self.servers) {
+            known.server(*sid).into_iter().for_each(|known| server.replace_wildcards(known));
+        }
+        self
+    }
+
     /// All servers, in the order of their ids.
     pub fn servers(&self) -> impl Iterator<Item = (Sid, &ServerSpec)> {
         self.servers.iter().map(|(sid, server)| (*sid, server))

@@ -152,7 +152,7 @@ impl Membership {
             return false;
         }
         let proposed = self.proposed().cloned();
-        self.committed = members;
+        self.committed = members.without_wildcards(self.newest());
         self.reported.clear();
         self.rewrite(proposed);
         true
@@ -163,7 +163,7 @@ impl Membership {
     pub fn rewrite(&mut self, history: Option<Ensemble>) -> bool {
         assert!(self.previous().is_empty(), "a reconfiguration during a change of the static configuration: {self:?}");
         let proposed = history.filter(|members| members.version() > self.committed.version());
-        self.change(proposed.map_or(Transition::None, Transition::To))
+        self.change(proposed.map_or(Transition::None, |next| Transition::To(next.without_wildcards(&self.committed))))
     }
 
     /// At the start, the files may be older or newer than the log, and the log is right. `last` is the last txn in the log, and
@@ -195,6 +195,14 @@ impl Membership {
         self.reported.append(&mut unknown);
         self.check();
         is_news
+    }
+
+    /// Another member has this configuration. A server whose own entry is a wildcard learns from it how others reach it, before it
+    /// can lead and pass its entry on. Returns true if that changes something.
+    pub fn learn_hosts(&mut self, members: &Ensemble) -> bool {
+        let committed = self.committed.clone().without_wildcards(members);
+        let is_news = std::mem::replace(&mut self.committed, committed) != self.committed;
+        self.rewrite(self.proposed().cloned()) || is_news
     }
 
     /// This server has a leader, so it no longer needs other members' configurations. Returns true if it knew some.

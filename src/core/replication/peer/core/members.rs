@@ -230,11 +230,12 @@ impl Core {
         is_news
     }
 
-    /// Notes the static configuration of another server, for the choice of a successor.
-    pub(crate) fn note_static_config(&mut self, from: Sid, members: &Ensemble) {
+    /// Notes the active configuration of another server: its hosts, or its static voters for the choice of a successor.
+    pub(crate) fn note_config(&mut self, from: Sid, members: &Ensemble) {
         if !self.reconfigures() {
             self.members.voters_of.insert(from, members.voters().collect());
         }
+        self.reconfigure(|membership| membership.learn_hosts(members));
     }
 
     /// Notes the possible leaders in the configurations of a notification, if it is from a server that this one knows. With
