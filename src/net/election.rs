@@ -6,8 +6,9 @@ mod framing;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -85,6 +86,13 @@ struct RemoteServer {
 
 struct ElectionConnection {
     number: u64,
+    /// The address of the other end.
+    ip: IpAddr,
+    since: Instant,
+    /// When its last message has arrived.
+    heard_at: Option<Instant>,
+    /// Whether the log has named another server with the same `myid` during this connection.
+    has_warned: bool,
     /// Tells the connection's task that there is a message to send.
     wake: Arc<Notify>,
     task: AbortHandle,
@@ -149,6 +157,11 @@ impl ElectionPort {
 }
 
 impl RemoteServer {
+    fn heard(&mut self, notification: Option<&Notification>) {
+        self.link.heard(notification);
+        self.connection.iter_mut().for_each(|connection| connection.heard_at = Some(Instant::now()));
+    }
+
     fn disconnect(&mut self) {
         self.link.closed();
         if let Some(connection) = self.connection.take() {
@@ -205,7 +218,7 @@ async fn accept_all(shared: &Arc<ElectionShared>, address: &str, listener: &TcpL
             Ok((stream, from)) => {
                 let shared = Arc::clone(shared);
                 tokio::spawn(async move {
-                    if let Err(error) = shared.receive(stream).await {
+                    if let Err(error) = shared.receive(stream, from.ip()).await {
                         tracing::debug!(%from, %error, "refused a connection at the election port");
                     }
                 });
@@ -221,7 +234,7 @@ async fn accept_all(shared: &Arc<ElectionShared>, address: &str, listener: &TcpL
 impl ElectionShared {
     /// Handles an incoming connection. It is kept if the other server's id is larger than this server's. Otherwise this server
     /// closes it and connects back.
-    async fn receive(self: &Arc<Self>, socket: TcpStream) -> io::Result<()> {
+    async fn receive(self: &Arc<Self>, socket: TcpStream, from: IpAddr) -> io::Result<()> {
         socket.set_nodelay(true)?;
         self.set_up(&socket)?;
         let mut stream = self.config.quorum_tls.accept(socket, self.addresses.hosts()).await?;
@@ -233,8 +246,9 @@ impl ElectionShared {
         if sid == me {
             return Err(io::Error::other("the other server has the same myid as this one"));
         }
+        self.refuse_duplicate(sid, from)?;
         if sid > me {
-            self.keep(sid, stream, received);
+            self.keep(sid, (stream, from), received);
             return Ok(());
         }
         // A message that the other server has sent already is lost with this connection. As with Apache, that server
@@ -247,6 +261,29 @@ impl ElectionShared {
             hello.addresses.into_iter().filter(|address| !is_wildcard(HostPort::host_of(address))).collect();
         self.carry_out(server.link.require(), sid, server);
         Ok(())
+    }
+
+    /// A new connection replaces the old one, unless that is alive and has the configured address, and the new one has not. Then
+    /// the new one is from a clone. A server behind NAT that has restarted waits until its old connection is silent.
+    fn refuse_duplicate(&self, sid: Sid, from: IpAddr) -> io::Result<()> {
+        let mut servers = self.servers.lock();
+        let Some(old) = servers.get_mut(&sid).and_then(|server| server.connection.as_mut()) else { return Ok(()) };
+        let is_alive = old.heard_at.is_some_and(|at| at.elapsed() < 2 * self.config.heartbeat);
+        if !is_alive || !self.addresses.is_configured_at(sid, old.ip) || self.addresses.is_configured_at(sid, from) {
+            return Ok(());
+        }
+        // Behind NAT, one server's own attempt can arrive while the connection that this server has dialled is new.
+        let is_established = old.since.elapsed() > 4 * self.config.heartbeat;
+        if is_established && !std::mem::replace(&mut old.has_warned, true) {
+            tracing::warn!(
+                sid = sid.0,
+                %from,
+                connected = %old.ip,
+                "refusing an election connection with the myid of a member that is connected from its configured address. If it \
+                 comes from a clone, stop that server, or give it a different myid and its own server.N entry"
+            );
+        }
+        Err(io::Error::other("the server with this myid is connected from its configured address"))
     }
 
     fn carry_out(self: &Arc<Self>, step: LinkStep, sid: Sid, server: &mut RemoteServer) {
@@ -268,9 +305,9 @@ impl ElectionShared {
                 server.link.dial_ended();
             }
             match connected {
-                Ok(stream) if sid < shared.addresses.me() => shared.keep(sid, stream, Vec::new()),
+                Ok(connected) if sid < shared.addresses.me() => shared.keep(sid, connected, Vec::new()),
                 // The other server has the larger id. It has read this server's hello and will connect back.
-                Ok(stream) => stream.close_gracefully().await,
+                Ok((stream, _)) => stream.close_gracefully().await,
                 Err(error) => {
                     tracing::debug!(sid = sid.0, %error, "cannot connect to the election port of a server");
                     shared.inputs.send(Input::Reachable(sid, false));
@@ -280,18 +317,19 @@ impl ElectionShared {
     }
 
     /// Connects at the addresses that the server has just announced, or else at those of the configuration (election.md 2.1).
-    async fn connect(&self, sid: Sid, announced: Vec<String>) -> io::Result<Stream> {
+    async fn connect(&self, sid: Sid, announced: Vec<String>) -> io::Result<(Stream, IpAddr)> {
         let configured = self.addresses.election(sid);
         let addresses = if announced.is_empty() { &configured } else { &announced };
         let socket = connect(addresses, self.config.connect).await?;
         self.set_up(&socket)?;
+        let ip = socket.peer_addr()?.ip();
         // The certificate has to match a configured address if there is one: an announced address proves nothing.
         let certified = if configured.is_empty() { &announced } else { &configured };
         let mut stream = self.config.quorum_tls.connect(socket, certified).await?;
         stream.write_all(&encode_hello(&self.addresses)).await?;
         stream.flush().await?;
         self.config.sasl.authenticate_to(&mut stream, certified, self.config.hello).await?;
-        Ok(stream)
+        Ok((stream, ip))
     }
 
     /// Sets socket options. If sent data is not acknowledged for as long as a hello may take, the connection ends. TCP alone
@@ -303,7 +341,7 @@ impl ElectionShared {
     }
 
     /// Makes `stream` the connection to a server. `received` are the first bytes that the server has sent on it.
-    fn keep(self: &Arc<Self>, sid: Sid, stream: Stream, received: Vec<u8>) {
+    fn keep(self: &Arc<Self>, sid: Sid, (stream, ip): (Stream, IpAddr), received: Vec<u8>) {
         let mut servers = self.servers.lock();
         let server = servers.entry(sid).or_default();
         server.disconnect();
@@ -327,7 +365,9 @@ impl ElectionShared {
                 shared.connection_lost(sid, server, &error);
             }
         });
-        server.connection = Some(ElectionConnection { number, wake, task: task.abort_handle() });
+        let (since, task) = (Instant::now(), task.abort_handle());
+        server.connection =
+            Some(ElectionConnection { number, ip, since, heard_at: None, has_warned: false, wake, task });
     }
 
     async fn exchange_messages(
@@ -344,11 +384,11 @@ impl ElectionShared {
                 let message = read_message(&mut reader).await?;
                 match Notification::decode(&message) {
                     Ok(notification) => {
-                        self.servers.lock().entry(sid).or_default().link.heard(Some(&notification));
+                        self.servers.lock().entry(sid).or_default().heard(Some(&notification));
                         self.inputs.send(Input::Notified(sid, notification));
                     }
                     Err(_) if *message == *ELECTION_HEARTBEAT => {
-                        self.servers.lock().entry(sid).or_default().link.heard(None)
+                        self.servers.lock().entry(sid).or_default().heard(None)
                     }
                     Err(error) => tracing::warn!(
                         sid = sid.0,

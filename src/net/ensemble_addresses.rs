@@ -1,10 +1,13 @@
 //! The addresses of all servers of the ensemble, this one included.
 
+use std::net::IpAddr;
+
 use parking_lot::RwLock;
 
 use crate::config::{ServerAddress, ServerSpec, is_loopback, is_wildcard};
 use crate::replication::peer::LearnerPort;
 use crate::replication::zab::{Ensemble, Membership};
+use crate::sockets::resolve::has_cached_address;
 use crate::wire::ids::Sid;
 
 /// The addresses of all servers, as host names. Names are resolved each time a server connects or listens.
@@ -107,6 +110,14 @@ impl EnsembleAddresses {
     #[must_use]
     pub fn knows(&self, sid: Sid) -> bool {
         self.known.read().membership.server(sid).is_some()
+    }
+
+    /// Whether an entry of a server has this IP address. Each new election connection refreshes the cache of names.
+    #[must_use]
+    pub fn is_configured_at(&self, sid: Sid, ip: IpAddr) -> bool {
+        let known = self.known.read();
+        let entries = servers(&known.membership).filter(|(id, _)| *id == sid);
+        entries.flat_map(|(_, server)| &server.addresses).any(|address| has_cached_address(&address.host, ip))
     }
 
     /// The election addresses that other servers use for this server.
@@ -230,6 +241,14 @@ mod tests {
         addresses.set_members(members("server.1=nat:1:3", ""));
         assert_eq!(addresses.listen_elections(), ["0.0.0.0:3"]);
         assert_eq!(addresses.own_election(), ["nat:3"]);
+    }
+
+    #[test]
+    fn any_address_in_a_servers_entry_is_its_configured_one() {
+        let entries = "server.1=10.0.0.1:1:2\nserver.2=10.0.0.2:1:2|[fd00::2]:1:2";
+        let addresses = EnsembleAddresses::new(Sid(1), false, None, members(entries, ""));
+        let is_at = |ip: &str| addresses.is_configured_at(Sid(2), ip.parse().expect("an address"));
+        assert!(is_at("10.0.0.2") && is_at("::ffff:10.0.0.2") && is_at("fd00::2") && !is_at("10.0.0.1"));
     }
 
     #[test]

@@ -50,6 +50,12 @@ pub(crate) async fn has_address(host: String, ip: IpAddr) -> bool {
     CACHE.resolve(look_up, &host, has).await.is_ok_and(|found| has(&found))
 }
 
+/// Whether a host had this address at its last lookup. It never waits for DNS.
+pub(crate) fn has_cached_address(host: &str, ip: IpAddr) -> bool {
+    let is_same = |other: IpAddr| other.to_canonical() == ip.to_canonical();
+    host.parse().is_ok_and(is_same) || CACHE.cached(host).is_ok_and(|found| found.iter().any(|at| is_same(at.ip())))
+}
+
 /// Caches the addresses of a host, so that it can be reached later without DNS.
 pub(crate) async fn cache_addresses(host: String) {
     let _ignored = CACHE.resolve(look_up, &host, |_| true).await;

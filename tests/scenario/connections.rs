@@ -147,6 +147,9 @@ impl World {
         });
         if is_server {
             self.learner_connected(leader, leader_number, id);
+            if self.settings.is_at_home.get(&learner) == Some(&true) {
+                self.give(leader, Input::LearnerAtConfiguredAddress(leader_number));
+            }
         }
         id
     }

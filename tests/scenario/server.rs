@@ -58,6 +58,8 @@ pub(crate) struct Settings {
     pub(crate) standalone_enabled: bool,
     /// Servers that are not members at the beginning. Each knows the members and itself.
     pub(crate) outside: BTreeMap<Node, &'static str>,
+    /// Whether a server's connections come from the address in its entry.
+    pub(crate) is_at_home: BTreeMap<Node, bool>,
 }
 
 impl Default for Settings {
@@ -86,6 +88,7 @@ impl Default for Settings {
             reconfig_enabled: false,
             standalone_enabled: true,
             outside: BTreeMap::new(),
+            is_at_home: BTreeMap::new(),
         }
     }
 }

@@ -42,6 +42,7 @@
 //! N -> M PROPOSAL 0x… createSession    the txn for the session that was last requested from N
 //! N -> M vote LOOKING leader=3 zxid=0x… epoch=1 round=1 [version=] [config=] [bytes=]
 //! N -> M REQUEST createSession session=4 [timeout=1000]      a scripted learner has a new client
+//! N connects from home|elsewhere        whether N's next quorum connections come from its configured address; at first they do not
 //! N falls quiet                        a scripted peer stops answering pings
 //! ```
 
@@ -261,6 +262,10 @@ impl World {
             }
             [from, "->", to, ref what @ ..] if !what.is_empty() => {
                 self.scripted_peer_sends(node(from)?, node(to)?, what)
+            }
+            [id, "connects", "from", place @ ("home" | "elsewhere")] => {
+                self.settings.is_at_home.insert(node(id)?, place == "home");
+                Ok(())
             }
             [id, "falls", "quiet"] => {
                 self.scripted_peer_stops_pings(node(id)?);

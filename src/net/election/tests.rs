@@ -97,3 +97,35 @@ async fn a_new_connection_sends_no_old_votes() {
     first.notify(Sid(2), &vote_of(3));
     assert_eq!(received_round(&mut received_by_second).await, 3, "the vote of round 2 was sent on the old connection");
 }
+
+/// Connects to server 1 as server 2 from `ip`, and sends a vote of this round.
+async fn vote_from(ip: IpAddr, members: &Membership, round: i64) -> TcpStream {
+    let addresses = EnsembleAddresses::new(Sid(2), false, None, members.clone());
+    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+    socket.bind((ip, 0).into()).expect("a loopback address");
+    let mut stream =
+        socket.connect(addresses.election(Sid(1))[0].parse().expect("an address")).await.expect("connects");
+    let mut bytes = encode_hello(&addresses);
+    vote_of(round).encode(&mut bytes);
+    stream.write_all(&bytes).await.expect("writes");
+    stream
+}
+
+#[tokio::test]
+async fn a_clone_does_not_replace_the_connection_from_the_configured_address() {
+    let members = members();
+    let configured = members.server(Sid(2)).expect("a member").addresses[0].host.parse().expect("an address");
+    let elsewhere = IpAddr::from([127, 0, 0, 1]);
+    let (port, mut received) = open(1, &members).await;
+    let mut connections = Vec::new();
+    // Behind NAT no connection comes from the configured address, and the newest one applies.
+    for (round, ip) in (1..).zip([elsewhere, elsewhere, configured, configured]) {
+        connections.push(vote_from(ip, &members, round).await);
+        assert_eq!(received_round(&mut received).await, round);
+    }
+    let _closed_or_reset = vote_from(elsewhere, &members, 5).await.read(&mut [0]).await;
+
+    port.shared.servers.lock().entry(Sid(2)).or_default().connection.as_mut().expect("still open").heard_at = None;
+    let _moved = vote_from(elsewhere, &members, 6).await;
+    assert_eq!(received_round(&mut received).await, 6, "round 5 was refused, and a silent connection is replaced");
+}

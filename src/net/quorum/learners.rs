@@ -93,6 +93,9 @@ impl LearnerAcceptor {
                 if let Packet::LearnerInfo(info) = packet {
                     warn_if_unknown(info, from, addresses);
                     let sid = info.sid.and_then(|sid| u8::try_from(sid).ok()).map(Sid);
+                    if sid.is_some_and(|sid| addresses.is_configured_at(sid, from.ip())) {
+                        inputs.send(Input::LearnerAtConfiguredAddress(link));
+                    }
                     let learner =
                         sid.map(|sid| register_traffic(metrics.learners.of(sid), info.observer, from, &counted));
                     learner.into_iter().for_each(|learner| drop(known.set(learner)));

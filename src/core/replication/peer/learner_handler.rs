@@ -47,6 +47,8 @@ pub(super) struct LearnerHandler {
     is_observer: bool,
     /// Its `myid`, if that is a valid one.
     pub(super) sid: Option<Sid>,
+    /// Whether its connection comes from an address in its `server.N` entry.
+    pub(super) has_configured_address: bool,
     /// When its last packet came.
     pub(super) heard_ms: u64,
     /// See [`Core::excused_until_ms`].

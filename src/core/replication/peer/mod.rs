@@ -82,6 +82,8 @@ pub enum Input {
     Reachable(Sid, bool),
     /// A learner has connected to the quorum port, or to `observerMasterPort`.
     LearnerConnected(LinkId),
+    /// The next FOLLOWERINFO or OBSERVERINFO comes from an address in the `server.N` entry of the `myid` in it.
+    LearnerAtConfiguredAddress(LinkId),
     /// Packets from a learner. While a large one arrives, the list is empty.
     FromLearner(LinkId, Vec<Packet>),
     /// A learner has received more of its snapshot.

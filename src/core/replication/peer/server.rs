@@ -243,6 +243,11 @@ impl QuorumPeer {
                 LearnerMaster::ObserverMaster(master) => master.connected(&mut self.core, now, link),
                 LearnerMaster::Nobody => self.core.outbox.close_learner(link),
             },
+            Input::LearnerAtConfiguredAddress(link) => {
+                if let Role::Leading(leader) = &mut self.role {
+                    leader.note_configured_address(link);
+                }
+            }
             Input::FromLearner(link, packets) => match &mut self.role {
                 Role::Leading(leader) => leader.learner_packets(&mut self.core, now, link, packets, wake)?,
                 Role::Following(learner) => learner.observer_packets(&mut self.core, now, link, packets, wake),

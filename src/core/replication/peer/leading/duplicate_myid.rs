@@ -5,6 +5,9 @@
 //! So the later connection waits. If the earlier one ends, or falls silent, the later one is admitted. If the earlier one answers
 //! a PING that was sent after the later one had connected, there are two servers; other packets may just be late. Then the later one
 //! is told so, if it runs zkd, and stays out of the ensemble for a while: two votes with one `myid` could make two quorums.
+//!
+//! The configured address wins: a connection from it replaces one from elsewhere at once. Behind NAT or a proxy neither
+//! connection comes from it, and the order decides.
 
 use std::collections::BTreeMap;
 
@@ -43,10 +46,21 @@ impl Leader {
         self.duplicates.iter().any(|(link, later)| self.earlier(*link, later.info).is_none())
     }
 
+    /// A learner's connection comes from an address in the `server.N` entry of the `myid` that it is about to name.
+    pub(in crate::replication::peer) fn note_configured_address(&mut self, link: LinkId) {
+        self.learners.entry(link).and_modify(|learner| learner.has_configured_address = true);
+    }
+
     /// FOLLOWERINFO or OBSERVERINFO.
     pub(super) fn greet(&mut self, core: &mut Core, now: Now, link: LinkId, info: LearnerInfo) -> Outcome {
-        if self.earlier(link, info).is_none() {
-            return self.admit(core, now, link, info);
+        let Some(earlier) = self.earlier(link, info) else { return self.admit(core, now, link, info) };
+        let is_configured = |link| self.learners.get(&link).is_some_and(|learner| learner.has_configured_address);
+        if is_configured(link) && !is_configured(earlier) {
+            self.close(
+                core,
+                earlier,
+                "a server with the same myid has connected from the address in its server.N entry",
+            );
         }
         let later = Duplicate { info, since_ms: now.steady_ms, round: Some(self.confirmation.request()) };
         self.duplicates.insert(link, later);
