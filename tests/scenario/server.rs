@@ -210,6 +210,7 @@ impl World {
                     resend_max_ms: 2000,
                     finalize_ms: 200,
                     bootstrap_wait_ms: settings.bootstraps_once.then_some(2000),
+                    ..ElectionConfig::default()
                 },
             }),
         }

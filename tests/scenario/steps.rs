@@ -22,6 +22,7 @@
 //! record epoch 3 after 0x… on N         N's ensembleRecord has an epoch that was never established
 //! committed 0x… on N                   the content of N's committedZxid
 //! lines of N 1 2=host 3o                the members in N's files from its next start on: 2 on another host, 3 an observer
+//! next lines of N 0x200000000 3 4       the version and the members in N's file `zoo.cfg.dynamic.next`
 //! initialize N                          the operator creates the marker `initialize` in dataDir
 //! oracle of N says yes|no [for 1 s]    the answer for the process that runs; a yes may expire
 //! hold W of N · release W of N         W does not finish until it is released: flush, snapshot, read
@@ -220,6 +221,12 @@ impl World {
             }
             ["lines", "of", id, ref servers @ ..] => {
                 self.servers.entry(node(id)?).or_default().members = Some(Membership::settled(entries(0, servers)?));
+                Ok(())
+            }
+            ["next", "lines", "of", id, version, ref servers @ ..] => {
+                let mut members = self.members(node(id)?);
+                members.propose(entries(zxid(version).0, servers)?);
+                self.servers.entry(node(id)?).or_default().members = Some(members);
                 Ok(())
             }
             ["initialize", id] => {

@@ -65,6 +65,7 @@ impl Timing {
                 resend_max_ms: scaled(random, 50, 120_000),
                 finalize_ms: scaled(random, 10, 400),
                 bootstrap_wait_ms: resend_min_ms.is_multiple_of(5).then_some(600),
+                ..ElectionConfig::default()
             },
         }
     }

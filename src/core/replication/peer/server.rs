@@ -16,7 +16,7 @@ use super::standalone::Standalone;
 use super::{Input, OracleAnswer, Output, RecoveredState, StateMachine};
 use crate::database::pipeline::{ClientConnection, DatabaseBuilder, SessionRequest, WriteRequest};
 use crate::database::session::Sessions;
-use crate::replication::zab::Election;
+use crate::replication::zab::{Election, ElectionConfig};
 use crate::wire::ids::{Now, SessionId, Zxid};
 
 /// One server: standalone, or a member of an ensemble.
@@ -77,7 +77,9 @@ impl QuorumPeer {
     /// A server with the state that was recovered from disk.
     #[must_use]
     pub fn new(config: PeerConfig, recovered_state: RecoveredState, now: Now) -> Self {
-        let election = config.ensemble.as_ref().map(|ensemble| Election::new(config.sid, ensemble.election));
+        let observer_writes = config.settings.quorum.observer_writes;
+        let election = config.ensemble.as_ref().map(|ensemble| ElectionConfig { observer_writes, ..ensemble.election });
+        let election = election.map(|election| Election::new(config.sid, election));
         let core = Core::new(config, recovered_state, now);
         let mut peer = Self {
             core,

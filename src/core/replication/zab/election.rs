@@ -37,11 +37,19 @@ pub struct ElectionConfig {
     pub finalize_ms: u64,
     /// With `bootstrapOnce`: how long an empty server waits for a call from an existing ensemble (E8), ms.
     pub bootstrap_wait_ms: Option<u64>,
+    /// `syncEnabled`; see [`Membership::observes`].
+    pub observer_writes: bool,
 }
 
 impl Default for ElectionConfig {
     fn default() -> Self {
-        Self { resend_min_ms: 200, resend_max_ms: 1000, finalize_ms: 200, bootstrap_wait_ms: None }
+        Self {
+            resend_min_ms: 200,
+            resend_max_ms: 1000,
+            finalize_ms: 200,
+            bootstrap_wait_ms: None,
+            observer_writes: true,
+        }
     }
 }
 
@@ -279,7 +287,7 @@ impl Context {
     fn state_under(&self, leader: Sid, membership: &Membership) -> PeerState {
         if leader == self.me {
             PeerState::Leading
-        } else if membership.committed().is_observer(self.me) {
+        } else if membership.observes(self.me, self.config.observer_writes) {
             PeerState::Observing
         } else {
             PeerState::Following

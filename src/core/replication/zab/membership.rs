@@ -72,6 +72,13 @@ impl Membership {
         self.configurations().any(|members| members.is_voter(sid))
     }
 
+    /// Whether a server acts as an observer. One that the proposed configuration promotes votes already, because that quorum may
+    /// need it; but only if it has stored its history as a voter does (`syncEnabled`).
+    #[must_use]
+    pub fn observes(&self, sid: Sid, observer_writes: bool) -> bool {
+        self.committed.is_observer(sid) && !(observer_writes && self.newest().is_voter(sid))
+    }
+
     /// The voters of all [configurations](Self::configurations).
     #[must_use]
     pub fn voters(&self) -> BTreeSet<Sid> {

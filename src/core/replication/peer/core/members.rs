@@ -86,7 +86,7 @@ impl Core {
 
     /// Whether this server is an observer.
     pub(crate) fn observes(&self) -> bool {
-        self.members.membership.as_ref().is_some_and(|membership| membership.committed().is_observer(self.me()))
+        self.members.membership.as_ref().is_some_and(|known| known.observes(self.me(), self.quorum().observer_writes))
     }
 
     /// `reconfigEnabled`: whether members may change.

@@ -155,7 +155,7 @@ impl LeaderSearch {
             return Some(leader);
         }
         let membership = quorums.membership();
-        let is_observer = membership.committed().is_observer(context.me);
+        let is_observer = membership.observes(context.me, context.config.observer_writes);
         let vote = match self.own {
             _ if is_observer => Vote::of_observer(context.round),
             OwnHistory::Lost => Vote::new(context.me.0.into(), self.own.reported(), context.round),
