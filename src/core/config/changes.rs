@@ -131,13 +131,8 @@ impl Config {
 
     fn compare_members(&self, new: &Self, committed: Option<&DynamicConfig>, changes: &mut ConfigChanges) {
         let entries = |config: &Self, members: &DynamicConfig| {
-            let servers = members.servers.iter().map(|(id, server)| (format!("server.{}", id.0), server.to_string()));
-            let groups = members.groups.iter().map(|(group, ids)| {
-                (format!("group.{group}"), ids.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(":"))
-            });
-            let weights = members.weights.iter().map(|(id, weight)| (format!("weight.{}", id.0), weight.to_string()));
             let my_id = config.my_id.map(|id| ("myid".to_owned(), id.0.to_string()));
-            servers.chain(groups).chain(weights).chain(my_id).collect::<BTreeMap<_, _>>()
+            members.entries().chain(my_id).collect::<BTreeMap<_, _>>()
         };
         let (at_start, read) = (entries(self, &self.members), entries(new, &new.members));
         let in_effect = match committed {

@@ -2,6 +2,7 @@
 //! configuration that servers send each other (election.md 6).
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use super::servers::SERVER_LINE_FORM;
 use super::{ConfigError, ServerRole, ServerSpec, properties};
@@ -83,6 +84,15 @@ impl DynamicConfig {
         self.servers.values().filter(|server| server.role == role).count()
     }
 
+    /// The keys and values of all lines but `version`.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (String, String)> {
+        let list = |sids: &[Sid]| sids.iter().map(|sid| sid.0.to_string()).collect::<Vec<_>>().join(":");
+        let servers = self.servers.iter().map(|(sid, server)| (format!("server.{}", sid.0), server.to_string()));
+        let groups = self.groups.iter().map(move |(group, sids)| (format!("group.{group}"), list(sids)));
+        let weights = self.weights.iter().map(|(sid, weight)| (format!("weight.{}", sid.0), weight.to_string()));
+        servers.chain(groups).chain(weights)
+    }
+
     fn set_server(&mut self, name: &str, value: &str) -> Result<(), String> {
         let Sid(id) = sid(name)?;
         let server = ServerSpec::parse(id, value).ok_or_else(|| SERVER_LINE_FORM.to_owned())?;
@@ -106,6 +116,14 @@ impl DynamicConfig {
     fn set_version(&mut self, value: &str) -> Result<(), String> {
         self.version = hexadecimal(value).ok_or_else(|| "a hexadecimal number".to_owned())?;
         Ok(())
+    }
+}
+
+/// The text of election.md 6, without a line end after the version.
+impl fmt::Display for DynamicConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.entries().try_for_each(|(key, value)| writeln!(f, "{key}={value}"))?;
+        write!(f, "version={:x}", self.version)
     }
 }
 

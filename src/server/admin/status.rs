@@ -160,7 +160,7 @@ pub(super) fn conf(view: &ServerView) -> String {
     if let (Some(me), Some(membership)) = (info.my_id, &role_status.membership) {
         put_ensemble(me, &config.quorum, membership.committed(), &mut out);
         if role_status.mode != Mode::ReadOnly {
-            let _ = write!(out, "membership: \n{}", membership.committed());
+            let _ = write!(out, "membership: \n{}", membership.committed().text());
         }
     }
     out

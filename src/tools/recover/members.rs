@@ -83,7 +83,7 @@ mod tests {
         assert_eq!(chosen(parse_members(&[" server.3=h:1:2".into()]).unwrap(), Some(0), later), one(3, zxid.0));
         let (named, earlier) = (Some(one(1, 0)), Ensemble::parse("server.1=old:1:2;2181").unwrap());
         let moved = recovered_members(named, None.iter(), Some(&earlier), zxid).unwrap();
-        assert!(moved.text().contains("h:1:2:participant;0.0.0.0:2181"), "{moved}");
+        assert!(moved.text().contains("h:1:2:participant;0.0.0.0:2181"), "{moved:?}");
         for wrong in ["1=h:1:2,1=i:1:2", "1=h:1:2:observer", "h"] {
             assert!(parse_members(&[wrong.into()]).is_err(), "{wrong}");
         }

@@ -3,8 +3,7 @@
 //! A quorum is a majority of the voters. If the configuration has groups, it is a majority of the weight in each of a majority
 //! of the groups. Two quorums always have a voter in common: all guarantees of Zab rest on that.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::config::{ConfigError, DynamicConfig, ServerRole, ServerSpec};
@@ -13,20 +12,10 @@ use crate::wire::ids::{Sid, Zxid};
 /// The servers of a configuration, and its quorums.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ensemble {
-    version: i64,
-    servers: Arc<BTreeMap<Sid, ServerSpec>>,
+    /// Its groups are sorted and not empty. If there are any, each voter is in one and has a weight.
+    members: Arc<DynamicConfig>,
     /// Quorums are evaluated for every commit and heartbeat.
     voters: Arc<[Sid]>,
-    groups: Option<Groups>,
-}
-
-/// The groups of a hierarchical quorum.
-#[derive(Clone, PartialEq, Eq, Debug)]
-struct Groups {
-    /// The group of each server.
-    of: BTreeMap<Sid, u64>,
-    /// The weight of each server.
-    weights: BTreeMap<Sid, u64>,
 }
 
 /// Why servers cannot form an ensemble.
@@ -56,7 +45,7 @@ impl Ensemble {
         let servers: BTreeMap<_, _> = servers.into_iter().map(|server| (Sid(server.id), server)).collect();
         let voters =
             servers.iter().filter(|(_, server)| server.role == ServerRole::Participant).map(|(sid, _)| *sid).collect();
-        Self { version, servers: Arc::new(servers), voters, groups: None }
+        Self { members: Arc::new(DynamicConfig { version, servers, ..DynamicConfig::default() }), voters }
     }
 
     /// The same servers in groups; a participant without a weight weighs 1.
@@ -68,25 +57,21 @@ impl Ensemble {
         groups: impl IntoIterator<Item = (u64, Vec<Sid>)>,
         weights: impl IntoIterator<Item = (Sid, u64)>,
     ) -> Result<Self, EnsembleError> {
-        let mut of = BTreeMap::new();
-        for (group, sids) in groups {
-            for sid in sids {
-                if of.insert(sid, group).is_some() {
-                    return Err(EnsembleError::GroupedTwice(sid));
-                }
+        let (members, mut of) = (Arc::make_mut(&mut self.members), BTreeMap::new());
+        for (group, sid) in groups.into_iter().flat_map(|(group, sids)| sids.into_iter().map(move |sid| (group, sid))) {
+            if of.insert(sid, group).is_some() {
+                return Err(EnsembleError::GroupedTwice(sid));
             }
         }
-        let mut weights: BTreeMap<_, _> = weights.into_iter().collect();
-        for sid in self.voters() {
-            weights.entry(sid).or_insert(1);
-            if !of.contains_key(&sid) {
-                return Err(EnsembleError::Ungrouped(sid));
-            }
+        if let Some(sid) = self.voters.iter().find(|sid| !of.contains_key(sid)) {
+            return Err(EnsembleError::Ungrouped(*sid));
         }
-        if let Some(sid) = of.keys().find(|sid| !weights.contains_key(sid)) {
-            return Err(EnsembleError::Weightless(*sid));
+        members.weights = self.voters.iter().map(|sid| (*sid, 1)).chain(weights).collect();
+        members.groups.clear();
+        for (sid, group) in of {
+            members.weights.get(&sid).ok_or(EnsembleError::Weightless(sid))?;
+            members.groups.entry(group).or_default().push(sid);
         }
-        self.groups = Some(Groups { of, weights });
         Ok(self)
     }
 
@@ -116,36 +101,36 @@ impl Ensemble {
     /// The text that servers send each other, and that clients find in `/zookeeper/config`.
     #[must_use]
     pub fn text(&self) -> String {
-        self.to_string()
+        self.members.to_string()
     }
 
     /// The zxid of the reconfiguration, or of the epoch, that established this configuration; 0 if none did.
     #[must_use]
     pub fn version(&self) -> i64 {
-        self.version
+        self.members.version
     }
 
     /// The version as a zxid.
     #[must_use]
     pub fn zxid(&self) -> Zxid {
-        Zxid(self.version)
+        Zxid(self.version())
     }
 
     /// Whether a quorum is a majority of the voters: there are no groups.
     #[must_use]
     pub fn is_majority(&self) -> bool {
-        self.groups.is_none()
+        self.members.groups.is_empty()
     }
 
     /// Sets the version.
     pub fn set_version(&mut self, version: i64) {
-        self.version = version;
+        Arc::make_mut(&mut self.members).version = version;
     }
 
     /// Replaces wildcard addresses by the hosts that `known` has for the same servers.
     #[must_use]
     pub fn without_wildcards(mut self, known: &Self) -> Self {
-        for (sid, server) in Arc::make_mut(&mut self.servers) {
+        for (sid, server) in &mut Arc::make_mut(&mut self.members).servers {
             known.server(*sid).into_iter().for_each(|known| server.replace_wildcards(known));
         }
         self
@@ -153,13 +138,13 @@ impl Ensemble {
 
     /// All servers, in the order of their ids.
     pub fn servers(&self) -> impl Iterator<Item = (Sid, &ServerSpec)> {
-        self.servers.iter().map(|(sid, server)| (*sid, server))
+        self.members.servers.iter().map(|(sid, server)| (*sid, server))
     }
 
     /// One server.
     #[must_use]
     pub fn server(&self, sid: Sid) -> Option<&ServerSpec> {
-        self.servers.get(&sid)
+        self.members.servers.get(&sid)
     }
 
     /// Whether this server is a participant: it has a vote.
@@ -182,10 +167,7 @@ impl Ensemble {
     /// The weight of this server's vote. A server with weight 0 cannot lead.
     #[must_use]
     pub fn weight(&self, sid: Sid) -> u64 {
-        match &self.groups {
-            Some(groups) => groups.weights.get(&sid).copied().unwrap_or(0),
-            None => 1,
-        }
+        if self.is_majority() { 1 } else { self.members.weights.get(&sid).copied().unwrap_or(0) }
     }
 
     /// Whether this server may lead: it is a voter, and its vote has weight.
@@ -197,23 +179,31 @@ impl Ensemble {
     /// Whether the voters that are `in_set` are a quorum. Servers without a vote do not count.
     #[must_use]
     pub fn is_quorum(&self, in_set: impl Fn(Sid) -> bool) -> bool {
-        match &self.groups {
-            Some(groups) => groups.is_quorum(|sid| self.is_voter(sid) && in_set(sid)),
-            None => self.voters().filter(|sid| in_set(*sid)).count() > self.voters().count() / 2,
+        if self.is_majority() {
+            return self.voters().filter(|sid| in_set(*sid)).count() > self.voters().count() / 2;
         }
+        // Weights are at most 2^63, and there are at most 256 servers, so sums of 128 bits cannot overflow.
+        let weight = |sid: &Sid| u128::from(self.weight(*sid));
+        let total = |sids: &[Sid]| sids.iter().map(weight).sum::<u128>();
+        let votes =
+            |sids: &[Sid]| sids.iter().filter(|sid| self.is_voter(**sid) && in_set(**sid)).map(weight).sum::<u128>();
+        // Groups without weight do not count.
+        let groups = self.members.groups.values().filter(|sids| total(sids) > 0);
+        groups.clone().filter(|sids| votes(sids) > total(sids) / 2).count() > groups.count() / 2
     }
 
     /// The group of a server, if there are groups.
     #[must_use]
     pub fn group(&self, sid: Sid) -> Option<u64> {
-        self.groups.as_ref()?.of.get(&sid).copied()
+        self.members.groups.iter().find_map(|(group, sids)| sids.contains(&sid).then_some(*group))
     }
 
     /// Whether both have the same quorums: the same voters in the same groups with the same weights. Addresses and observers
     /// may differ.
     #[must_use]
     pub fn same_quorums(&self, other: &Self) -> bool {
-        self.voters().eq(other.voters()) && self.groups == other.groups
+        let (own, theirs) = (&self.members, &other.members);
+        self.voters == other.voters && own.groups == theirs.groups && own.weights == theirs.weights
     }
 
     /// Both entries of each server that is in both configurations.
@@ -225,42 +215,7 @@ impl Ensemble {
     /// with the same version as equal.
     #[must_use]
     pub fn same_members(&self, other: &Self) -> bool {
-        self.version == other.version || (&self.servers, &self.groups) == (&other.servers, &other.groups)
-    }
-}
-
-/// The text of election.md 6, without a line end after the version.
-impl fmt::Display for Ensemble {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (sid, server) in self.servers() {
-            writeln!(f, "server.{}={server}", sid.0)?;
-        }
-        if let Some(groups) = &self.groups {
-            for group in groups.of.values().collect::<BTreeSet<_>>() {
-                let sids = groups.of.iter().filter(|(_, of)| *of == group).map(|(sid, _)| sid.0.to_string());
-                writeln!(f, "group.{group}={}", sids.collect::<Vec<_>>().join(":"))?;
-            }
-            for (sid, weight) in &groups.weights {
-                writeln!(f, "weight.{}={weight}", sid.0)?;
-            }
-        }
-        write!(f, "version={:x}", self.version)
-    }
-}
-
-impl Groups {
-    /// Whether `in_set` has a majority of the weight in a majority of the groups. Groups without weight do not count.
-    fn is_quorum(&self, in_set: impl Fn(Sid) -> bool) -> bool {
-        // Weights are at most 2^63, and there are at most 256 servers, so sums of 128 bits cannot overflow.
-        let mut groups: BTreeMap<u64, (u128, u128)> = BTreeMap::new();
-        for (sid, group) in &self.of {
-            let weight = self.weights.get(sid).map_or(0, |weight| u128::from(*weight));
-            let (sum, total) = groups.entry(*group).or_default();
-            *total += weight;
-            *sum += if in_set(*sid) { weight } else { 0 };
-        }
-        groups.retain(|_, (_, total)| *total > 0);
-        groups.values().filter(|(sum, total)| *sum > *total / 2).count() > groups.len() / 2
+        self.version() == other.version() || self.servers().eq(other.servers()) && self.same_quorums(other)
     }
 }
 

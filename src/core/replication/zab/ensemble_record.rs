@@ -108,7 +108,7 @@ impl fmt::Display for EnsembleRecord {
             writeln!(f, "epoch {epoch} after {:x} mark {mark:x}", after.0)?;
         }
         for members in &self.configurations {
-            writeln!(f, "{MEMBERS}\n{members}")?;
+            writeln!(f, "{MEMBERS}\n{}", members.text())?;
         }
         f.push('\n');
         write!(out, "{CHECKSUM}{:08x}\n{text}", crc32fast::hash(text.as_bytes()))

@@ -196,12 +196,11 @@ impl Membership {
 
     /// Another member has this configuration. Returns true if it names a possible leader that this server did not know.
     pub fn learn(&mut self, members: &Ensemble) -> bool {
-        let unknown = members.servers().filter(|(sid, _)| members.may_lead(*sid) && !self.is_electable(*sid));
-        let mut unknown: BTreeMap<_, _> = unknown.map(|(sid, server)| (sid, server.clone())).collect();
-        let is_news = !unknown.is_empty();
-        self.reported.append(&mut unknown);
+        let unknown: Vec<_> =
+            members.servers().filter(|(sid, _)| members.may_lead(*sid) && !self.is_electable(*sid)).collect();
+        self.reported.extend(unknown.iter().map(|(sid, server)| (*sid, (*server).clone())));
         self.check();
-        is_news
+        !unknown.is_empty()
     }
 
     /// Another member has this configuration. A server whose own entry is a wildcard learns from it how others reach it, before it
