@@ -73,7 +73,8 @@ fn entries(version: i64, words: &[&str]) -> Result<Ensemble, String> {
         let (id, host) = word.split_once('=').map_or((*word, None), |(id, host)| (id, Some(host.to_owned())));
         let (id, role) = id.strip_suffix('o').map_or((id, "participant"), |id| (id, "observer"));
         let host = host.unwrap_or_else(|| format!("h{id}"));
-        ServerSpec::parse(node(id)?, &format!("{host}:2888:3888:{role};2181")).ok_or(format!("{word:?} is no entry"))
+        ServerSpec::parse(node(id)?, &format!("{host}:2888:3888:{role};2181"))
+            .ok_or_else(|| format!("{word:?} is no entry"))
     };
     Ok(Ensemble::new(version, words.iter().map(entry).collect::<Result<Vec<_>, _>>()?))
 }

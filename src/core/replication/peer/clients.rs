@@ -26,12 +26,13 @@ const SILENCE_MS: u64 = 10_000;
 /// The clients of a learner.
 #[derive(Debug)]
 pub(super) struct Clients {
-    upstream: Upstream,
+    pub(super) upstream: Upstream,
     probe_at_ms: u64,
     known: BTreeMap<SessionId, GlobalSession>,
     /// Disconnected sessions whose last activity has not been reported to the leader yet, with their timeouts, ms.
     departed: Vec<(SessionId, i32)>,
-    local: Option<LocalSessions>,
+    /// The local sessions, if they are enabled.
+    pub(super) local: Option<LocalSessions>,
     /// Clients that reconnect to a session, in the order in which the leader was asked whether it is valid.
     returning: BTreeMap<SessionId, VecDeque<Returning>>,
 }
@@ -88,20 +89,6 @@ impl Clients {
             local: core.take_local_sessions(),
             returning: BTreeMap::new(),
         }
-    }
-
-    /// The local sessions, if they are enabled.
-    pub(super) const fn local(&self) -> Option<&LocalSessions> {
-        self.local.as_ref()
-    }
-
-    /// The role ends: takes the local sessions.
-    pub(super) const fn take_local(&mut self) -> Option<LocalSessions> {
-        self.local.take()
-    }
-
-    pub(super) const fn upstream(&self) -> Upstream {
-        self.upstream
     }
 
     /// Takes over the held connections, if no earlier link can still deliver their writes. That renews no session: the leader is
@@ -356,9 +343,6 @@ impl Clients {
     }
 
     pub(super) fn disconnected(&mut self, session: SessionId, connection: ConnectionId) {
-        if let Some(local) = &mut self.local {
-            local.disconnected(session, connection);
-        }
         if self.known.get(&session).is_some_and(|known| known.connection == connection)
             && let Some(mut known) = self.known.remove(&session)
         {

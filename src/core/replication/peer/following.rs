@@ -53,7 +53,7 @@ const UNKNOWN_ORIGIN: &str =
 pub(super) struct Learner {
     phase: LearnerPhase,
     /// The server that was elected.
-    leader: Sid,
+    pub(super) leader: Sid,
     is_observer: bool,
     /// Finds the server to learn from: the leader, or an observer master in its place. Below, "the leader" means either.
     dialling: Dialling,
@@ -159,12 +159,7 @@ impl Learner {
 
     /// The epoch that this server serves in.
     pub(super) fn epoch(&self) -> Option<Epoch> {
-        self.serving().map(Serving::epoch)
-    }
-
-    /// The server that was elected.
-    pub(super) const fn leader(&self) -> Sid {
-        self.leader
+        self.serving().map(|serving| serving.epoch)
     }
 
     /// Whether this server serves, and can send its leader CARDS, DATALIMITS and MOVE.

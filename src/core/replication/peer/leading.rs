@@ -35,7 +35,7 @@ use super::core::{Core, refuse_all};
 use super::learner_handler::{
     LearnerHandler, LearnerHandlers, LearnerStage, learner_statuses, remove_learner, send_cards,
 };
-use super::learner_sync::{LearnersEpoch, Rejected, log_read, synchronise_waiting};
+use super::learner_sync::{Rejected, log_read, synchronise_waiting};
 use super::leave::{Leave, Outcome};
 use super::role_status::{Mode, RoleStatus};
 use super::write_coordinator::WriteCoordinator;
@@ -91,16 +91,10 @@ impl LeaderPhase {
         }
     }
 
-    /// The epoch into which learners are synchronised, as soon as a quorum has accepted it.
-    fn learners_epoch(&self) -> Option<LearnersEpoch> {
-        match self {
-            Self::Discovery(_) => None,
-            Self::Establishment(establishment) => {
-                let zxid = establishment.epoch.zxid();
-                establishment.synchronises().then_some(LearnersEpoch { zxid, has_begun: false })
-            }
-            Self::Broadcast(broadcast) => Some(LearnersEpoch { zxid: broadcast.epoch.zxid(), has_begun: true }),
-        }
+    /// The zxid of the epoch into which learners are synchronised, as soon as a quorum has accepted it.
+    fn learners_epoch(&self) -> Option<Zxid> {
+        let is_comparing = matches!(self, Self::Establishment(establishment) if !establishment.synchronises());
+        self.epoch().filter(|_| !is_comparing).map(NewEpoch::zxid)
     }
 }
 
@@ -411,14 +405,7 @@ impl Leader {
     fn share_data_limits(&mut self, core: &mut Core, link: LinkId, limits: &[(Sid, u64)]) {
         let Some(learner) = self.learners.get(&link) else { return };
         core.learn_data_limits(limits, |sid| learner.sid == Some(sid));
-        self.send_data_limits(core);
-    }
-
-    /// Tells the learners all limits on the tree's size.
-    pub(super) fn send_data_limits(&self, core: &mut Core) {
-        if let Some(all) = core.data_limits() {
-            send_cards(&self.learners, &mut core.outbox, &all);
-        }
+        self.send_to_all(core, Core::data_limits);
     }
 
     /// A learner has told the cards that it knows. It is the authority only for the first: its own, or that of an observer
@@ -426,15 +413,15 @@ impl Leader {
     fn share_cards(&mut self, core: &mut Core, link: LinkId, cards: &[(Sid, MemberCard)]) {
         cards.iter().take(1).for_each(|(sid, _)| self.unleased.connected(*sid));
         if core.learn_cards(cards, 1) {
-            self.send_cards(core);
+            self.send_to_all(core, Core::known_cards);
         } else if let Some(all) = core.known_cards() {
             core.outbox.send_to_learner(link, &all);
         }
     }
 
-    /// Tells the learners all cards.
-    pub(super) fn send_cards(&self, core: &mut Core) {
-        if let Some(all) = core.known_cards() {
+    /// Tells the learners all cards, or all limits on the tree's size.
+    pub(super) fn send_to_all(&self, core: &mut Core, known: fn(&Core) -> Option<Packet>) {
+        if let Some(all) = known(core) {
             send_cards(&self.learners, &mut core.outbox, &all);
         }
     }
@@ -562,7 +549,7 @@ impl Leader {
             return 0;
         }
         let phase_ms = self.broadcast().map(|broadcast| broadcast.next_deadline(core));
-        let phase_ms = phase_ms.or(self.timeout().map(|(until_ms, _)| until_ms)).unwrap_or(u64::MAX);
+        let phase_ms = phase_ms.or_else(|| self.timeout().map(|(until_ms, _)| until_ms)).unwrap_or(u64::MAX);
         phase_ms.min(self.ping_at_ms).min(self.giving_way.map_or(u64::MAX, |giving_way| giving_way.until_ms))
     }
 }

@@ -11,15 +11,6 @@ use crate::metrics::{BasicSummary, Counter};
 use crate::replication::zab::{LoggedTxn, Packet, SyncPlan, plan_sync};
 use crate::wire::ids::{LinkId, Zxid};
 
-/// The epoch into which learners are synchronised.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct LearnersEpoch {
-    /// Its zxid before its first txn.
-    pub(super) zxid: Zxid,
-    /// Whether it has begun. Then everything before it is committed.
-    pub(super) has_begun: bool,
-}
-
 /// What a learner is sent to catch up with its leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum SyncMethod {
@@ -61,32 +52,24 @@ fn is_needed(learners: &LearnerHandlers, core: &Core, link: LinkId, last: Zxid) 
 }
 
 /// Synchronises the learners that wait for it, as far as that is possible now. Followers come first: a quorum may need them.
+/// `epoch` is the zxid before the first txn of the epoch that they join.
 ///
 /// Before this is called, all proposals and commits so far must have been sent to the learners that are synchronised already.
-pub(super) fn synchronise_waiting(
-    learners: &mut LearnerHandlers,
-    core: &mut Core,
-    epoch: LearnersEpoch,
-) -> Vec<Rejected> {
+pub(super) fn synchronise_waiting(learners: &mut LearnerHandlers, core: &mut Core, epoch: Zxid) -> Vec<Rejected> {
     let waiting = learners.values().filter(|learner| matches!(learner.stage, LearnerStage::Unsynced(_)));
     let mut waiting: Vec<_> = waiting.map(|learner| (learner.is_observer(), learner.link)).collect();
     waiting.sort_unstable();
     waiting.into_iter().filter_map(|(_, link)| synchronise(learners, core, link, epoch)).collect()
 }
 
-fn synchronise(
-    learners: &mut LearnerHandlers,
-    core: &mut Core,
-    link: LinkId,
-    epoch: LearnersEpoch,
-) -> Option<Rejected> {
+fn synchronise(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId, epoch: Zxid) -> Option<Rejected> {
     let learner = learners.get(&link)?;
     let LearnerStage::Unsynced(zxid) = learner.stage else { return None };
     let applied = core.database.read().last_zxid();
     // An observer master may follow a leader whose epoch has no txns.
     let is_master = core.role_status.mode == Mode::Follower;
-    let last = if is_master { applied.max(epoch.zxid) } else { applied };
-    let (has_more, is_of_this_epoch) = (has_more(learner, zxid, last), zxid.epoch() >= epoch.zxid.epoch());
+    let last = if is_master { applied.max(epoch) } else { applied };
+    let (has_more, is_of_this_epoch) = (has_more(learner, zxid, last), zxid.epoch() >= epoch.epoch());
     // An Apache server waits until this one has overtaken it, unless there is no quorum without it. An observer may come from another
     // server, with txns whose COMMIT has not reached this master yet.
     if has_more && (is_of_this_epoch || !is_needed(learners, core, link, last))
@@ -125,7 +108,7 @@ fn synchronise(
             let mut start = core.snapshots.begin_transfer(&mut database.write(), link);
             // After a restart, an Apache server replays the txns in its log that are newer than its snapshot. The epoch's first txn
             // is newer than those, and will not change the tree. The epoch's own zxid would say that the epoch has begun.
-            start.zxid = if has_more { Zxid::new(epoch.zxid.epoch(), 1) } else { last };
+            start.zxid = if has_more { Zxid::new(epoch.epoch(), 1) } else { last };
             core.outbox.snapshot_to_learner(link, start);
             send_new_leader(learners, core, link, epoch, SyncMethod::Snapshot);
         }
@@ -139,7 +122,7 @@ pub(super) fn log_read(
     core: &mut Core,
     link: LinkId,
     txns: Option<Vec<LoggedTxn>>,
-    epoch: LearnersEpoch,
+    epoch: Zxid,
 ) -> Option<Rejected> {
     let learner = learners.get_mut(&link)?;
     let LearnerStage::ReadingLog { from, until } = learner.stage else { return None };
@@ -163,18 +146,12 @@ pub(super) fn log_read(
 }
 
 /// Sends NEWLEADER, and after it everything that is not applied yet (zab.md 12.1).
-fn send_new_leader(
-    learners: &mut LearnerHandlers,
-    core: &mut Core,
-    link: LinkId,
-    epoch: LearnersEpoch,
-    method: SyncMethod,
-) {
+fn send_new_leader(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId, epoch: Zxid, method: SyncMethod) {
     let Some(learner) = learners.get_mut(&link) else { return };
     // Before the epoch begins, a proposed configuration is part of the history. Later it comes as a txn.
     let membership = core.membership();
-    let members = if epoch.has_begun { membership.of_leader() } else { membership.newest() };
-    let new_leader = Packet::NewLeader { zxid: epoch.zxid, config: Some(members.text().into()) };
+    let members = if core.role_status.epoch > 0 { membership.of_leader() } else { membership.newest() };
+    let new_leader = Packet::NewLeader { zxid: epoch, config: Some(members.text().into()) };
     core.outbox.send_to_learner(learner.link, &new_leader);
     for (zxid, txn) in core.log.in_flight.txns() {
         let is_committed = zxid <= core.log.committed;

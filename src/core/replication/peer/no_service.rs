@@ -104,7 +104,7 @@ impl QuorumPeer {
             }
             Role::Leading(leading) => why_no_followers(core, leading),
             Role::Following(following) => {
-                let leader = following.leader();
+                let leader = following.leader;
                 let (sid, at) = (leader.0, place(core, leader, |address| address.quorum_port));
                 match (following.awaited_history(), refusal) {
                     (Some(awaited), _) => {

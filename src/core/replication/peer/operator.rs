@@ -4,22 +4,25 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use super::config::ReloadedSettings;
-use super::core::VoterTooSmall;
+use super::core::{Core, VoterTooSmall};
 use super::leave::Outcome;
 use super::server::{QuorumPeer, Role};
 use crate::replication::zab::{Ensemble, MemberCard, MoveMessage, MoveRequest, Packet};
 use crate::wire::ids::{Now, SessionId, Sid};
 
 impl QuorumPeer {
-    /// Sets this server's card, and passes it on. A role that begins later does that by itself.
+    /// Sets this server's card, and passes it on.
     pub(super) fn announce(&mut self, card: MemberCard) {
-        let core = &mut self.core;
-        if !core.announce(card) {
-            return;
+        if self.core.announce(card) {
+            self.pass_on(Core::known_cards);
         }
-        match (&self.role, core.known_cards()) {
-            (Role::Leading(leader), _) => leader.send_cards(core),
-            (Role::Following(learner), Some(cards)) if learner.can_send_cards() => core.outbox.send_to_leader(&cards),
+    }
+
+    /// Sends the cards or the data limits to the other members. A role that begins later does that by itself.
+    fn pass_on(&mut self, known: fn(&Core) -> Option<Packet>) {
+        match (&self.role, known(&self.core)) {
+            (Role::Leading(leader), _) => leader.send_to_all(&mut self.core, known),
+            (Role::Following(learner), Some(all)) if learner.can_send_cards() => self.core.outbox.send_to_leader(&all),
             (_, _) => {}
         }
     }
@@ -36,16 +39,8 @@ impl QuorumPeer {
         database.set_limits(database_limits);
         drop(database);
         (core.config.settings, core.config.auth, core.config.limits) = (settings, auth, limits);
-        match &mut self.role {
-            Role::Standalone(standalone) => standalone.coordinator.update_limits(core),
-            Role::Leading(leader) => leader.coordinator_mut().into_iter().for_each(|writes| writes.update_limits(core)),
-            Role::Following(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
-        }
-        match (&self.role, core.data_limits()) {
-            (Role::Leading(leader), _) => leader.send_data_limits(core),
-            (Role::Following(learner), Some(limits)) if learner.can_send_cards() => core.outbox.send_to_leader(&limits),
-            (_, _) => {}
-        }
+        self.role.coordinator_mut().into_iter().for_each(|coordinator| coordinator.update_limits(core));
+        self.pass_on(Core::data_limits);
     }
 
     /// Checks that the voters of `next` have room for the tree, as far as this server knows their limits.
@@ -86,7 +81,7 @@ impl QuorumPeer {
                 core.outbox.send_to_leader(&Packet::Move(MoveMessage::Request(request)));
                 return;
             }
-            Role::Following(learner) if learner.epoch().is_some() => match learner.leader() {
+            Role::Following(learner) if learner.epoch().is_some() => match learner.leader {
                 leader if wanted == Some(leader) => Ok(leader),
                 Sid(leader) => Err(format!(
                     "the leader, server {leader}, or an observer master on the way to it runs Apache ZooKeeper or an earlier \

@@ -8,7 +8,7 @@ use super::local_sessions::LocalSessions;
 use super::role_status::{Mode, RoleStatus};
 use crate::database::pipeline::{ClientConnection, Origin, SessionRequest, WriteRequest};
 use crate::events::Event;
-use crate::wire::ids::{ConnectionId, Now, SessionId};
+use crate::wire::ids::{Now, SessionId};
 use crate::wire::proto::{ErrorCode, OpCode};
 
 /// The read-only service of a server that looks for a leader and finds none.
@@ -70,9 +70,5 @@ impl ReadOnlyService {
             }
             core.log.in_flight.refuse(error, Origin::of(request), &core.database.read(), now, wake);
         }
-    }
-
-    pub(super) fn disconnected(&mut self, session: SessionId, connection: ConnectionId) {
-        self.local.disconnected(session, connection);
     }
 }

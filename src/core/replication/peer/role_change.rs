@@ -3,7 +3,6 @@
 use std::task::Waker;
 
 use super::Output;
-use super::clients::Clients;
 use super::core::Upstream;
 use super::following::Learner;
 use super::leading::Leader;
@@ -47,8 +46,9 @@ impl QuorumPeer {
             }
             Role::Following(learner) => {
                 learner.leave(&mut self.core);
-                upstream = learner.clients().map_or(upstream, Clients::upstream);
-                local = learner.clients_mut().and_then(Clients::take_local);
+                if let Some(clients) = learner.clients_mut() {
+                    (upstream, local) = (clients.upstream, clients.local.take());
+                }
                 if self.core.observes() && hand_over.is_none() {
                     let chance_ms = self.core.random.u64(0..self.core.quorum().observer_election_ms.max(1));
                     not_before_ms += self.core.quorum().observer_reconnect_ms + chance_ms;

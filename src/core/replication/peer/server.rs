@@ -13,6 +13,7 @@ use super::no_service::NoService;
 use super::read_only::ReadOnlyService;
 use super::role_status::{ExpirySets, PeerCounters};
 use super::standalone::Standalone;
+use super::write_coordinator::WriteCoordinator;
 use super::{Input, OracleAnswer, Output, RecoveredState, StateMachine};
 use crate::database::pipeline::{ClientConnection, DatabaseBuilder, SessionRequest, WriteRequest};
 use crate::database::session::Sessions;
@@ -58,6 +59,15 @@ enum LearnerMaster<'a> {
 }
 
 impl Role {
+    /// What orders writes, on a standalone server or a leader that serves.
+    pub(super) fn coordinator_mut(&mut self) -> Option<&mut WriteCoordinator> {
+        match self {
+            Self::Standalone(standalone) => Some(&mut standalone.coordinator),
+            Self::Leading(leader) => leader.coordinator_mut(),
+            Self::Following(_) | Self::WindingUp { .. } | Self::Looking { .. } => None,
+        }
+    }
+
     fn master(&mut self) -> LearnerMaster<'_> {
         match self {
             Self::Leading(leader) => LearnerMaster::Leader(leader),
@@ -161,7 +171,7 @@ impl QuorumPeer {
         match &self.role {
             Role::Standalone(standalone) => standalone.coordinator.local.as_ref(),
             Role::Leading(leader) => leader.coordinator()?.local.as_ref(),
-            Role::Following(learner) => learner.clients()?.local(),
+            Role::Following(learner) => learner.clients()?.local.as_ref(),
             Role::Looking { read_only, .. } => read_only.as_ref().map(|read_only| &read_only.local),
             Role::WindingUp { .. } => None,
         }
@@ -385,27 +395,19 @@ impl QuorumPeer {
             || has_sessions(self.local_sessions().map(LocalSessions::sessions))
     }
 
+    /// A client's connection is gone. On a leader, a global session keeps it as its owner until the client has connected again. So
+    /// late requests on a still older connection are refused.
     fn disconnected(&mut self, connection: &Arc<ClientConnection>) {
         let session = connection.lock().session();
-        match &mut self.role {
-            Role::Standalone(standalone) => standalone.coordinator.disconnected(session, connection.id),
-            Role::Leading(leader) => {
-                if let Some(coordinator) = leader.coordinator_mut() {
-                    coordinator.disconnected(session, connection.id);
-                }
-            }
-            Role::Following(learner) => {
-                if let Some(clients) = learner.clients_mut() {
-                    clients.disconnected(session, connection.id);
-                }
-            }
-            Role::Looking { read_only, .. } => {
-                if let Some(read_only) = read_only {
-                    read_only.disconnected(session, connection.id);
-                }
-            }
-            Role::WindingUp { .. } => {}
-        }
+        let local = match &mut self.role {
+            Role::Following(learner) => learner.clients_mut().and_then(|clients| {
+                clients.disconnected(session, connection.id);
+                clients.local.as_mut()
+            }),
+            Role::Looking { read_only, .. } => read_only.as_mut().map(|read_only| &mut read_only.local),
+            role => role.coordinator_mut().and_then(|coordinator| coordinator.local.as_mut()),
+        };
+        local.into_iter().for_each(|local| local.disconnected(session, connection.id));
     }
 
     /// A standalone server waits for space on its disk. A member of an ensemble ends its role: it cannot log, so it cannot

@@ -436,14 +436,6 @@ impl WriteCoordinator {
         }
     }
 
-    /// A client's connection is gone. A global session keeps it as its owner until the client has connected again. So late
-    /// requests on a still older connection are refused.
-    pub(super) fn disconnected(&mut self, session: SessionId, connection: ConnectionId) {
-        if let Some(local) = &mut self.local {
-            local.disconnected(session, connection);
-        }
-    }
-
     pub(super) fn update_limits(&mut self, core: &Core) {
         apply_limits(core, &mut self.prepare, core.database.read().tree());
     }

@@ -9,10 +9,9 @@ use crate::wire::ids::{Epoch, SessionId, Sid, Zxid};
 use crate::wire::jute::{JuteError, JuteWrite, Parsed, boolean, buffer, fail, int, long, text, vector};
 use crate::wire::proto::OpCode;
 
-/// The protocol version of Apache servers since 3.4.
+/// The protocol version of Apache servers since 3.4. A learner adds 1 from zkd 0.3.0 on, and 2 from 0.4.0 on. Leaders of any kind
+/// accept higher versions.
 const PROTOCOL_VERSION: i32 = 0x1_0000;
-/// The releases whose learners each send the next higher version. Leaders of any kind accept higher versions.
-const VERSIONED: [PeerFeatures; 2] = [PeerFeatures::V0_3, PeerFeatures::V0_4];
 
 /// Ends a snapshot that is sent to a learner, as a jute string: the snapshot is complete (zab.md 4.1).
 pub const SNAPSHOT_SIGNATURE: &[u8; 14] = b"\0\0\0\x0aBenWasHere";
@@ -602,11 +601,11 @@ fn info(kind: i32, zxid: Zxid, data: &[u8]) -> Result<LearnerInfo, nom::Err<Jute
         // Only servers before 3.4 use the older handshake, and nobody runs them any more.
         return fail(JuteError::Value(protocol)).map(|(_, never)| never);
     }
-    let versioned = VERSIONED.into_iter().zip(PROTOCOL_VERSION..protocol).last();
-    let features = match versioned {
+    let features = match protocol - PROTOCOL_VERSION {
         _ if rest != ZKD_MARK => PeerFeatures::Apache,
-        Some((features, _)) => features,
-        None => PeerFeatures::V0_1First,
+        0 => PeerFeatures::V0_1First,
+        1 => PeerFeatures::V0_3,
+        _ => PeerFeatures::V0_4,
     };
     Ok(LearnerInfo { observer: kind == OBSERVER_INFO, epoch: zxid.epoch(), sid, config_version, features })
 }
@@ -616,7 +615,8 @@ fn put_info(info: &LearnerInfo, out: &mut impl BufMut) {
     let mut data = Vec::with_capacity(24);
     if let Some(sid) = info.sid {
         data.long(sid);
-        data.int(PROTOCOL_VERSION + VERSIONED.map(|release| i32::from(info.features >= release)).iter().sum::<i32>());
+        let features = info.features;
+        data.int(PROTOCOL_VERSION + i32::from(features.has_early_heartbeats()) + i32::from(features.tracks_unleased()));
         data.long(info.config_version);
         if info.features.is_zkd() {
             data.extend_from_slice(ZKD_MARK);

@@ -115,7 +115,7 @@ impl Core {
         if record.epochs.starts().last().is_some_and(|last| last.epoch < self.epochs.current) {
             let with_txns =
                 record.epochs.starts().iter().map(|start| start.epoch).find(|epoch| *epoch == self.log.last.epoch());
-            record.epochs.truncate(with_txns.unwrap_or(known_committed.epoch()));
+            record.epochs.truncate(with_txns.unwrap_or_else(|| known_committed.epoch()));
             *unleased = None;
         }
     }

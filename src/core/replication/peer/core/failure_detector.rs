@@ -54,7 +54,8 @@ pub(crate) struct FailureDetector {
     pub(crate) disk_failures: Backoff,
     /// The sessions that leaders report as unheard, and since when, ms.
     unheard: BTreeMap<SessionId, u64>,
-    has_overdue_session: bool,
+    /// Whether an election would renew the session of a client that seems dead, and that has ephemerals.
+    pub(crate) has_overdue_session: bool,
 }
 
 impl FailureDetector {
@@ -122,11 +123,6 @@ impl Core {
     /// How long a leader's log may make no progress while its followers commit without it, ms.
     pub(crate) fn log_stall_max_ms(&self) -> u64 {
         self.detector.disk_failures.grow(2 * self.sync_limit_ms(), u64::MAX)
-    }
-
-    /// Whether an election would renew the session of a client that seems dead, and that has ephemerals.
-    pub(crate) const fn has_overdue_session(&self) -> bool {
-        self.detector.has_overdue_session
     }
 
     /// This server begins to serve under `leader`.

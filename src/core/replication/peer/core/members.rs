@@ -132,7 +132,7 @@ impl Core {
             // `zkd recover` writes a database that begins with its members, which may be on other hosts.
             let is_recovered = newest.zxid() == last && last.counter() == 0;
             let is_foreign =
-                committed.as_ref().map_or(self.members().version() == 0, |members| self.is_foreign(members));
+                committed.as_ref().map_or_else(|| self.members().version() == 0, |members| self.is_foreign(members));
             !is_recovered && is_foreign && self.is_foreign(newest)
         };
         match history.as_ref().filter(is_in_doubt) {

@@ -131,5 +131,5 @@ impl Dialling {
 
 /// When this server stops trying to connect (`connectToLearnerMasterLimit`).
 fn until_ms(core: &Core, now: Now) -> u64 {
-    now.steady_ms + core.ticks_ms(core.quorum().connect_limit.unwrap_or(core.quorum().init_limit))
+    now.steady_ms + core.ticks_ms(core.quorum().connect_limit.unwrap_or_else(|| core.quorum().init_limit))
 }

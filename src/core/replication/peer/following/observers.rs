@@ -10,7 +10,7 @@ use super::super::learner_handler::{
     LearnerHandler, LearnerHandlers, LearnerStage, earlier_connection, learner_statuses, remove_learner, send_cards,
     sid_of, too_new,
 };
-use super::super::learner_sync::{LearnersEpoch, Rejected, log_read, sample_syncs, synchronise_waiting};
+use super::super::learner_sync::{Rejected, log_read, sample_syncs, synchronise_waiting};
 use super::super::role_status::RoleStatus;
 use super::super::{LearnerPort, Output};
 use crate::events::Event;
@@ -22,7 +22,8 @@ use crate::wire::proto::OpCode;
 /// The observers that learn from this server.
 #[derive(Debug)]
 pub(crate) struct Observers {
-    epoch: LearnersEpoch,
+    /// The zxid before the epoch's first txn.
+    epoch: Zxid,
     learners: LearnerHandlers,
     /// The last txn that was sent to the observers.
     passed_on: Zxid,
@@ -45,7 +46,7 @@ impl Observers {
     pub(super) fn begin(core: &mut Core, now: Now, epoch: Zxid, leader: PeerFeatures) -> Self {
         core.outbox.after_log(Output::Listen(Some(LearnerPort::ObserverMaster)));
         Self {
-            epoch: LearnersEpoch { zxid: epoch, has_begun: true },
+            epoch,
             learners: LearnerHandlers::new(),
             passed_on: Zxid::ZERO,
             ping_at_ms: now.steady_ms,
@@ -121,7 +122,7 @@ impl Observers {
                     learner.stage = LearnerStage::Unsynced(zxid);
                     self.synchronise(core);
                 }
-                (LearnerStage::NewLeaderSent, Packet::Ack(zxid)) if zxid == self.epoch.zxid => {
+                (LearnerStage::NewLeaderSent, Packet::Ack(zxid)) if zxid == self.epoch => {
                     core.outbox.send_to_learner(link, &Packet::UpToDate);
                     learner.stage = LearnerStage::Serving;
                     let method = learner.synced_by;
@@ -167,7 +168,7 @@ impl Observers {
             core.outbox.send_to_leader(&Packet::Unleased(vec![(sid, u64::MAX)]));
         }
         let epochs = info.features.is_zkd().then(|| core.provenance.record.epochs.clone());
-        let (zxid, configurations) = (self.epoch.zxid, vec![core.membership().of_leader().clone()]);
+        let (zxid, configurations) = (self.epoch, vec![core.membership().of_leader().clone()]);
         core.outbox.send_to_learner(
             link,
             &Packet::LeaderInfo { zxid, features: self.leader.min(PeerFeatures::V0_2), epochs, configurations },

@@ -24,7 +24,7 @@ use crate::wire::ids::{Epoch, Now, SessionId, Zxid};
 /// A learner that serves clients.
 #[derive(Debug)]
 pub(super) struct Serving {
-    epoch: Epoch,
+    pub(super) epoch: Epoch,
     /// Whether this server acknowledges proposals. Observers do not.
     acknowledges: bool,
     /// Proposals that are logged and not committed yet.
@@ -77,10 +77,6 @@ impl Serving {
             digest_doubt: DigestDoubt::new(core, upstream == Upstream::Leader),
             speak_at_ms: now.steady_ms + core.heartbeat_ms(),
         }
-    }
-
-    pub(super) const fn epoch(&self) -> Epoch {
-        self.epoch
     }
 
     /// Logs a proposal.

@@ -107,7 +107,7 @@ impl Leader {
         // Then no ACK is read, so nothing is committed, and every follower seems to lag.
         let is_backlogged = core.detector.backlogged_ms.is_some_and(|at| now.steady_ms <= at + core.peer_timeout_ms());
         let is_too_long = stalled_ms >= DISK_STALL_MS.max(2 * core.silence_max_ms())
-            && (is_backlogged || stalled_ms >= core.log_stall_max_ms() && !core.has_overdue_session());
+            && (is_backlogged || stalled_ms >= core.log_stall_max_ms() && !core.detector.has_overdue_session);
         let is_faster = |learner: &LearnerHandler| {
             !learner.is_synced()
                 || learner.acked > durable && (is_backlogged || learner.lag_ms(now.steady_ms) <= stalled_ms / 4)
