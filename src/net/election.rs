@@ -276,11 +276,11 @@ impl ElectionShared {
         let is_established = old.since.elapsed() > 4 * self.config.heartbeat;
         if is_established && !std::mem::replace(&mut old.has_warned, true) {
             tracing::warn!(
-                sid = sid.0,
                 %from,
                 connected = %old.ip,
-                "refusing an election connection with the myid of a member that is connected from its configured address. If it \
-                 comes from a clone, stop that server, or give it a different myid and its own server.N entry"
+                "two servers have the myid {}: refusing an election connection, because that member is connected from its \
+                 configured address. Stop the other server, or give it a different myid and its own server.N entry",
+                sid.0
             );
         }
         Err(io::Error::other("the server with this myid is connected from its configured address"))
