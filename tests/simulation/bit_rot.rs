@@ -108,7 +108,7 @@ impl World {
             return;
         }
         let idle = self.servers[node].process.as_ref().filter(|process| process.storage.file_queue.is_empty());
-        let expected = idle.and_then(|process| process.peer.expected_files());
+        let expected = idle.and_then(|process| process.program.zkd()?.expected_files());
         let Some(expected) = expected.filter(|_| !self.servers[node].paused) else { return self.scrub_later(node) };
         let disk = self.disk(node);
         let scrubbed = Scrubbed::of(&disk, &expected);
@@ -123,7 +123,7 @@ impl World {
             return;
         }
         self.scrub_later(node);
-        if let Some(output) = scrubbed.mend(&mut self.process(node).peer) {
+        if let Some(output) = self.process(node).program.zkd_mut().and_then(|peer| scrubbed.mend(peer)) {
             self.carry_out(node, output);
         }
         self.plan_step(node);

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use super::client::Kept;
+use super::plan::Plan;
 use super::search::{Bound, search};
 use super::world::World;
 
@@ -42,6 +43,10 @@ pub(crate) struct Options {
     only_bit_rot: bool,
     /// `--operator`: skip the seeds without an operator.
     only_operator: bool,
+    /// `--apache`: skip the seeds without Apache members.
+    only_apache: bool,
+    /// `--hung-disk`: skip the seeds in which no disk hangs for good.
+    only_hung_disk: bool,
 }
 
 impl Options {
@@ -58,6 +63,8 @@ impl Options {
             until_failure: false,
             only_bit_rot: false,
             only_operator: false,
+            only_apache: false,
+            only_hung_disk: false,
         };
         while let Some(arg) = args.next() {
             let mut number = || {
@@ -83,12 +90,21 @@ impl Options {
                 "--until-failure" => options.until_failure = true,
                 "--bit-rot" => options.only_bit_rot = true,
                 "--operator" => options.only_operator = true,
+                "--apache" => options.only_apache = true,
+                "--hung-disk" => options.only_hung_disk = true,
                 "--list" => options.list = true,
                 // Options for test harnesses have no effect here.
                 _ => {}
             }
         }
         Ok(options)
+    }
+
+    fn selects(&self, plan: &Plan) -> bool {
+        (!self.only_bit_rot || plan.weights.bit_rot > 0)
+            && (!self.only_operator || plan.operator_every.is_some())
+            && (!self.only_apache || plan.apache_nodes.is_some())
+            && (!self.only_hung_disk || plan.hangs_for_good)
     }
 }
 
@@ -241,10 +257,7 @@ impl Campaign {
         if seeds.is_some_and(|seeds| seed >= self.options.from + seeds) {
             return false;
         }
-        if self.options.only_bit_rot && World::new(seed, false).plan.weights.bit_rot == 0 {
-            return true;
-        }
-        if self.options.only_operator && World::new(seed, false).plan.operator_every.is_none() {
+        if !self.options.selects(&World::new(seed, false).plan) {
             return true;
         }
         self.count(seed, run(seed, false));

@@ -163,15 +163,17 @@ impl World {
     pub(crate) fn client_acts(&mut self, number: usize) {
         let pause = self.random.u64(0..self.plan.think * 2).max(500);
         self.schedule.at(self.now + pause, Event::Client { client: number });
-        let now = self.now;
+        let (now, is_away) = (self.now, self.are_clients_away());
         let client = &mut self.clients[number];
         let node = client.node;
         match client.state {
+            State::Idle if is_away => {}
             State::Idle if client.stopped && client.session == SessionId::NONE => {}
             State::Idle => {
                 client.state = State::Dialling;
                 let servers = self.servers.len();
-                let seeks_leader = client.plan.workload == Workload::SyncedReads && self.random.bool();
+                let seeks_leader =
+                    (client.plan.workload == Workload::SyncedReads || now < self.visit_until) && self.random.bool();
                 let leader = self.invariants.leaders.newest().filter(|_| seeks_leader);
                 let server = leader.map_or_else(|| self.random.usize(0..servers), |(_, leader)| leader);
                 self.clients[number].server = server;
@@ -193,9 +195,9 @@ impl World {
         let idle = self.now - client.sent_at > client.timeout / 4;
         let closing = client.pending.back().is_some_and(|pending| matches!(pending.request, Request::Close));
         let needs_anchor = self.invariants.anchor().is_none();
-        let may_write = needs_anchor || self.invariants.may_write_more();
+        let may_write = needs_anchor || self.needs_writes() || self.invariants.may_write_more();
         let busy = client.pending.len() >= PENDING_MAX || client.stopped || closing || !may_write;
-        if client.stopped && !closing {
+        if (client.stopped || self.are_clients_away()) && !closing {
             self.send_request(number, conn, Request::Close);
             return;
         }
@@ -260,6 +262,10 @@ impl World {
 
     /// Sends several requests at once, if the client is connected.
     pub(crate) fn send_pipeline(&mut self, number: usize) {
+        // Apache passes on no marks of epochs. D3 then needs a znode that is never deleted, so that one has to be the first.
+        if self.plan.apache_nodes.is_some() && self.invariants.anchor().is_none() {
+            return;
+        }
         if let State::Open(conn) = self.clients[number].state {
             let requests = draw_pipeline(&mut self.random, number, self.clients[number].serial + 1);
             self.send_requests(number, conn, requests.into_iter().map(Request::without_watch).collect());
@@ -465,6 +471,7 @@ impl World {
             self.invariants.pings.sent(server, client.session, frames);
         }
         let role = &self.invariants.role_status[server];
+        client.barrier.is_waived |= self.invariants.leaders.is_deposed_apache(role.epoch);
         if role.serves && client.epoch.replace(role.epoch).is_some_and(|before| before != role.epoch) {
             let writes = client.pending.iter().filter(|pending| pending.request.op().kind() == OpKind::Write);
             self.kept.connections += 1;
@@ -493,7 +500,7 @@ impl World {
         assert_eq!(pending.xid, header.xid, "[sessions] answers come in the order of requests");
         let session = client.session;
         client.reads.answered(session, header.zxid);
-        self.invariants.answered(session, &pending, &header, body);
+        self.invariants.answered(session, &pending, &header, body, &client.barrier);
         client.barrier.answered(session, &pending, &header, &self.invariants.lineage);
         client.watches.answered(&pending, &header, &self.invariants.model);
         match &mut client.persistent_watch {

@@ -101,7 +101,7 @@ impl World {
             return self.election_peer(node, from).link.heard(None);
         }
         let mut notification = Notification::decode(&body).expect("a notification that was just encoded");
-        if self.plan.is_older(node) || self.plan.is_older(node_of(from)) {
+        if self.plan.is_older(node) || self.plan.is_older(node_of(from)) || self.is_apache(node) {
             notification.features = PeerFeatures::Apache;
         }
         self.election_peer(node, from).link.heard(Some(&notification));

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use zkd_core::database::storage::Dir;
-use zkd_core::replication::peer::{Input, LearnerPort, Output};
+use zkd_core::replication::peer::{Input, LearnerPort, Mode, Output};
 use zkd_core::replication::zab::{Membership, Notification};
 use zkd_core::wire::ids::{LinkId, Sid, Zxid};
 
@@ -90,7 +90,11 @@ impl Environment for World {
             return self.check_foreign_output(node, output);
         }
         match output {
-            Output::Append(txns) => self.invariants.appended(node, txns),
+            Output::Append(txns) => {
+                self.process(node).back_pressure.appended(txns);
+                self.invariants.appended(node, txns);
+            }
+            Output::SnapshotToLearner(_, start) => self.invariants.snapshot_sent(node, start.zxid),
             Output::WriteSnapshot(start) => {
                 if self.process(node).installing.take_if(|zxid| *zxid == start.zxid).is_some() {
                     self.invariants.installed(node, start.zxid);
@@ -102,6 +106,9 @@ impl Environment for World {
                 self.process(node).client_port.serves = role_status.serves;
                 let has_ended = role_status.ended_roles != self.invariants.role_status[node].ended_roles;
                 self.invariants.role_reported(node, role_status);
+                if role_status.mode == Mode::Leader && self.is_apache(node) {
+                    self.invariants.leaders.apache_epochs.insert(role_status.epoch);
+                }
                 if role_status.epoch > 0 {
                     self.servers[node].is_lost = false;
                     self.recovering.take_if(|recovering| *recovering == node);
@@ -146,6 +153,7 @@ impl Environment for World {
     }
 
     fn before_durable(&mut self, node: usize, zxid: Zxid) {
+        self.process(node).back_pressure.flushed(zxid);
         self.invariants.durable(node, zxid);
     }
 

@@ -34,6 +34,9 @@ enum Fault {
     Abandon,
     Flap,
     Foreign,
+    Migrate,
+    Freeze,
+    Visit,
 }
 
 impl World {
@@ -106,6 +109,12 @@ impl World {
                 let node = self.pick_server();
                 self.give_foreign_directory(node);
             }
+            Fault::Migrate => {
+                let node = self.pick_server();
+                self.migrate(node);
+            }
+            Fault::Freeze => self.freeze_leader(),
+            Fault::Visit => self.visit(),
             Fault::AllDown => {
                 for node in 0..self.servers.len() {
                     if self.servers[node].process.is_some() {
@@ -122,7 +131,7 @@ impl World {
     fn abandon_write(&mut self) {
         let client = self.random.usize(0..self.clients.len());
         let (node, servers) = (self.clients[client].server, self.servers.len());
-        let stays = self.random.u32(0..4) < if self.plan.older_peers.is_some() { 3 } else { 1 };
+        let stays = self.random.u32(0..4) < if self.plan.has_members_without_leases() { 3 } else { 1 };
         let at = self.now + self.random.u64(0..ms(self.plan.tick_ms * if stays { 24 } else { 4 }));
         if stays {
             self.clients[client].idles_until = at;
@@ -213,6 +222,9 @@ impl World {
             (weights.abandon, Fault::Abandon),
             (weights.flap, Fault::Flap),
             (weights.foreign, Fault::Foreign),
+            (weights.migrate, Fault::Migrate),
+            (weights.freeze, Fault::Freeze),
+            (weights.visit, Fault::Visit),
         ];
         let total: u32 = table.iter().map(|(weight, _)| weight).sum();
         if total == 0 {
@@ -301,9 +313,15 @@ impl World {
     fn pause(&mut self) {
         let node = self.pick_server();
         if self.servers[node].process.is_some() && !self.servers[node].paused {
+            let at = self.now + self.lasts();
+            self.pause_until(node, at);
+        }
+    }
+
+    pub(crate) fn pause_until(&mut self, node: usize, at: Us) {
+        if self.servers[node].process.is_some() && !self.servers[node].paused {
             self.trace(|world| format!("{} pauses", world.name(node)));
             self.servers[node].paused = true;
-            let at = self.now + self.lasts();
             self.schedule.at(at, Event::Resume { node });
         }
     }
@@ -340,7 +358,7 @@ impl World {
 
     /// Cuts the leader off from the other servers, but not from its clients. Only the learners' connections are reset, so they can elect
     /// another leader long before this one notices.
-    fn depose(&mut self) {
+    pub(crate) fn depose(&mut self) {
         let Some((_, leader)) = self.invariants.leaders.newest() else { return };
         let servers = self.servers.len();
         self.block(|from, to| from < servers && to < servers && (from == leader || to == leader));

@@ -99,7 +99,8 @@ impl World {
         let old = if process.purge.is_due_early(now_ms, &files) {
             old_files(&*disk, SNAPSHOTS_MIN).ok()?
         } else {
-            let known = process.storage.file_queue.is_empty().then(|| process.peer.limit_log(u64::MAX))??;
+            let known =
+                process.storage.file_queue.is_empty().then(|| process.program.zkd_mut()?.limit_log(u64::MAX))??;
             process.purge.give_up(now_ms, &*disk, &files, known)?
         };
         self.trace(|world| format!("{} purges {old:?}", world.name(node)));

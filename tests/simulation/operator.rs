@@ -9,9 +9,9 @@ use super::support::environment::Environment;
 use super::world::{Phase, World};
 
 impl World {
-    /// Whether a server runs as a member of an ensemble.
+    /// Whether a server runs zkd as a member of an ensemble.
     fn is_operated(&self, node: usize) -> bool {
-        !self.servers[node].is_standalone && self.servers[node].process.is_some()
+        !self.servers[node].is_standalone && self.servers[node].process.is_some() && !self.is_apache(node)
     }
 
     /// Does one thing at any server, and schedules the next.

@@ -34,6 +34,10 @@ pub(crate) struct FaultWeights {
     pub(crate) abandon: u32,
     pub(crate) flap: u32,
     pub(crate) foreign: u32,
+    pub(crate) migrate: u32,
+    pub(crate) freeze: u32,
+    /// If this is not 0, clients are away between their visits.
+    pub(crate) visit: u32,
 }
 
 /// All timing settings of the servers.
@@ -176,6 +180,12 @@ pub(crate) struct Plan {
     /// The mean time between two actions of an operator, if there is one.
     pub(crate) operator_every: Option<Us>,
     pub(crate) older_peers: Option<OlderPeers>,
+    /// In a mixed ensemble: the machines that begin with Apache, one bit for each.
+    pub(crate) apache_nodes: Option<u16>,
+    /// A disk hangs while the survivors have to work.
+    pub(crate) hangs_for_good: bool,
+    /// A server with a larger backlog of its log stops reading from other servers, bytes.
+    pub(crate) log_backlog: Option<usize>,
     /// Writing an epoch file takes as long as a flush, and packets overtake it.
     pub(crate) has_slow_files: bool,
     /// The run has a phase with lasting delays.
@@ -237,6 +247,9 @@ impl Plan {
             abandon: 0,
             flap: 0,
             foreign: 0,
+            migrate: 0,
+            freeze: 0,
+            visit: 0,
         };
         let mut plan = Self {
             voters,
@@ -274,6 +287,9 @@ impl Plan {
             fault_lasts: ms(tick_ms * random.u64(2..15)),
             operator_every: None,
             older_peers: None,
+            apache_nodes: None,
+            hangs_for_good: false,
+            log_backlog: None,
             has_slow_files: false,
             slows_down: false,
             commits_early: false,
@@ -300,7 +316,18 @@ impl Plan {
         plan.commits_early = extra.u32(0..3) == 0;
         plan.resumes_watches = extra.bool();
         plan.reloads = plan.operator_every.is_some() && extra.u32(0..3) == 0;
+        let is_plain = !has_oracle && !reconfigures && plan.new_lines.is_none() && plan.older_peers.is_none();
+        plan.hangs_for_good = extra.u32(0..3) == 0 && is_plain && plan.has_slow_files;
+        let has_backlog = extra.u32(0..12) < if plan.hangs_for_good { 6 } else { 1 };
+        plan.log_backlog = Some(extra.usize(300..2000)).filter(|_| has_backlog && !plan.slows_down);
+        if extra.u32(0..3) > 0 && is_plain && plan.weights.bit_rot == 0 {
+            plan.add_apache_members(extra);
+        }
         plan
+    }
+
+    pub(crate) const fn has_members_without_leases(&self) -> bool {
+        self.older_peers.is_some() || self.apache_nodes.is_some()
     }
 
     pub(crate) const fn servers(&self) -> usize {
@@ -331,7 +358,7 @@ impl Plan {
     pub(crate) fn line(&self) -> String {
         format!(
             "{} voters, {} observers{}, {} outside{}, {} clients, tick {} ms, window {} txns, snapshot every {}, network {} us, flush {} us, \
-             {:?}, peer timeout {} ms, {:?}, {:?}, limits {:?}{}{}{}{}{}{}{}",
+             {:?}, peer timeout {} ms, {:?}, {:?}, Apache {:?}, limits {:?}{}{}{}{}{}{}{}{}",
             self.voters,
             self.observers,
             if self.observer_masters { " with masters" } else { "" },
@@ -347,7 +374,9 @@ impl Plan {
             self.peer_timeout_ms,
             &self.client_plans[..self.clients],
             self.older_peers,
-            (self.data_bytes_max, self.session_watches_max),
+            self.apache_nodes,
+            (self.data_bytes_max, self.session_watches_max, self.log_backlog),
+            if self.weights.visit > 0 { ", idle epochs" } else { "" },
             if self.read_only_mode { ", read-only mode" } else { "" },
             if self.local_sessions { ", local sessions" } else { "" },
             if self.keeps_connections { "" } else { ", connections close with the role" },

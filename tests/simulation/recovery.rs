@@ -70,6 +70,7 @@ impl World {
 
     /// Ends the faults of one machine, and starts its server.
     pub(crate) fn revive(&mut self, node: usize) {
+        self.release_disk(node);
         let server = &mut self.servers[node];
         server.disk.set_full(false);
         server.disk.set_fuse(None);
@@ -167,11 +168,15 @@ impl World {
             let sessions = server.process.as_ref().map(|process| process.storage.database.read().sessions().len());
             let (mode, epoch) = (role_status.mode.name(), role_status.epoch);
             let members = role_status.membership.as_ref().map(|known| (known.committed().zxid(), known.pending()));
-            all.push(format!("{} {mode} {epoch} {zxid:?} {sessions:?} members {members:?}", self.name(server.node)));
+            let (name, program) = (self.name(server.node), if self.is_apache(server.node) { " (Apache)" } else { "" });
+            all.push(format!("{name}{program} {mode} {epoch} {zxid:?} {sessions:?} members {members:?}"));
         }
         for client in &self.clients {
             all.push(format!("{} served {} open {}", self.name(client.node), client.served, client.is_open()));
         }
+        all.extend(
+            (0..self.servers.len()).filter(|node| self.is_hung(*node)).map(|node| format!("{} hangs", self.name(node))),
+        );
         all.push(format!("in force: {}", self.invariants.members.in_force.text().replace('\n', " ")));
         all.join(", ")
     }

@@ -60,6 +60,8 @@ pub(crate) enum Event {
     Operator,
     /// The oracle of two voters answers.
     Oracle,
+    /// A follower is taken down until the faults end.
+    Maintenance,
     /// A paused server continues.
     Resume { node: usize },
     /// A server checks its files.

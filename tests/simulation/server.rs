@@ -12,14 +12,18 @@ use zkd_core::metrics::Metrics;
 use zkd_core::operations::drain::DrainSteps;
 use zkd_core::operations::purge::PurgeSteps;
 use zkd_core::replication::peer::{
-    EnsembleConfig, Input, MemberCard, OracleAnswer, PeerConfig, QuorumPeer, RecoveredState, RepairState, StateMachine,
+    EnsembleConfig, Input, MemberCard, OracleAnswer, PeerConfig, QuorumPeer, RecoveredState, RepairState,
 };
 use zkd_core::replication::zab::Membership;
 use zkd_core::wire::ids::{Sid, Zxid};
 
+use super::apache::ApacheMember;
+use super::back_pressure::BackPressure;
 use super::bit_rot::Rot;
 use super::election::ElectionPeer;
+use super::migration::Installation;
 use super::plan::{Plan, sid};
+use super::program::ServerProgram;
 use super::schedule::{Event, Us, ms};
 use super::settings::ServerSettings;
 use super::support::client_port::ClientPort;
@@ -38,6 +42,7 @@ pub(crate) struct Server {
     pub(crate) members_before: Membership,
     /// Its configuration has no server lines.
     pub(crate) is_standalone: bool,
+    pub(crate) installation: Installation,
     pub(crate) settings: ServerSettings,
     pub(crate) card: MemberCard,
     /// `db.autocreate`.
@@ -74,7 +79,7 @@ pub(crate) struct Server {
 /// A server's process.
 pub(crate) struct Process {
     pub(crate) boot: u32,
-    pub(crate) peer: QuorumPeer,
+    pub(crate) program: ServerProgram,
     pub(crate) inbox: VecDeque<Input>,
     /// Handling the inbox is already scheduled.
     stepping: bool,
@@ -85,6 +90,7 @@ pub(crate) struct Process {
     pub(crate) dial_timeout: Us,
     pub(crate) storage: Storage,
     pub(crate) quorum_port: QuorumPort,
+    pub(crate) back_pressure: BackPressure,
     pub(crate) client_port: ClientPort,
     pub(crate) election: BTreeMap<Sid, ElectionPeer>,
     pub(crate) drain: Option<DrainSteps>,
@@ -111,6 +117,7 @@ impl Server {
             members_before: members.clone(),
             members,
             is_standalone: plan.begins_standalone && node == 0,
+            installation: Installation::new(plan, node),
             settings: ServerSettings::new(plan, node),
             card: MemberCard::default(),
             autocreate: !waits_for_data,
@@ -162,6 +169,7 @@ impl World {
         (server.powered, server.paused, server.starting) = (true, false, false);
         server.boots += 1;
         let (boot, disk) = (server.boots, Rc::clone(&server.disk));
+        server.installation.prepare_start(&disk);
         let options = OpenOptions {
             recovery: RecoveryOptions {
                 autocreate: server.autocreate,
@@ -194,7 +202,8 @@ impl World {
             self.name(node)
         );
         let (last, epochs) = (recovered_state.durable.zxid(), recovered_state.epochs);
-        self.trace(|world| format!("{} starts, last txn {last}, epochs {epochs:?}", world.name(node)));
+        let name = if self.is_apache(node) { "Apache" } else { "zkd" };
+        self.trace(|world| format!("{} starts {name}, last txn {last}, epochs {epochs:?}", world.name(node)));
         assert!(has_rot || damage.is_none(), "[recovery] {} takes a crash for damage: {damage:?}", self.name(node));
         let was_repairing = std::mem::replace(&mut self.servers[node].is_repairing, damage.is_some());
         assert!(!was_repairing || damage.is_some(), "[repair] {} starts with the rest of its files", self.name(node));
@@ -210,12 +219,16 @@ impl World {
         let now = self.clock(node);
         let history = RepairHistory::load(&*disk).expect("a disk that can be read");
         let repair = RepairState { is_enabled: true, history, damage, committed: recovered_state.committed };
-        let peer = QuorumPeer::new(rules(&self.plan, &self.servers[node], &auth, seed), recovered_state, now)
-            .with_repair_state(now, repair);
+        let config = rules(&self.plan, &self.servers[node], &auth, seed);
+        let program = if self.is_apache(node) {
+            ServerProgram::Apache(Box::new(ApacheMember::new(config, recovered_state, now)))
+        } else {
+            ServerProgram::Zkd(Box::new(QuorumPeer::new(config, recovered_state, now).with_repair_state(now, repair)))
+        };
         let client_port = ClientPort::new(Arc::clone(&storage.database));
         self.servers[node].process = Some(Box::new(Process {
             boot,
-            peer,
+            program,
             inbox: self.plan.has_oracle.then_some(Input::Oracle(OracleAnswer::No)).into_iter().collect(),
             stepping: false,
             tick_at_ms: 0,
@@ -223,6 +236,7 @@ impl World {
             dial_timeout: 0,
             storage,
             quorum_port: QuorumPort::default(),
+            back_pressure: BackPressure::default(),
             client_port,
             election: BTreeMap::new(),
             drain: None,
@@ -258,11 +272,15 @@ impl World {
             if tracing {
                 self.trace_input(node, &input);
             }
-            self.process(node).peer.handle(now, input, &mut wake);
+            self.process(node).program.machine().handle(now, input, &mut wake);
         }
         let process = self.process(node);
-        if process.peer.next_deadline().is_some_and(|at| at <= now.steady_ms) {
-            process.peer.handle(now, Input::Tick, &mut wake);
+        if process.program.machine().next_deadline().is_some_and(|at| at <= now.steady_ms) {
+            process.program.machine().handle(now, Input::Tick, &mut wake);
+        }
+        if process.back_pressure.is_paused() {
+            self.trace_input(node, &Input::PeerInputPaused);
+            self.process(node).program.machine().handle(now, Input::PeerInputPaused, &mut wake);
         }
         self.add_to_fingerprint(node as u64, now.steady_ms);
         self.settle(node);
@@ -272,7 +290,7 @@ impl World {
     fn settle(&mut self, node: usize) {
         let boot = self.boot_of(node);
         loop {
-            let Some(output) = self.process(node).peer.poll_output() else { break };
+            let Some(output) = self.process(node).program.machine().poll_output() else { break };
             if let Some(left) = &mut self.servers[node].outputs_until_crash {
                 if *left == 0 {
                     self.trace(|world| format!("{} dies before {output:?}", world.name(node)));
@@ -293,9 +311,10 @@ impl World {
         self.check_settings(node);
         self.serve_clients(node);
         self.check_lock_holders();
+        self.apply_back_pressure(node);
         let now = self.clock(node);
         let process = self.process(node);
-        if process.stopping && process.peer.is_idle(now) {
+        if process.stopping && process.program.zkd().is_none_or(|peer| peer.is_idle(now)) {
             self.stopped(node);
             return;
         }
@@ -307,7 +326,7 @@ impl World {
         // A tick that comes too early schedules the next one.
         let is_needed =
             |at: &u64| *at < process.tick_at_ms || process.tick_at_ms <= now.steady_ms && *at != process.tick_at_ms;
-        if let Some(at) = process.peer.next_deadline().filter(is_needed) {
+        if let Some(at) = process.program.machine().next_deadline().filter(is_needed) {
             process.tick_at_ms = at;
             let in_ms = at.saturating_sub(now.steady_ms);
             let at = (self.now / 1000 + in_ms) * 1000;
@@ -319,7 +338,8 @@ impl World {
     fn observe(&mut self, node: usize) {
         let process = self.servers[node].process.as_ref().expect("a process that runs");
         let database = process.storage.database.read();
-        self.invariants.observe(node, process.peer.committed(), process.peer.has_tree().then_some(&*database));
+        let has_tree = process.program.zkd().is_none_or(QuorumPeer::has_tree);
+        self.invariants.observe(node, process.program.committed(), has_tree.then_some(&*database));
     }
 
     /// The process ends.
@@ -336,8 +356,9 @@ impl World {
         if let Some(process) = server.process.take()
             && (death == Death::Kill || self.random.bool())
             && process.storage.file_queue.is_empty()
+            && let Some(peer) = process.program.zkd()
         {
-            server.committed = process.peer.known_committed();
+            server.committed = peer.known_committed();
         }
         (server.outputs_until_crash, server.fails_flush, server.paused) = (None, false, false);
         match death {

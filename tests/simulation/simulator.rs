@@ -6,6 +6,8 @@
 //! acknowledged write. `cargo test` runs a fixed set of seeds; `scripts/simulate` runs campaigns and replays single seeds.
 #![allow(clippy::print_stdout, clippy::print_stderr, missing_docs, reason = "a program that prints its progress")]
 
+mod apache;
+mod back_pressure;
 mod bit_rot;
 mod campaign;
 mod client;
@@ -15,8 +17,11 @@ mod election;
 mod environment;
 mod faults;
 mod foreign_directory;
+mod hung_disk;
+mod idle_epochs;
 mod invariants;
 mod locks;
+mod migration;
 mod model;
 mod network;
 mod older_peers;
@@ -24,6 +29,7 @@ mod operations;
 mod operator;
 mod oracle;
 mod plan;
+mod program;
 mod quorum;
 mod recovery;
 mod requests;

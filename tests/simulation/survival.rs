@@ -26,8 +26,15 @@ impl World {
     /// Chooses the survivors, and takes the others away.
     pub(crate) fn begin_survival(&mut self) {
         self.enter(Phase::Survival);
-        self.complete_quorum();
+        self.in_maintenance = None;
+        let hung = self.choose_hung_server();
+        self.complete_quorum(hung);
         for node in (0..self.servers.len()).filter(|node| !self.survival.survivors.contains(node)).collect::<Vec<_>>() {
+            if hung == Some(node) {
+                self.survival.down.insert(node);
+                self.hang_disk(node);
+                continue;
+            }
             let death = [None, Some(Death::Kill), Some(Death::PowerCut)][self.random.usize(0..3)];
             let Some(death) = death else { continue };
             self.survival.down.insert(node);
@@ -38,12 +45,15 @@ impl World {
         self.isolate_survivors();
     }
 
-    /// Whether the survivors have a leader. A reconfiguration that was in flight can call for more of them; then their time
+    /// Whether the survivors have a leader, which may have a hung disk as long as it commits. A reconfiguration that was in flight can call for more of them; then their time
     /// begins anew.
     pub(crate) fn have_survivors_a_leader(&mut self) -> bool {
-        if self.complete_quorum() {
+        if self.complete_quorum(None) {
             self.isolate_survivors();
             self.phase_since = self.now;
+        }
+        if self.hung_disk.is_some() {
+            return self.have_survivors_written();
         }
         let role = |node: usize| self.servers[node].process.as_ref().map(|_| &self.invariants.role_status[node]);
         self.survival.survivors.iter().filter_map(|node| role(*node)).filter(|role| role.mode == Mode::Leader).any(
@@ -75,23 +85,28 @@ impl World {
         let resend_ms =
             timing.election.resend_max_ms.min(self.plan.faults_until / 500).max(timing.election.resend_min_ms);
         let each_candidate = ms(tick_ms + 6 * timing.election.finalize_ms) + DIAL_TIMEOUT;
+        // An Apache member waits out `initLimit` after each election that fails.
+        let apache_ms = self.plan.apache_nodes.map_or(0, |_| tick_ms * u64::from(limits) * 3 + resend_ms);
         TCP_TIMEOUT_MAX
             + ms(tick_ms * u64::from(limits) + resend_ms)
             + each_candidate * self.servers.len() as u64
             + self.slowness.allowance()
+            + self.hung_disk_allowance()
+            + ms(apache_ms)
     }
 
     pub(crate) fn is_left_down(&self, node: usize) -> bool {
-        self.phase == Phase::Survival && self.survival.down.contains(&node)
+        self.phase == Phase::Survival && self.survival.down.contains(&node) || self.in_maintenance == Some(node)
     }
 
     /// Adds random servers until the survivors are a quorum of every configuration that one of them requires. Returns whether it
-    /// has added any.
-    fn complete_quorum(&mut self) -> bool {
+    /// has added any. It takes `spared` last.
+    fn complete_quorum(&mut self, spared: Option<usize>) -> bool {
         let before = self.survival.survivors.len();
         let mut others: Vec<_> =
             (0..self.servers.len()).filter(|node| !self.survival.survivors.contains(node)).collect();
         self.random.shuffle(&mut others);
+        others.sort_by_key(|node| Some(*node) != spared);
         while !self.are_a_quorum(&self.survival.survivors)
             && let Some(node) = others.pop()
         {
@@ -139,7 +154,8 @@ impl World {
 
     fn isolate_survivors(&mut self) {
         self.heal();
-        let (servers, survivors) = (self.servers.len(), self.survival.survivors.clone());
+        let (servers, mut survivors) = (self.servers.len(), self.survival.survivors.clone());
+        survivors.extend((0..servers).filter(|node| self.is_hung(*node)));
         self.block(|from, to| from < servers && to < servers && survivors.contains(&from) != survivors.contains(&to));
     }
 }

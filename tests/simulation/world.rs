@@ -6,6 +6,7 @@ use zkd_core::replication::peer::Input;
 use zkd_core::wire::ids::Now;
 
 use super::client::{Client, Kept};
+use super::hung_disk::{HungDisk, MAINTENANCE_TICKS};
 use super::invariants::Invariants;
 use super::locks::Locks;
 use super::network::{ConnectionKind, Network};
@@ -13,7 +14,7 @@ use super::operations::RunningChange;
 use super::oracle::Oracle;
 use super::plan::{Plan, sid};
 use super::requests::ANCHOR;
-use super::schedule::{Event, FaultEnd, Purpose, Schedule, Us};
+use super::schedule::{Event, FaultEnd, Purpose, Schedule, Us, ms};
 use super::server::{Process, Server};
 use super::slowness::Slowness;
 use super::support::disk::SimDisk;
@@ -54,6 +55,11 @@ pub(crate) struct World {
     pub(crate) oracle: Oracle,
     pub(crate) survival: Survival,
     pub(crate) slowness: Slowness,
+    pub(crate) hung_disk: Option<HungDisk>,
+    /// The server that stays down until the faults end.
+    pub(crate) in_maintenance: Option<usize>,
+    /// When the last visit of clients ends, in a run with idle epochs.
+    pub(crate) visit_until: Us,
     /// The server whose files were lost or replaced last, until it serves again.
     pub(crate) recovering: Option<usize>,
     pub(crate) phase: Phase,
@@ -93,6 +99,9 @@ impl World {
             oracle: Oracle::default(),
             survival: Survival::default(),
             slowness: Slowness::default(),
+            hung_disk: None,
+            in_maintenance: None,
+            visit_until: 0,
             recovering: None,
             change: None,
             repairs: 0,
@@ -131,6 +140,9 @@ impl World {
         if let Some(every) = self.plan.operator_every {
             self.schedule.at(every, Event::Operator);
         }
+        if self.plan.hangs_for_good {
+            self.schedule.at(self.plan.faults_until - ms(self.plan.tick_ms * MAINTENANCE_TICKS), Event::Maintenance);
+        }
         self.schedule.at(0, Event::CheckLocks);
         self.schedule.at(self.plan.fault_every, Event::Fault);
         self.schedule.at(self.plan.faults_until, Event::Check);
@@ -155,7 +167,11 @@ impl World {
                 }
             }
             Event::Step { node, boot } if self.runs(node, boot) => self.step(node),
-            Event::Work { node, boot, work } if self.runs(node, boot) => self.finish(node, work),
+            Event::Work { node, boot, work } if self.runs(node, boot) => {
+                if let Some(work) = self.unless_hung(node, boot, work) {
+                    self.finish(node, work);
+                }
+            }
             Event::Notify { node, boot, to } if self.runs(node, boot) => self.notify_now(node, to),
             Event::Step { .. } | Event::Work { .. } | Event::Notify { .. } => {}
             Event::ElectionInterval { conn, end } => self.election_interval_ended(conn, end),
@@ -173,6 +189,7 @@ impl World {
             Event::CheckLocks => self.check_dead_holders(),
             Event::Scrub { node } => self.scrub_rotten(node),
             Event::Operator => self.operator_acts(),
+            Event::Maintenance => self.begin_maintenance(),
             Event::Oracle => self.oracle_acts(),
             Event::Fault => self.fault(),
             Event::Check => self.check(),
@@ -236,7 +253,7 @@ impl World {
         self.add_to_fingerprint(conn as u64 * 2 + end as u64, crc32fast::hash(bytes).into());
         match self.network.conns[conn].kind {
             ConnectionKind::Election => self.election_bytes(conn, end, bytes),
-            ConnectionKind::Quorum(..) => self.quorum_bytes(conn, end, bytes),
+            ConnectionKind::Quorum(..) => self.quorum_bytes_arrive(conn, end, bytes),
             ConnectionKind::Client if end == 0 => self.client_bytes(conn, bytes),
             ConnectionKind::Client => self.server_bytes(conn, bytes),
         }

@@ -1,7 +1,7 @@
 //! An epoch has at most one leader, and this leader begins with all committed txns (Zab, DSN 2011, sections 3 and 4:
 //! "primary order" and "primary integrity").
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zkd_core::wire::ids::{Epoch, Zxid};
 
@@ -11,6 +11,8 @@ use super::lineage::Lineage;
 #[derive(Default)]
 pub(crate) struct Leaders {
     by_epoch: BTreeMap<Epoch, usize>,
+    /// The epochs whose leader runs Apache.
+    pub(crate) apache_epochs: BTreeSet<Epoch>,
 }
 
 impl Leaders {
@@ -22,6 +24,11 @@ impl Leaders {
     /// The newest epoch and its leader.
     pub(crate) fn newest(&self) -> Option<(Epoch, usize)> {
         self.by_epoch.last_key_value().map(|(epoch, node)| (*epoch, *node))
+    }
+
+    /// Whether Apache has led this epoch, and a later one is established.
+    pub(crate) fn is_deposed_apache(&self, epoch: Epoch) -> bool {
+        self.apache_epochs.contains(&epoch) && self.newest().is_some_and(|(newest, _)| newest > epoch)
     }
 
     /// A server reports that it leads this epoch. Returns whether that is new.

@@ -19,16 +19,33 @@ pub(crate) struct Lineage {
     /// that changes nothing. A history that has only such txns is still empty, and D4 discards it. `None` without a standalone
     /// server.
     blank: Option<HashSet<Zxid>>,
+    /// The first txns of epochs whose zxids have named a snapshot before they were proposed. Such a txn must change nothing, so a
+    /// history is the same with and without it.
+    anticipated: HashSet<Zxid>,
 }
 
 impl Lineage {
     pub(super) fn new(begins_standalone: bool) -> Self {
-        Self { bodies: HashMap::new(), bases: BTreeMap::new(), blank: begins_standalone.then(HashSet::new) }
+        Self {
+            bodies: HashMap::new(),
+            bases: BTreeMap::new(),
+            blank: begins_standalone.then(HashSet::new),
+            anticipated: HashSet::new(),
+        }
     }
 
     /// An epoch begins after the txn `last`.
     pub(super) fn begin(&mut self, epoch: Epoch, last: Zxid) {
         self.bases.insert(epoch, last);
+    }
+
+    /// A leader whose log ends with `last` sends a snapshot with this zxid. An Apache learner that is ahead gets the first zxid of
+    /// the epoch, even if that is not established yet.
+    pub(super) fn snapshot_sent(&mut self, zxid: Zxid, last: Zxid) {
+        if zxid.counter() == 1 && zxid.epoch() > 0 && !self.bases.contains_key(&zxid.epoch()) {
+            self.begin(zxid.epoch(), last);
+            self.anticipated.insert(zxid);
+        }
     }
 
     /// A standalone server begins after the txn `last`. It gives the zxids of txns that a crash has removed to others.
@@ -42,7 +59,7 @@ impl Lineage {
         if self.blank.as_ref().is_some_and(|blank| blank.contains(&zxid)) {
             return Zxid::ZERO;
         }
-        if zxid.counter() != 0 || zxid == Zxid::ZERO {
+        if zxid.counter() != 0 && !self.anticipated.contains(&zxid) || zxid == Zxid::ZERO {
             return zxid;
         }
         match self.bases.get(&zxid.epoch()) {
@@ -97,6 +114,10 @@ impl Lineage {
             Some(known) => assert!(known == body, "[integrity] {name} has another {zxid} than was proposed"),
             None => {
                 assert!(leads, "[integrity] {name} has {zxid}, which its leader has not");
+                assert!(
+                    !self.anticipated.contains(&zxid) || changes_nothing(body),
+                    "[integrity] {zxid} changes the tree, and a snapshot without that change has its zxid"
+                );
                 self.bodies.insert(zxid, body.clone());
                 if self.blank.is_some() && changes_nothing(body) && self.before(zxid) == Zxid::ZERO {
                     self.blank.get_or_insert_default().insert(zxid);

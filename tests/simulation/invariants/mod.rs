@@ -28,6 +28,7 @@ use zkd_core::wire::proto::{ErrorCode, OpCode, OpKind, ReplyHeader};
 use zkd_core::wire::txn::LogEntry;
 
 use self::agreement::Agreement;
+use self::barrier::Barrier;
 use self::durability::Durability;
 use self::exactly_once::ExactlyOnce;
 use self::leaders::Leaders;
@@ -184,6 +185,10 @@ impl Invariants {
         }
     }
 
+    pub(crate) fn snapshot_sent(&mut self, node: usize, zxid: Zxid) {
+        self.lineage.snapshot_sent(zxid, self.durability.logged[node]);
+    }
+
     pub(crate) fn durable(&mut self, node: usize, zxid: Zxid) {
         self.durability.flushed(node, self.lineage.canonical(zxid));
     }
@@ -330,8 +335,15 @@ impl Invariants {
         self.exactly_once.sent(session, pending, self.agreement.committed);
     }
 
-    /// A client has received an answer.
-    pub(crate) fn answered(&mut self, session: SessionId, pending: &Pending, header: &ReplyHeader, body: &[u8]) {
+    /// A client has received an answer on the connection that `barrier` belongs to.
+    pub(crate) fn answered(
+        &mut self,
+        session: SessionId,
+        pending: &Pending,
+        header: &ReplyHeader,
+        body: &[u8],
+        barrier: &Barrier,
+    ) {
         let op = pending.request.op();
         // A local session ends without a txn.
         let has_txn = op.kind() == OpKind::Write
@@ -349,7 +361,7 @@ impl Invariants {
             "[linearizable writes] {session} gets an answer at {zxid}, which is not committed"
         );
         self.highest_seen = self.highest_seen.max(zxid);
-        if has_txn || op == OpCode::SYNC && header.error == ErrorCode::OK {
+        if has_txn || op == OpCode::SYNC && header.error == ErrorCode::OK && !barrier.is_waived {
             self.exactly_once.ordered(session, pending, zxid);
         }
         if self.limits_watches && pending.request.sets_watch() && header.error == ErrorCode::BAD_ARGUMENTS {

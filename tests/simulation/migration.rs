@@ -1,0 +1,116 @@
+//! Ensembles in which some members run Apache, and an operator who migrates members to zkd and back on the same disk.
+
+use zkd_core::database::storage::disk::read_if_exists;
+use zkd_core::database::storage::{Dir, Disk};
+
+use super::plan::{Plan, Timing};
+use super::schedule::ms;
+use super::server::Death;
+use super::support::disk::SimDisk;
+use super::world::World;
+
+/// Parts of the names of the files that Apache uses too.
+const COMMON_FILES: [&str; 4] = ["snapshot.", "log.", "currentEpoch", "acceptedEpoch"];
+
+type ZkdFiles = Vec<(Dir, String, Vec<u8>)>;
+
+/// Which program is installed on a machine.
+#[derive(Default)]
+pub(crate) struct Installation {
+    /// The next process runs Apache.
+    wants_apache: bool,
+    /// Set from a start of Apache until the next start of zkd: zkd's own files as zkd has left them. Apache neither reads nor
+    /// updates them, but the simulated storage would.
+    zkd_files: Option<ZkdFiles>,
+}
+
+impl Installation {
+    pub(crate) fn new(plan: &Plan, node: usize) -> Self {
+        Self { wants_apache: plan.apache_nodes.is_some_and(|nodes| nodes >> node & 1 == 1), zkd_files: None }
+    }
+
+    /// Whether the last process that was started runs Apache.
+    pub(crate) const fn is_apache(&self) -> bool {
+        self.zkd_files.is_some()
+    }
+
+    /// Completes a migration before a process starts.
+    pub(crate) fn prepare_start(&mut self, disk: &SimDisk) {
+        if self.wants_apache == self.is_apache() {
+            return;
+        }
+        disk.set_fuse(None);
+        let taken = take_zkd_files(disk);
+        for (dir, name, bytes) in
+            std::mem::replace(&mut self.zkd_files, self.wants_apache.then_some(taken)).unwrap_or_default()
+        {
+            disk.replace(dir, &name, &mut |out| out.write_all(&bytes)).expect("a disk that works");
+        }
+    }
+}
+
+fn take_zkd_files(disk: &SimDisk) -> ZkdFiles {
+    let mut files = Vec::new();
+    for dir in [Dir::Snapshots, Dir::Logs] {
+        let names = disk.names(dir).expect("a disk that works");
+        for name in names.into_iter().filter(|name| !COMMON_FILES.iter().any(|common| name.contains(common))) {
+            let bytes = read_if_exists(disk, dir, &name).expect("a disk that works").unwrap_or_default();
+            disk.remove(dir, &name).and_then(|()| disk.sync_dir(dir)).expect("a disk that works");
+            files.push((dir, name, bytes));
+        }
+    }
+    files
+}
+
+impl Plan {
+    /// Makes some members Apache servers, and leaves out what their model lacks.
+    pub(crate) fn add_apache_members(&mut self, random: &mut fastrand::Rng) {
+        self.apache_nodes = Some(if random.bool() { 1 << random.usize(..self.servers()) } else { random.u16(..) });
+        self.weights.migrate = if random.u32(0..3) > 0 { random.u32(1..=12) } else { 0 };
+        if random.u32(0..3) == 0 {
+            self.weights.visit = random.u32(2..=12);
+            self.fault_every = self.fault_every.div_ceil(2);
+            self.force_snapshot |= random.u32(0..3) == 0;
+        } else {
+            self.weights.freeze = random.u32(0..=8);
+        }
+        (self.weights.full, self.weights.disk, self.weights.foreign) = (0, 0, 0);
+        (self.local_sessions, self.read_only_mode, self.slows_down) = (false, false, false);
+        (self.observer_masters, self.observer_writes) = (false, true);
+        // Apache matches a txn with a request by session and cxid alone.
+        self.client_plans.iter_mut().for_each(|client| client.restarts_xids = false);
+        // Apache's timeouts do not adapt: they have to allow for a handshake, a PING, and the round trips of an election.
+        let Timing { init_limit, sync_limit, election, .. } = &mut self.timing;
+        (*init_limit, *sync_limit) = ((*init_limit).max(3), (*sync_limit).max(if random.bool() { 2 } else { 8 }));
+        election.finalize_ms = election.finalize_ms.max(self.latency * 6 / 1000);
+        election.resend_min_ms = election.finalize_ms;
+        election.resend_max_ms = election.resend_max_ms.max(election.finalize_ms);
+    }
+}
+
+impl World {
+    pub(crate) fn is_apache(&self, node: usize) -> bool {
+        self.servers[node].installation.is_apache()
+    }
+
+    /// The leader stands still for about `syncLimit`, while the clients only ping, as the holders of locks do. Its zkd learners
+    /// leave it long before its Apache learners.
+    pub(crate) fn freeze_leader(&mut self) {
+        let Some((_, leader)) = self.invariants.leaders.newest() else { return };
+        let limit = ms(self.plan.tick_ms) * u64::from(self.plan.timing.sync_limit);
+        let until = self.now + self.random.u64(limit / 2..limit * 2);
+        self.clients.iter_mut().for_each(|client| client.idles_until = until);
+        self.pause_until(leader, until);
+    }
+
+    /// Installs the other program on a machine, and restarts its server.
+    pub(crate) fn migrate(&mut self, node: usize) {
+        self.trace(|world| format!("{} is migrated", world.name(node)));
+        self.servers[node].installation.wants_apache ^= true;
+        if self.servers[node].process.is_some() && self.random.u32(0..4) == 0 {
+            self.die(node, Death::Kill);
+        } else {
+            self.stop_one(node);
+        }
+    }
+}
