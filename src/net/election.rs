@@ -301,16 +301,16 @@ impl ElectionShared {
         let announced = std::mem::take(&mut server.announced);
         self.runtime.spawn(async move {
             let connected = shared.connect(sid, announced).await;
-            if let Some(server) = shared.servers.lock().get_mut(&sid) {
-                server.link.dial_ended();
-            }
+            let is_connected = shared.servers.lock().get_mut(&sid).is_some_and(|server| server.link.dial_ended());
             match connected {
                 Ok(connected) if sid < shared.addresses.me() => shared.keep(sid, connected, Vec::new()),
                 // The other server has the larger id. It has read this server's hello and will connect back.
                 Ok((stream, _)) => stream.close_gracefully().await,
                 Err(error) => {
                     tracing::debug!(sid = sid.0, %error, "cannot connect to the election port of a server");
-                    shared.inputs.send(Input::Reachable(sid, false));
+                    if !is_connected {
+                        shared.inputs.send(Input::Reachable(sid, false));
+                    }
                 }
             }
         });

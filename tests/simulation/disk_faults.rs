@@ -72,6 +72,7 @@ impl World {
             }
             Loss::TextFiles => {
                 remove_text_files(&server.disk);
+                self.locks.has_lost_record = true;
                 server.committed = Zxid::ZERO;
                 return;
             }

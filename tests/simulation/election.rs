@@ -123,8 +123,7 @@ impl World {
     }
 
     pub(crate) fn election_refused(&mut self, node: usize, to: usize) {
-        if self.servers[node].process.is_some() {
-            self.election_peer(node, sid(to)).link.dial_ended();
+        if self.servers[node].process.is_some() && !self.election_peer(node, sid(to)).link.dial_ended() {
             self.give(node, Input::Reachable(sid(to), false));
         }
     }

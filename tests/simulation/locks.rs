@@ -25,6 +25,8 @@ pub(crate) struct Locks {
     /// When something was last delayed, or the leader changed.
     delayed_at: Us,
     leader: Option<(Epoch, usize)>,
+    /// A server has lost `ensembleRecord`. As a leader it may not know who has leases.
+    pub(crate) has_lost_record: bool,
 }
 
 impl World {
@@ -85,7 +87,7 @@ impl World {
         let hand_over = self.plan.operator_every.map_or(0, |_| 2 * tick * u64::from(self.plan.timing.sync_limit));
         // The session may be at a member without leases that the leader has not heard from (C7).
         let hops = 2 + u64::from(self.plan.observer_masters);
-        let absent_member = match self.plan.has_members_without_leases() {
+        let absent_member = match self.plan.has_members_without_leases() || self.locks.has_lost_record {
             true => tick * (hops * u64::from(self.plan.timing.sync_limit) + 1),
             false => 0,
         };

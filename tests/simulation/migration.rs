@@ -19,6 +19,9 @@ type ZkdFiles = Vec<(Dir, String, Vec<u8>)>;
 pub(crate) struct Installation {
     /// The next process runs Apache.
     wants_apache: bool,
+    /// Apache has not started since its machine lost power. It has to recover its log first, because no record tells zkd how much
+    /// of it was flushed (docs/files.md).
+    pub(crate) has_lost_power: bool,
     /// Set from a start of Apache until the next start of zkd: zkd's own files as zkd has left them. Apache neither reads nor
     /// updates them, but the simulated storage would.
     zkd_files: Option<ZkdFiles>,
@@ -26,7 +29,7 @@ pub(crate) struct Installation {
 
 impl Installation {
     pub(crate) fn new(plan: &Plan, node: usize) -> Self {
-        Self { wants_apache: plan.apache_nodes.is_some_and(|nodes| nodes >> node & 1 == 1), zkd_files: None }
+        Self { wants_apache: plan.apache_nodes.is_some_and(|nodes| nodes >> node & 1 == 1), ..Self::default() }
     }
 
     /// Whether the last process that was started runs Apache.
@@ -36,7 +39,7 @@ impl Installation {
 
     /// Completes a migration before a process starts.
     pub(crate) fn prepare_start(&mut self, disk: &SimDisk) {
-        if self.wants_apache == self.is_apache() {
+        if self.wants_apache == self.is_apache() || self.has_lost_power {
             return;
         }
         disk.set_fuse(None);
@@ -103,8 +106,11 @@ impl World {
         self.pause_until(leader, until);
     }
 
-    /// Installs the other program on a machine, and restarts its server.
+    /// Installs the other program on a machine, and restarts its server. Data without marks need a znode in common (D3).
     pub(crate) fn migrate(&mut self, node: usize) {
+        if !self.invariants.is_anchored() {
+            return;
+        }
         self.trace(|world| format!("{} is migrated", world.name(node)));
         self.servers[node].installation.wants_apache ^= true;
         if self.servers[node].process.is_some() && self.random.u32(0..4) == 0 {

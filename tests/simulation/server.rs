@@ -201,6 +201,7 @@ impl World {
             "[durability] {} starts, and a power cut could undo {unflushed:?}",
             self.name(node)
         );
+        self.servers[node].installation.has_lost_power = false;
         let (last, epochs) = (recovered_state.durable.zxid(), recovered_state.epochs);
         let name = if self.is_apache(node) { "Apache" } else { "zkd" };
         self.trace(|world| format!("{} starts {name}, last txn {last}, epochs {epochs:?}", world.name(node)));
@@ -364,7 +365,7 @@ impl World {
         match death {
             Death::Kill => server.disk.process_ended(),
             Death::PowerCut => {
-                server.powered = false;
+                (server.powered, server.installation.has_lost_power) = (false, server.installation.is_apache());
                 // A new configuration may not be on disk yet. The removal of one is on disk before the log continues
                 // without it.
                 let is_news = server.members.newest().version() > server.members_before.newest().version();

@@ -104,12 +104,13 @@ impl Leader {
     /// count; one that is not synchronised yet does, because it may be waiting for this disk.
     pub(super) fn check_disk(&self, core: &mut Core, now: Now) -> Outcome {
         let (durable, stalled_ms) = (core.log.durable.zxid(), core.detector.log_stalled_ms(now));
-        // Then no ACK is read, so nothing is committed, and every follower seems to lag.
+        // Then ACKs are left unread, so nothing is committed, and followers seem to lag or to be silent.
         let is_backlogged = core.detector.backlogged_ms.is_some_and(|at| now.steady_ms <= at + core.peer_timeout_ms());
         let is_too_long = stalled_ms >= DISK_STALL_MS.max(2 * core.silence_max_ms())
             && (is_backlogged || stalled_ms >= core.log_stall_max_ms() && !core.detector.has_overdue_session);
         let is_faster = |learner: &LearnerHandler| {
             !learner.is_synced()
+                || is_backlogged && now.steady_ms > learner.heard_ms + core.peer_timeout_ms() / 2
                 || learner.acked > durable && (is_backlogged || learner.lag_ms(now.steady_ms) <= stalled_ms / 4)
         };
         if !is_too_long || !self.has_quorum_of(core, false, is_faster) {

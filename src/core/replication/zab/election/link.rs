@@ -61,9 +61,11 @@ impl ElectionLink {
         }
     }
 
-    /// An attempt to connect has ended, successfully or not. After a failure, the next notification causes another.
-    pub const fn dial_ended(&mut self) {
+    /// An attempt to connect has ended, successfully or not. After a failure, the next notification causes another. Returns
+    /// whether the other server has connected meanwhile, so that a failure says nothing about it.
+    pub const fn dial_ended(&mut self) -> bool {
         self.is_dialling = false;
+        self.is_connected
     }
 
     /// There is a new connection, from either side. The waiting message may be a vote of an earlier election, so it is dropped:
