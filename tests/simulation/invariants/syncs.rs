@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
 use zkd_core::replication::zab::{LearnerRequest, Packet};
 use zkd_core::wire::ids::{LinkId, SessionId, Zxid};
 use zkd_core::wire::proto::OpCode;
@@ -17,6 +18,7 @@ enum Forwarded {
         session: SessionId,
         cxid: i32,
         after: Zxid,
+        body: Bytes,
     },
 }
 
@@ -38,7 +40,15 @@ impl Syncs {
         if (request.op, request.cxid) == (OpCode::CLOSE_SESSION, 0) {
             return;
         }
-        let write = Forwarded::Write { session: request.session, cxid: request.cxid, after: logged };
+        // A client may number its requests anew on each connection. Then a txn's header no longer identifies the earlier write.
+        let is_namesake = |earlier: &Forwarded| matches!(earlier, Forwarded::Write { session, cxid, body, .. } if (*session, *cxid) == (request.session, request.cxid) && *body != request.body);
+        self.waiting.values_mut().for_each(|waiting| waiting.retain(|earlier| !is_namesake(earlier)));
+        let write = Forwarded::Write {
+            session: request.session,
+            cxid: request.cxid,
+            after: logged,
+            body: request.body.clone(),
+        };
         let forwarded = if request.op == OpCode::SYNC { Forwarded::Sync } else { write };
         self.waiting.entry((node, link)).or_default().push_back(forwarded);
     }
@@ -52,7 +62,7 @@ impl Syncs {
                 let body = lineage.body(zxid);
                 let header = LogEntry::decode(&body).expect("a txn that was proposed").header;
                 let is_committed = |request: &Forwarded| {
-                    matches!(*request, Forwarded::Write { session, cxid, after }
+                    matches!(*request, Forwarded::Write { session, cxid, after, .. }
                         if session == header.session && cxid == header.cxid && after < zxid)
                 };
                 let Some(at) = waiting.iter().position(is_committed) else { return };
