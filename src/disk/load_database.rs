@@ -128,6 +128,10 @@ impl RecoveryTarget for TimedLoader<'_> {
     fn apply(&mut self, entry: &LogEntry<'_>, body: &[u8]) -> Result<(), String> {
         self.loader.apply(entry, body)
     }
+
+    fn is_untouched(&self) -> bool {
+        self.loader.is_untouched()
+    }
 }
 
 #[cfg(test)]

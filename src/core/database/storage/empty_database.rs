@@ -1,4 +1,5 @@
-//! Decides whether a member with `db.autocreate=false` may vote with a database that has no txn.
+//! Decides whether a member with `db.autocreate=false` may vote with a database that has no txn, or only a standalone server's
+//! sessions.
 //!
 //! `snapshot.0` does not show that: every start on an empty directory writes one, also that of the standalone server which the
 //! packages start on a new host. The member may be the replacement of one that has acknowledged writes.
@@ -8,7 +9,7 @@ use std::io::{self, ErrorKind};
 use super::disk::{Dir, Disk};
 use super::epochs::{EpochError, EpochFile, read_epoch, write_epoch};
 
-/// Takes the place of the marker `initialize`, which the first start removes, until a start finds a txn.
+/// Takes the place of the marker `initialize`, which the first start removes, until a start finds that the database is not empty.
 const INITIALIZED_FILE: &str = "initialized";
 
 /// Whether an operator has declared the database new, now (`has_marker`) or at an earlier start, or the member has accepted a
@@ -35,7 +36,7 @@ pub(super) fn may_vote_empty(disk: &dyn Disk, has_marker: bool) -> io::Result<bo
     Ok(false)
 }
 
-/// The database has txns, so the permission to vote without any has ended.
+/// The database is not empty, so the permission has ended.
 pub(super) fn forget_initialized(disk: &dyn Disk) -> io::Result<()> {
     match disk.remove(Dir::Snapshots, INITIALIZED_FILE) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

@@ -37,12 +37,17 @@ pub trait RecoveryTarget: SnapshotSink {
     /// # Errors
     /// Why the txn cannot be applied. The server must not start then.
     fn apply(&mut self, entry: &LogEntry<'_>, body: &[u8]) -> Result<(), String>;
+
+    /// Whether it is known that no client has ever changed a znode.
+    fn is_untouched(&self) -> bool {
+        false
+    }
 }
 
 /// The settings of recovery.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecoveryOptions {
-    /// `zookeeper.db.autocreate`: an empty directory, or a database without a txn, counts as new, not as lost.
+    /// `zookeeper.db.autocreate`: an empty directory, or an empty database, counts as new, not as lost.
     pub autocreate: bool,
     /// `zookeeper.snapshot.trust.empty`: if there are logs and no snapshot, the logs are replayed from an empty tree.
     pub trust_empty_snapshot: bool,
@@ -308,7 +313,9 @@ pub fn recover(
         return Err(error.into());
     }
     let mut is_lost = has_lost_txns(disk, options, marker, log.last, &mut notes)?;
-    let needs_permission = log.last == Zxid::ZERO && options.is_ensemble_member && !options.autocreate;
+    // A standalone server logs the sessions of clients that only read.
+    let is_empty = log.last == Zxid::ZERO || log.last.epoch() == 0 && target.is_untouched();
+    let needs_permission = is_empty && options.is_ensemble_member && !options.autocreate;
     if !is_lost && (origin == DatabaseOrigin::Lost || needs_permission && !may_vote_empty(disk, marker)?) {
         notes.push(RecoveryNote::NotVoting);
         is_lost = true;
@@ -316,7 +323,7 @@ pub fn recover(
     if is_lost {
         target.reset();
         (origin, log.last, log.count) = (DatabaseOrigin::Lost, Zxid(-1), 0);
-    } else if log.last > Zxid::ZERO {
+    } else if !is_empty {
         forget_initialized(disk)?;
     }
     let (last_zxid, replayed) = (log.last, log.count);

@@ -28,6 +28,7 @@ struct Told {
     loaded: Option<Zxid>,
     applied: Vec<i64>,
     refuses: Option<i64>,
+    is_untouched: bool,
 }
 
 impl SnapshotSink for Told {
@@ -43,7 +44,12 @@ impl SnapshotSink for Told {
 
 impl RecoveryTarget for Told {
     fn reset(&mut self) {
-        *self = Self { resets: self.resets + 1, refuses: self.refuses, ..Self::default() };
+        *self =
+            Self { resets: self.resets + 1, refuses: self.refuses, is_untouched: self.is_untouched, ..Self::default() };
+    }
+
+    fn is_untouched(&self) -> bool {
+        self.is_untouched
     }
 
     fn snapshot_loaded(&mut self, zxid: Zxid, _: &Trailer) {
@@ -158,6 +164,18 @@ fn a_database_without_a_txn_is_empty_until_a_leader_has_replaced_it() {
         assert!(!votes(&disk), "a crash before the leader's database has arrived");
         disk.put(Dir::Snapshots, "currentEpoch", "3");
         assert!(votes(&disk), "an ensemble with epochs and no txn");
+    }
+}
+
+#[test]
+fn the_sessions_of_a_standalone_server_are_no_database() {
+    for (zxid, is_untouched, is_lost) in [(1, true, true), (1, false, false), (0x1_0000_0001, true, false)] {
+        let disk = MemoryDisk::new();
+        snapshot(&disk, 0);
+        log(&disk, &[zxid]);
+        let options = RecoveryOptions { autocreate: false, ..member() };
+        let recovered = recover(&disk, &options, &mut Told { is_untouched, ..Told::default() }).expect("starts");
+        assert_eq!(recovered.origin == DatabaseOrigin::Lost, is_lost, "{zxid:x} {is_untouched}");
     }
 }
 

@@ -150,6 +150,10 @@ impl RecoveryTarget for DatabaseLoader {
         self.history.clear();
     }
 
+    fn is_untouched(&self) -> bool {
+        self.database.tree().is_some_and(|tree| tree.is_untouched())
+    }
+
     fn snapshot_loaded(&mut self, zxid: Zxid, trailer: &Trailer) {
         self.database.snapshot_loaded(zxid);
         let digest = trailer.digest.filter(|digest| digest.version == TxnDigest::VERSION);

@@ -112,10 +112,14 @@ impl Core {
         self.log.history.back_from(Zxid(newest.version() - 1)).find_map(|(_, txn)| reconfiguration(txn).ok().flatten())
     }
 
-    /// Whether these members are newer than all that this server knows, and share no address with the active ones.
+    /// Whether these members are newer than all that this server knows, and share no address with the active ones. If they include
+    /// this server, an address must also differ: a wildcard fits any.
     fn is_foreign(&self, members: &Ensemble) -> bool {
+        let mut known =
+            members.common(self.members()).filter(|(one, other)| !one.has_wildcard() && !other.has_wildcard());
         members.version() > self.membership().newest().version()
             && !members.common(self.members()).any(|(one, other)| one.shares_address(other))
+            && (members.server(self.me()).is_none() || known.next().is_some())
     }
 
     /// Finds out the members at the start of the server. Committed members outrank the files, which configuration management
@@ -136,7 +140,7 @@ impl Core {
             !is_recovered && is_foreign && self.is_foreign(newest)
         };
         match history.as_ref().filter(is_in_doubt) {
-            Some(foreign) if self.has_moved_from(foreign) => self.keep_configured_members(foreign),
+            Some(foreign) if foreign.server(self.me()).is_some() => self.keep_configured_members(foreign),
             // This server may have been removed, and then its files name a quorum that no longer exists.
             Some(_) => return self.abstain(OTHER_ENSEMBLE),
             None => {
@@ -145,12 +149,6 @@ impl Core {
             }
         }
         self.publish_members(now);
-    }
-
-    /// Whether this server is one of these foreign members, and its files give them other addresses.
-    fn has_moved_from(&self, foreign: &Ensemble) -> bool {
-        foreign.server(self.me()).is_some()
-            && foreign.common(self.members()).any(|(one, other)| !one.has_wildcard() && !other.has_wildcard())
     }
 
     /// The files apply. Without a version, they get one from the next leader that is newer than any in the log.
