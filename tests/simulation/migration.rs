@@ -19,8 +19,8 @@ type ZkdFiles = Vec<(Dir, String, Vec<u8>)>;
 pub(crate) struct Installation {
     /// The next process runs Apache.
     wants_apache: bool,
-    /// Apache has not started since its machine lost power. It has to recover its log first, because no record tells zkd how much
-    /// of it was flushed (docs/files.md).
+    /// Apache has not started since its machine lost power. No record tells zkd how much of that log was flushed, so it may take a
+    /// hole for damage (docs/files.md).
     pub(crate) has_lost_power: bool,
     /// Set from a start of Apache until the next start of zkd: zkd's own files as zkd has left them. Apache neither reads nor
     /// updates them, but the simulated storage would.
@@ -39,7 +39,7 @@ impl Installation {
 
     /// Completes a migration before a process starts.
     pub(crate) fn prepare_start(&mut self, disk: &SimDisk) {
-        if self.wants_apache == self.is_apache() || self.has_lost_power {
+        if self.wants_apache == self.is_apache() {
             return;
         }
         disk.set_fuse(None);

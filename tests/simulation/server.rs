@@ -181,6 +181,9 @@ impl World {
             history_txns: self.plan.history_txns,
             log_files: if self.plan.padded { LogFiles::Padded } else { LogFiles::Exact },
         };
+        if std::mem::take(&mut server.installation.has_lost_power) && !server.installation.is_apache() {
+            server.rot = Rot::Scrubbed;
+        }
         let has_rot = server.rot != Rot::Never;
         let (storage, recovered_state, damage) = match Storage::open_or_repair(&disk, &options, Arc::clone(&auth), true)
         {
@@ -201,7 +204,6 @@ impl World {
             "[durability] {} starts, and a power cut could undo {unflushed:?}",
             self.name(node)
         );
-        self.servers[node].installation.has_lost_power = false;
         let (last, epochs) = (recovered_state.durable.zxid(), recovered_state.epochs);
         let name = if self.is_apache(node) { "Apache" } else { "zkd" };
         self.trace(|world| format!("{} starts {name}, last txn {last}, epochs {epochs:?}", world.name(node)));
