@@ -25,24 +25,24 @@ from support.program import argument_parser, chosen_kind, run_parts
 from support.reconfig_ensemble import ReconfigEnsemble, ReconfigMember, dynamic_file, keeping_config, wait_for_version
 
 SETTINGS = {"tickTime": "500", "reconfigEnabled": "true", "skipACL": "yes"}
-# The members that the servers start with, and those after one reconfiguration.
-FIRST_VERSION, SECOND_VERSION = "100000000", "100000002"
+# The members that the servers start with.
+FIRST_VERSION = "100000000"
 CONNECT_SECONDS = 3
 
 
-def config_files(member, port_names):
+def config_files(member, port_names, second_version):
     """The server's configuration files: {name: text, or sorted lines of zoo.cfg}. Ports and directory have names.
 
-    Apache writes the lines of zoo.cfg in any order.
+    Apache writes the lines of zoo.cfg in any order. `second_version` has a name too: zkd uses a zxid to begin the epoch.
     """
     found = {}
     for name in sorted(os.listdir(member.server.work)):
         if not name.startswith("zoo.cfg"):
             continue
         with open(os.path.join(member.server.work, name)) as f:
-            text = f.read().replace(member.server.work, "DIR")
+            text = f.read().replace(member.server.work, "DIR").replace(second_version, "SECOND")
         text = re.sub(r"\d{5}", lambda port: port_names.get(port[0], port[0]), text)
-        found[name] = sorted(text.splitlines(True)) if name == "zoo.cfg" else text
+        found[name.replace(second_version, "SECOND")] = sorted(text.splitlines(True)) if name == "zoo.cfg" else text
     return found
 
 
@@ -58,8 +58,8 @@ def files_after_each_step(kind, ensemble_class):
             port_names[str(member.port)] = "CLIENT%d" % member.number
             port_names.update(zip(map(str, member.ports), ("QUORUM%d" % member.number, "ELECTION%d" % member.number)))
 
-        def read_files(step):
-            steps[step] = {member.number: config_files(member, port_names) for member in ensemble}
+        def read_files(step, second_version="SECOND"):
+            steps[step] = {member.number: config_files(member, port_names, second_version) for member in ensemble}
 
         ensemble.wait_for_roles()
         wait_for_version(ensemble, FIRST_VERSION)
@@ -67,15 +67,15 @@ def files_after_each_step(kind, ensemble_class):
         if ensemble_class is not ReconfigEnsemble:
             return steps
         with ensemble[1].connect() as client:
-            client.reconfig(joining="server.4=127.0.0.1:1:2:observer;127.0.0.1:3")
+            version = client.reconfig(joining="server.4=127.0.0.1:1:2:observer;127.0.0.1:3").rpartition("version=")[2]
             client.close_session()
-        wait_for_version(ensemble, SECOND_VERSION)
+        wait_for_version(ensemble, version)
         wait_until(lambda: not any(os.path.exists(dynamic_file(member, "next")) for member in ensemble), "zoo.cfg.dynamic.next stays")
-        read_files("reconfiguration")
+        read_files("reconfiguration", version)
         ensemble.stop()
         ensemble.launch()
         ensemble.wait_for_roles()
-        read_files("restart")
+        read_files("restart", version)
         ensemble.assert_no_errors()
     return steps
 
