@@ -73,6 +73,7 @@ impl World {
             self.die(other, Death::Kill);
             if is_migration {
                 remove_text_files(&self.servers[other].disk);
+                self.locks.has_lost_record = true;
                 self.servers[other].committed = Zxid::ZERO;
             }
         }
