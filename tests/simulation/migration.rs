@@ -1,6 +1,7 @@
 //! Ensembles in which some members run Apache, and an operator who migrates members to zkd and back on the same disk.
 
 use zkd_core::database::storage::disk::read_if_exists;
+use zkd_core::database::storage::flushed_zxid::create_flushed;
 use zkd_core::database::storage::{Dir, Disk};
 
 use super::plan::{Plan, Timing};
@@ -48,6 +49,10 @@ impl Installation {
             std::mem::replace(&mut self.zkd_files, self.wants_apache.then_some(taken)).unwrap_or_default()
         {
             disk.replace(dir, &name, &mut |out| out.write_all(&bytes)).expect("a disk that works");
+        }
+        // The model borrows zkd's recovery. With this file, that ends the log at a hole, as Apache's does.
+        if self.wants_apache {
+            create_flushed(disk).expect("a disk that works");
         }
     }
 }
