@@ -68,8 +68,8 @@ impl Leader {
                     .any(|learner| learner.sid == Some(sid) && learner.stage > LearnerStage::EpochSent)
         };
         // A quorum without an epoch shows that there has been no leader: the sessions are a standalone server's.
-        let has_sessions = core.epochs.current > 0 && !core.database.read().sessions().is_empty();
-        list.retain(|sid, until_ms| has_sessions && !is_here(*sid) && *until_ms > now.steady_ms);
+        let is_needed = core.epochs.current > 0 && !core.database.read().sessions().is_empty();
+        list.retain(|sid, until_ms| is_needed && !is_here(*sid) && *until_ms > now.steady_ms);
         list.values_mut().for_each(|until_ms| *until_ms = end_ms.min(*until_ms));
         core.provenance.unleased = Some(list.clone());
         self.unleased.inherited = list;
