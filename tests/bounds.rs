@@ -174,12 +174,12 @@ fn a_long_multi_read_is_prepared_in_slices_and_shows_the_tree_at_its_end() {
     reader.send(&server, OpCode::MULTI_READ, &body);
     assert!(reader.connection.lock().has_long_read() && reader.connection.lock().expects_much());
     let mut read = LongRead::default();
-    assert!(!read.advance(&server.database.read(), &reader.connection, 0));
+    assert!(!reader.advance(&server, &mut read));
     // The first two are encoded already, and the last one is not.
     let changes = [set("/z0", &"y".repeat(1_000_000)), set("/z1", "short"), set("/z8", "short")];
     writer.write(&mut server, OpCode::MULTI, &multi(OpCode::SET_DATA, changes.into_iter()));
     server.flush();
-    while !read.advance(&server.database.read(), &reader.connection, 0) {}
+    while !reader.advance(&server, &mut read) {}
     let sliced = all_output(&reader);
     // A write behind it makes the server answer at once.
     let mut other = server.connect();
@@ -199,7 +199,7 @@ fn a_multi_read_for_which_there_is_no_memory_is_refused() {
     for (reads, error) in [(11, ErrorCode::OK), (13, ErrorCode::BAD_ARGUMENTS)] {
         client.send(&server, OpCode::MULTI_READ, &multi(OpCode::GET_DATA, (0..reads).map(|_| get("/z", false))));
         let mut read = LongRead::default();
-        while !read.advance(&server.database.read(), &client.connection, 0) {}
+        while !client.advance(&server, &mut read) {}
         assert_eq!(all_output(&client)[16..20], error.0.to_be_bytes(), "{reads} reads");
     }
 }

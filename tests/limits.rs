@@ -268,6 +268,35 @@ fn the_caches_of_the_largest_holder_go_on() {
     assert_eq!(watch(&server, &mut largest, paths(9000..9002)), 1, "the first znode exists");
 }
 
+/// A cache has the most watches. 20 instances of another application watch znodes that do not exist, or no longer do.
+#[test]
+fn a_leak_in_many_instances_is_not_blamed_on_a_cache() {
+    for is_persistent in [false, true] {
+        let mut server = Server::new();
+        let limits = DatabaseLimits { watches: ElasticShare::fixed(300_000), ..DatabaseLimits::NONE };
+        server.database.write().set_limits(limits);
+        let (mut cache, mut writer) = (connect(&mut server), connect(&mut server));
+        pipeline(&mut server, &mut cache, paths(0..1500).map(|path| persistent(&path, 0)));
+        assert_eq!(watch(&server, &mut cache, paths(0..1500)), 1500);
+        let mut instances = [(); 20].map(|()| connect(&mut server));
+        for (number, path) in paths(5000..8000).enumerate() {
+            let instance = &mut instances[number % 20];
+            if is_persistent {
+                pipeline(&mut server, &mut writer, [persistent(&path, 0)]);
+                instance.send(&server, OpCode::ADD_WATCH, &[&get(&path, false)[..], &[0; 3]].concat());
+                pipeline(&mut server, &mut writer, [delete(&path)]);
+                server.database.read().close_largest_watchers(&mut Vec::new());
+            } else {
+                watch(&server, instance, [path].into_iter());
+            }
+        }
+        assert!(
+            instances.iter().any(|instance| instance.connection.lock().is_cut()) && !cache.connection.lock().is_cut()
+        );
+        assert_eq!(watch(&server, &mut cache, paths(9000..9010)), 10, "it may also wait for a few znodes");
+    }
+}
+
 #[test]
 fn a_session_has_no_more_watches_than_its_limit() {
     let mut server = Server::new();

@@ -62,13 +62,12 @@ impl Server {
     }
 
     fn give(&mut self, input: Input) {
-        let mut wake = Vec::new();
-        self.peer.handle(self.now, input, &mut wake);
+        self.peer.handle(self.now, input);
         while let Some(output) = self.peer.poll_output() {
             if let Output::Append(txns) = output
                 && let Some((zxid, _)) = txns.last()
             {
-                self.peer.handle(self.now, Input::Durable(Durable::after_flush(*zxid)), &mut wake);
+                self.peer.handle(self.now, Input::Durable(Durable::after_flush(*zxid)));
             }
         }
     }

@@ -12,7 +12,7 @@ from .bench import Bench
 from .rows import Row, load
 
 PARENT = "/parent"
-CLIENTS, MISSED = 1000, 10_000
+CLIENTS, MISSED = 1000, 500
 BATCH = 2000
 SET_WATCHES_XID, SET_WATCHES_2, GET_CHILDREN = -8, 105, 8
 # The other clients run for this long, which must cover the whole event.
@@ -72,13 +72,14 @@ def long_list(port: int, count: int) -> Iterator[Callable[[], object]]:
 
 @contextlib.contextmanager
 def catch_up(port: int) -> Iterator[Callable[[], object]]:
-    with servers.Client(port) as writer:
-        writer.create(PARENT)
-        # Four empty lists, then one recursive watch.
-        request = struct.pack(">iiq6i", SET_WATCHES_XID, SET_WATCHES_2, writer.zxid, 0, 0, 0, 0, 1, len(PARENT)) + PARENT.encode()
-        create_children(writer, MISSED)
     with contextlib.ExitStack() as stack, selectors.DefaultSelector() as waiting:
-        sockets = [stack.enter_context(servers.Client(port)).conn.s for _ in range(CLIENTS)]
+        # Nothing from before a session is replayed.
+        sockets = [stack.enter_context(servers.Client(port, timeout_ms=120_000)).conn.s for _ in range(CLIENTS)]
+        with servers.Client(port) as writer:
+            writer.create(PARENT)
+            # Four empty lists, then one recursive watch.
+            request = struct.pack(">iiq6i", SET_WATCHES_XID, SET_WATCHES_2, writer.zxid, 0, 0, 0, 0, 1, len(PARENT)) + PARENT.encode()
+            create_children(writer, MISSED)
 
         def set_watches() -> None:
             for one in sockets:

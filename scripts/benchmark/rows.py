@@ -101,9 +101,17 @@ RECIPES = [
 BYSTANDER_FIGURES = (Figure("longest get or set of others", "max_us", "µs"), Figure("the same before", "undisturbed_us", "µs"),
                      Figure("duration", "event_ms", "ms"))
 BESIDE = [
-    Row("beside-catch-up", "bystanders", "1,000 persistent watches catch up on 10,000 changes", BYSTANDER_FIGURES, floor=False),
+    Row("beside-catch-up", "bystanders", "1,000 persistent watches catch up on 500 changes", BYSTANDER_FIGURES, floor=False),
     # Last, because the removal of its files delays flushes.
     Row("beside-list", "bystanders", "first list of {children:,} children", BYSTANDER_FIGURES, floor=False),
+]
+
+RECONNECT = [
+    Row("reconnect", "reconnect", "{clients:,} clients with persistent watches reconnect beside 5,000 sets/s", (
+        Figure("CPU in 10 s", "cpu_seconds", "s"),
+        Figure("time until all are served", "seconds", "s"),
+        Figure("connections given up", "given_up", ""),
+    ), floor=False),
 ]
 
 ZONE_FIGURES = (Figure("p50 of a write at a follower", "p50_us", "µs"), Figure("p50 of a new session there", "session_us", "µs"),
@@ -347,7 +355,7 @@ SCALING = [
              Figure("memory per znode, all servers", "server_bytes_per_znode", "bytes"))),
 ]
 
-ROWS = [*STANDALONE, *OPERATIONS, *RECIPES, *THREE, *ONE, *ZONES, *TLS, *BIG, *BESIDE, *WATCH, *MEMORY, *TREE, *IDLE, *LATENCY,
+ROWS = [*STANDALONE, *OPERATIONS, *RECIPES, *THREE, *ONE, *ZONES, *TLS, *BIG, *BESIDE, *RECONNECT, *WATCH, *MEMORY, *TREE, *IDLE, *LATENCY,
         *FAILOVER, *FLOOD, *large_tree("large"), *large_tree("huge"), *ROBUST, *BACKUP, *SCALING]
 BY_NAME = {row.name: row for row in ROWS}
 GROUPS = list(dict.fromkeys(row.group for row in ROWS))

@@ -103,17 +103,7 @@ fn admit(
     port: ClientPortKind,
     client: SocketAddr,
 ) -> Option<Arc<ClientConnection>> {
-    let connection = context.connections.admit(limits, (port, client), context.clock.now(), &context.statistics);
-    if let (None, Some(limits)) = (&connection, limits) {
-        tracing::warn!(
-            %client,
-            per_address_max = limits.connections_per_address_max.unwrap_or(0),
-            total_max = limits.connections_max.unwrap_or(0),
-            "too many connections; closing the new one. Find out why this client opens so many, or raise maxClientCnxns (for \
-             each address) or maxCnxns (for all)"
-        );
-    }
-    connection
+    context.connections.admit(limits, (port, client), context.clock.now(), &context.statistics)
 }
 
 /// Serves a plaintext connection, or one that may begin with a TLS handshake.

@@ -12,25 +12,14 @@ use super::rebalance::Comebacks;
 use crate::config::Config;
 use crate::database::auth::SettingsZnode;
 use crate::database::auth::{Identities, Identity};
-use crate::database::pipeline::{ClientConnection, ClientPortKind, ConnectionPhase, ConnectionState, ServerStatistics};
+use crate::database::pipeline::{ClientConnection, ClientPortKind, ConnectionPhase, Database, ServerStatistics};
 use crate::database::tree::Tree;
 use crate::wire::id_table::IdTable;
-use crate::wire::ids::{ConnectionId, Zxid};
+use crate::wire::ids::{ConnectionId, SessionId, Zxid};
+use crate::wire::proto::ConnectRequest;
 
-/// If this many requests of one connection wait for a write to be applied, the connection is not read.
-const WAITING_MAX: usize = 1000;
-/// The same limit in bytes of waiting requests.
-const WAITING_BYTES_MAX: usize = 16 << 20;
-/// If a connection has this many bytes of unsent responses, it is not read.
-pub(super) const UNSENT_BYTES_MAX: usize = 1 << 20;
-
-/// Whether a connection that has a session has so little in flight that it takes another request.
-pub(super) fn takes_requests(state: &ConnectionState) -> bool {
-    state.waiting() < WAITING_MAX
-        && state.waiting_bytes() < WAITING_BYTES_MAX
-        && state.unsent() < UNSENT_BYTES_MAX
-        && !state.expects_much()
-}
+/// A surplus connection has this long to resume a session, ms.
+const SURPLUS_MS: u64 = 1000;
 
 /// Whether the server has opened this connection to itself. Such a connection has port 0, which no TCP client has. It does not
 /// count as a client, and neither a drain nor rebalancing refuses or closes it.
@@ -75,10 +64,35 @@ struct ConnectionTable {
     connections: IdTable<Arc<ClientConnection>>,
     /// Connections that may not have asked for a session yet, the oldest first, with the time they were accepted, ms.
     newcomers: VecDeque<(u64, ConnectionId)>,
-    /// For each port and client address, the number of connections and the identities that all of them start with.
-    per_address: HashMap<(ClientPortKind, IpAddr), (usize, Identities)>,
+    per_address: HashMap<(ClientPortKind, IpAddr), AddressUse>,
+    /// Connections above the limits, with the time they were accepted, ms. They can only take the seat of another: see
+    /// [`Connections::seat`].
+    surplus: HashMap<ConnectionId, (u64, SeatLimits)>,
     /// See [`Connections::dismiss`].
     dismissed: HashSet<ConnectionId>,
+}
+
+/// The connections from one address to one port.
+#[derive(Debug)]
+struct AddressUse {
+    seated: usize,
+    surplus: usize,
+    /// What all of them start with.
+    identities: Identities,
+}
+
+/// `maxClientCnxns` and `maxCnxns`.
+#[derive(Clone, Copy, Debug, Default)]
+struct SeatLimits {
+    per_address: Option<usize>,
+    total: Option<usize>,
+}
+
+impl ConnectionTable {
+    fn has_seat(&self, from: (ClientPortKind, IpAddr), limits: SeatLimits) -> bool {
+        limits.per_address.is_none_or(|max| self.per_address.get(&from).map_or(0, |used| used.seated) < max)
+            && limits.total.is_none_or(|max| self.connections.len() - self.surplus.len() < max)
+    }
 }
 
 impl Connections {
@@ -88,7 +102,7 @@ impl Connections {
         self.shared_settings.lock().is_some_and(|applied| SettingsZnode::find(tree).unwrap_or_default().zxid != applied)
     }
 
-    /// Adds a new connection. `None` if it would exceed one of the `limits`.
+    /// Adds a new connection. Above the `limits`, an address may have as many surplus connections as seated ones; then `None`.
     pub fn admit(
         &self,
         limits: Option<&Config>,
@@ -97,24 +111,79 @@ impl Connections {
         statistics: &Arc<ServerStatistics>,
     ) -> Option<Arc<ClientConnection>> {
         let mut table = self.table.lock();
-        let from_address = table.per_address.get(&(port, address.ip())).map_or(0, |(count, _)| *count);
-        let is_reached = |max: Option<usize>, count: usize| max.is_some_and(|max| count >= max);
-        if limits.is_some_and(|it| {
-            is_reached(it.connections_per_address_max, from_address)
-                || is_reached(it.connections_max, table.connections.len())
-        }) {
-            self.rejected.fetch_add(1, Relaxed);
+        let limits =
+            limits.map(|it| SeatLimits { per_address: it.connections_per_address_max, total: it.connections_max });
+        let (from, limits) = ((port, address.ip()), limits.unwrap_or_default());
+        let has_seat = table.has_seat(from, limits);
+        if !has_seat
+            && (address.port() == 0 || table.per_address.get(&from).is_none_or(|used| used.surplus >= used.seated))
+        {
+            drop(table);
+            self.reject(address, limits);
             return None;
         }
         let id = ConnectionId(self.next_id.fetch_add(1, Relaxed));
-        let same_address = table.per_address.entry((port, address.ip()));
-        let (count, identities) = same_address.or_insert_with(|| (0, [Identity::ip(address.ip())].into()));
-        *count += 1;
+        let unused = || AddressUse { seated: 0, surplus: 0, identities: [Identity::ip(address.ip())].into() };
+        let used = table.per_address.entry(from).or_insert_with(unused);
+        *if has_seat { &mut used.seated } else { &mut used.surplus } += 1;
         let connection =
-            ClientConnection::of(Arc::clone(identities), id, address, port, now.wall_ms, Arc::clone(statistics));
+            ClientConnection::of(Arc::clone(&used.identities), id, address, port, now.wall_ms, Arc::clone(statistics));
+        table.surplus.extend((!has_seat).then_some((id, (now.steady_ms, limits))));
         table.connections.insert(Arc::clone(&connection));
         table.newcomers.push_back((now.steady_ms, id));
         Some(connection)
+    }
+
+    fn reject(&self, client: SocketAddr, limits: SeatLimits) {
+        self.rejected.fetch_add(1, Relaxed);
+        tracing::warn!(
+            target: "zkd::net::accepted", %client, per_address_max = limits.per_address.unwrap_or(0), total_max = limits.total.unwrap_or(0),
+            "too many connections; closing the new one. Find out why this client opens so many, or raise maxClientCnxns (for \
+             each address) or maxCnxns (for all)"
+        );
+    }
+
+    pub(super) fn is_surplus(&self, connection: ConnectionId) -> bool {
+        self.table.lock().surplus.contains_key(&connection)
+    }
+
+    /// Seats a surplus connection whose connect request resumes a session. When a NAT forgets its connections, they stay open here.
+    /// So it replaces the session's old connection from its address, or else one that has missed its ping. The caller must not
+    /// hold the lock of any connection.
+    pub(super) fn seat(&self, new: &ClientConnection, database: &Database, frame: &[u8], now_ms: u64) -> bool {
+        let Ok((_, ConnectRequest { session, password, .. })) = ConnectRequest::decode(frame) else { return false };
+        if session == SessionId::NONE || !database.auth().is_session_password(session, password.unwrap_or_default()) {
+            return false;
+        }
+        let overdue_ms = |old: &ClientConnection| {
+            let state = old.lock();
+            let ping_ms = state.heartbeat()?.heard_ms() + u64::from(state.timeout_ms().unsigned_abs()) / 2;
+            let silent_ms = now_ms.checked_sub(ping_ms).filter(|_| database.sessions().contains_key(&session));
+            if state.session() == session { Some(u64::MAX) } else { silent_ms }
+        };
+        let from = (new.port_kind, new.address().ip());
+        let is_neighbour = |old: &&Arc<ClientConnection>| (old.port_kind, old.address().ip()) == from;
+        let neighbours: Vec<_> = self.table.lock().connections.iter().filter(is_neighbour).cloned().collect();
+        let mut replaceable: Vec<_> = neighbours.iter().filter_map(|old| Some((overdue_ms(old)?, old))).collect();
+        replaceable.sort_unstable_by_key(|(overdue_ms, _)| *overdue_ms);
+        while !self.take_free_seat(new) {
+            let Some((_, old)) = replaceable.pop() else { return false };
+            tracing::debug!(client = %new.address(), old = %old.address(), %session, "a resumed session replaces a connection");
+            let waker = old.lock().cut();
+            waker.into_iter().for_each(std::task::Waker::wake);
+            self.remove(old);
+        }
+        true
+    }
+
+    fn take_free_seat(&self, new: &ClientConnection) -> bool {
+        let (mut table, from) = (self.table.lock(), (new.port_kind, new.address().ip()));
+        let has_seat = table.surplus.get(&new.id).is_some_and(|(_, limits)| table.has_seat(from, *limits));
+        if let Some(used) = table.per_address.get_mut(&from).filter(|_| has_seat) {
+            (used.seated, used.surplus) = (used.seated + 1, used.surplus - 1);
+            table.surplus.remove(&new.id);
+        }
+        has_seat
     }
 
     /// Removes a connection that has ended.
@@ -127,12 +196,15 @@ impl Connections {
             self.has_dismissed.store(!table.dismissed.is_empty(), Relaxed);
         }
         let from = (connection.port_kind, connection.address().ip());
-        if let Some((count, _)) = table.per_address.get_mut(&from) {
-            *count -= 1;
-            if *count == 0 {
+        let surplus = table.surplus.remove(&connection.id);
+        if let Some(used) = table.per_address.get_mut(&from) {
+            *if surplus.is_some() { &mut used.surplus } else { &mut used.seated } -= 1;
+            if used.seated + used.surplus == 0 {
                 table.per_address.remove(&from);
             }
         }
+        drop(table);
+        surplus.into_iter().for_each(|(_, limits)| self.reject(connection.address(), limits));
     }
 
     /// Closes a connection between two requests: it takes no further ones, and ends when those in flight are answered. So every
@@ -198,10 +270,12 @@ impl Connections {
     /// checked once, because one that has asked for a session never goes back to the state before.
     pub fn expire_sessionless(&self, timeout_ms: u64, steady_ms: u64) {
         let overdue: Vec<_> = {
-            let ConnectionTable { connections, newcomers, .. } = &mut *self.table.lock();
+            let ConnectionTable { connections, newcomers, surplus, .. } = &mut *self.table.lock();
             let is_old = |(since, _): &(u64, _)| steady_ms.saturating_sub(*since) > timeout_ms;
             let old = newcomers.iter().take_while(|newcomer| is_old(newcomer)).count();
-            let overdue = newcomers.drain(..old).filter_map(|(_, id)| connections.get(id).cloned()).collect();
+            let late = surplus.iter().filter(|(_, (since, _))| steady_ms > since + SURPLUS_MS).map(|(id, _)| *id);
+            let ids = newcomers.drain(..old).map(|(_, id)| id).chain(late);
+            let overdue = ids.filter_map(|id| connections.get(id).cloned()).collect();
             newcomers.shrink_to(2 * newcomers.len());
             overdue
         };
@@ -251,13 +325,14 @@ mod tests {
         let now = Now { steady_ms: 0, wall_ms: 0 };
         let admit = |port| connections.admit(Some(&limits), (port, LOCAL.into()), now, &statistics);
         let plain = admit(ClientPortKind::Plain).expect("room");
-        assert!(admit(ClientPortKind::Plain).is_none());
+        let surplus = admit(ClientPortKind::Plain).expect("it may resume a session");
+        assert!(connections.is_surplus(surplus.id) && admit(ClientPortKind::Plain).is_none());
         let secure = admit(ClientPortKind::Secure).expect("room");
         assert_eq!(connections.at(ClientPortKind::Secure).len(), 1);
         connections.remove(&plain);
-        assert!(admit(ClientPortKind::Secure).is_none());
+        assert!(admit(ClientPortKind::Secure).is_some_and(|new| connections.is_surplus(new.id)));
         connections.remove(&secure);
-        assert!(admit(ClientPortKind::Secure).is_some());
+        assert!(admit(ClientPortKind::Secure).is_some_and(|new| !connections.is_surplus(new.id)));
     }
 
     #[test]

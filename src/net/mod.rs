@@ -6,7 +6,6 @@
 //! thread with the event loop.
 
 mod accepted;
-mod admission;
 mod client_port;
 mod connection;
 mod connection_group;
@@ -23,7 +22,6 @@ mod rebalance;
 mod throttle;
 mod word_thread;
 
-pub use admission::{AdmissionControl, ClientLimits};
 pub use client_port::{ClientPort, ClientPortConfig, ListenError, check_port_free, listen};
 pub use connections::{Connections, is_own_connection};
 pub(crate) use descriptors::{DescriptorReserve, PortKind};
@@ -42,7 +40,8 @@ use std::sync::atomic::AtomicBool;
 
 use crate::config::Reloadable;
 use crate::database::pipeline::{
-    ClientConnection, ClientPortKind, ServerStatistics, SessionRequest, SharedDatabase, WriteRequest,
+    AdmissionControl, ClientConnection, ClientLimits, ClientPortKind, ServerStatistics, SessionRequest, SharedDatabase,
+    WriteRequest,
 };
 use crate::replication::peer::Input;
 use crate::wire::ids::{ConnectionId, Now};
@@ -118,7 +117,7 @@ pub struct ClientContext {
     pub statistics: Arc<ServerStatistics>,
     /// Limits for connections and requests.
     pub limits: Reloadable<ClientLimits>,
-    /// Throttles for sessions and requests.
+    /// The throttle for new sessions.
     pub throttles: Arc<Throttles>,
     /// What requests wait for.
     pub admission: AdmissionControl,

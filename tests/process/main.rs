@@ -20,6 +20,7 @@ mod clickhouse;
 mod clickhouse_settings;
 mod client_library;
 mod command_line;
+mod connection_limits;
 mod crashes;
 mod delayed_clients;
 mod disk_space;

@@ -275,7 +275,7 @@ impl World {
 
     pub(crate) fn handle(&mut self, node: Node, input: Input) {
         let now = self.clock();
-        self.process(node).peer.handle(now, input, &mut Vec::new());
+        self.process(node).peer.handle(now, input);
         self.settle(node);
     }
 
@@ -284,7 +284,7 @@ impl World {
         let process = self.process(node);
         process.tick_at_ms = 0;
         if process.peer.next_deadline().is_some_and(|at| at <= now.steady_ms) {
-            process.peer.handle(now, Input::Tick, &mut Vec::new());
+            process.peer.handle(now, Input::Tick);
         }
         self.settle(node);
     }

@@ -496,6 +496,13 @@ impl World {
             }
             return;
         }
+        // A ping may overtake requests that wait, or be answered before the server has seen it.
+        if header.xid == ReplyHeader::PING_XID && client.pending.front().is_none_or(|pending| pending.xid != header.xid)
+        {
+            let ping = client.pending.iter().position(|pending| pending.xid == header.xid);
+            ping.and_then(|at| client.pending.remove(at));
+            return;
+        }
         let pending = client.pending.pop_front().expect("[sessions] an answer to nothing");
         assert_eq!(pending.xid, header.xid, "[sessions] answers come in the order of requests");
         let session = client.session;
@@ -506,7 +513,10 @@ impl World {
         match &mut client.persistent_watch {
             // A session's watches end before its ephemerals are deleted.
             Some(_) if pending.request.op() == OpCode::CLOSE_SESSION => {}
-            Some(watch) => watch.has_all_up_to(header.zxid, &self.invariants.model),
+            Some(watch) => {
+                watch.excuse(self.commit_times.last_before(self.now.saturating_sub(2 * client.timeout)));
+                watch.has_all_up_to(header.zxid, &self.invariants.model);
+            }
             None => client.persistent_watch = PersistentWatch::added(&pending, &header),
         }
         if pending.request.op().kind() == OpKind::Write && header.error == ErrorCode::OK {

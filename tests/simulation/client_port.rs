@@ -1,7 +1,10 @@
 //! Connections to client ports.
 
+use zkd_core::config::Config;
+use zkd_core::database::pipeline::{AdmissionControl, SharedDatabase};
 use zkd_core::wire::ids::ConnectionId;
 
+use super::support::client_port::ClientPort;
 use super::support::environment::{ConnId, Environment};
 use super::world::World;
 
@@ -18,6 +21,22 @@ fn conn_of(id: ConnectionId) -> ConnId {
 }
 
 impl World {
+    /// For one seed in four, requests wait for a rate limit, for the throttle, for memory and for turns.
+    pub(crate) fn client_port(&self, node: usize, database: SharedDatabase) -> ClientPort {
+        if self.seed % 4 != 1 || self.is_apache(node) {
+            return ClientPort::new(database);
+        }
+        let mut random = fastrand::Rng::with_seed(self.seed);
+        let lines = [
+            ("rateLimit.all", format!("requests={} writeBytes={} for ip:*", random.u32(5..100), random.u32(300..5000))),
+            ("request_throttle_max_requests", random.u32(0..4).to_string()),
+        ];
+        let settings =
+            Config::parse_embedded(&lines.map(|(key, value)| (key.to_owned(), value))).expect("valid settings");
+        let admission = AdmissionControl::scaled(random.usize(8..16), (random.usize(50..500), 1000), &settings);
+        ClientPort::with_limits(database, admission, settings)
+    }
+
     pub(crate) fn client_connected(&mut self, conn: ConnId) {
         let node = self.network.conns[conn].ends[SERVER_END].node;
         self.process(node).client_port.open(id_of(conn));
@@ -27,9 +46,12 @@ impl World {
     pub(crate) fn server_bytes(&mut self, conn: ConnId, bytes: &[u8]) {
         let node = self.network.conns[conn].ends[SERVER_END].node;
         if self.process(node).client_port.receive(id_of(conn), bytes) && !self.servers[node].paused {
-            self.server_hears(conn);
             self.read_client(node, conn);
+            if self.process(node).client_port.has_read_all(id_of(conn)) {
+                self.server_hears(conn);
+            }
             self.write_client(node, conn);
+            self.plan_turns(node);
         }
     }
 
@@ -58,6 +80,18 @@ impl World {
             self.read_client(node, conn);
             self.write_client(node, conn);
         }
+        self.process(node).client_port.check_holders();
+        self.plan_turns(node);
+    }
+
+    /// Schedules a step for the connections that wait.
+    fn plan_turns(&mut self, node: usize) {
+        let port = &self.process(node).client_port;
+        let due_ms = port.next_deadline();
+        if port.take_woken() {
+            self.plan_step(node);
+        }
+        self.plan_tick(node, due_ms);
     }
 
     /// Closes the connection of one client. Returns whether there was one.

@@ -228,7 +228,7 @@ impl World {
         } else {
             ServerProgram::Zkd(Box::new(QuorumPeer::new(config, recovered_state, now).with_repair_state(now, repair)))
         };
-        let client_port = ClientPort::new(Arc::clone(&storage.database));
+        let client_port = self.client_port(node, Arc::clone(&storage.database));
         self.servers[node].process = Some(Box::new(Process {
             boot,
             program,
@@ -268,22 +268,21 @@ impl World {
         }
         let most = if self.random.u32(0..4) == 0 { self.random.usize(1..4) } else { 1024 };
         let now = self.clock(node);
-        let mut wake = Vec::new();
         let tracing = self.is_traced();
         for _ in 0..most {
             let Some(input) = self.process(node).inbox.pop_front() else { break };
             if tracing {
                 self.trace_input(node, &input);
             }
-            self.process(node).program.machine().handle(now, input, &mut wake);
+            self.process(node).program.machine().handle(now, input);
         }
         let process = self.process(node);
         if process.program.machine().next_deadline().is_some_and(|at| at <= now.steady_ms) {
-            process.program.machine().handle(now, Input::Tick, &mut wake);
+            process.program.machine().handle(now, Input::Tick);
         }
         if process.back_pressure.is_paused() {
             self.trace_input(node, &Input::PeerInputPaused);
-            self.process(node).program.machine().handle(now, Input::PeerInputPaused, &mut wake);
+            self.process(node).program.machine().handle(now, Input::PeerInputPaused);
         }
         self.add_to_fingerprint(node as u64, now.steady_ms);
         self.settle(node);
@@ -311,6 +310,7 @@ impl World {
         if !self.is_foreign(node) {
             self.observe(node);
         }
+        self.commit_times.note(self.now, self.invariants.model.last);
         self.check_settings(node);
         self.serve_clients(node);
         self.check_lock_holders();
@@ -326,10 +326,17 @@ impl World {
             self.plan_step(node);
             return;
         }
-        // A tick that comes too early schedules the next one.
+        let due_ms = process.program.machine().next_deadline();
+        self.plan_tick(node, due_ms);
+    }
+
+    /// Schedules a step. One that comes too early schedules the next one.
+    pub(crate) fn plan_tick(&mut self, node: usize, due_ms: Option<u64>) {
+        let (now, boot) = (self.clock(node), self.boot_of(node));
+        let process = self.process(node);
         let is_needed =
             |at: &u64| *at < process.tick_at_ms || process.tick_at_ms <= now.steady_ms && *at != process.tick_at_ms;
-        if let Some(at) = process.program.machine().next_deadline().filter(is_needed) {
+        if let Some(at) = due_ms.filter(is_needed) {
             process.tick_at_ms = at;
             let in_ms = at.saturating_sub(now.steady_ms);
             let at = (self.now / 1000 + in_ms) * 1000;

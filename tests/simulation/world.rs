@@ -8,6 +8,7 @@ use zkd_core::wire::ids::Now;
 use super::client::{Client, Kept};
 use super::hung_disk::{HungDisk, MAINTENANCE_TICKS};
 use super::invariants::Invariants;
+use super::invariants::persistent_watches::CommitTimes;
 use super::locks::Locks;
 use super::network::{ConnectionKind, Network};
 use super::operations::RunningChange;
@@ -48,6 +49,8 @@ pub(crate) struct World {
     pub(crate) clients: Vec<Client>,
     pub(crate) invariants: Invariants,
     pub(crate) locks: Locks,
+    pub(crate) commit_times: CommitTimes,
+    pub(crate) seed: u64,
     pub(crate) kept: Kept,
     /// How often a server has replaced its damaged database.
     pub(crate) repairs: u64,
@@ -95,6 +98,8 @@ impl World {
             clients,
             invariants,
             locks: Locks::default(),
+            commit_times: CommitTimes::default(),
+            seed,
             kept: Kept::default(),
             oracle: Oracle::default(),
             survival: Survival::default(),

@@ -1,20 +1,41 @@
-//! The client port of a simulated server, as `net::connection` has it: passes the requests of each connection to the
+//! The client port of a simulated server, as `net::connection` has it: passes the bytes of each connection to the
 //! server's core, and returns the answers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::task::{Wake, Waker};
 
-use bytes::{Buf, BytesMut};
+use bytes::BytesMut;
+use zkd_core::config::Config;
 use zkd_core::database::pipeline::{
-    ClientConnection, ConnectionPhase, FrameArrival, LongRead, Received, ServerStatistics, SharedDatabase, disconnect,
-    receive, receive_connect_request,
+    AdmissionControl, ClientConnection, ClientLimits, Intake, IntakeContext, ServerStatistics, SharedDatabase,
+    SocketInput, WaitReason, disconnect, receive_connect_request,
 };
 use zkd_core::replication::peer::Input;
-use zkd_core::wire::ids::ConnectionId;
+use zkd_core::wire::ids::{ConnectionId, Now};
+
+use super::waits::WaitRecord;
 
 struct Connection {
     client: Arc<ClientConnection>,
-    input: BytesMut,
+    /// What the server has not read yet.
+    socket: BytesMut,
+    intake: Intake,
+    /// When its next turn is due, ms.
+    due_ms: Option<u64>,
+    is_idle: bool,
+    record: WaitRecord,
+}
+
+/// Set when it is a connection's turn in a queue.
+#[derive(Default)]
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Relaxed);
+    }
 }
 
 /// The client connections of one process.
@@ -22,18 +43,34 @@ pub(crate) struct ClientPort {
     database: SharedDatabase,
     /// Whether clients may connect.
     pub(crate) serves: bool,
-    statistics: Arc<ServerStatistics>,
+    pub(crate) statistics: Arc<ServerStatistics>,
+    admission: AdmissionControl,
+    limits: ClientLimits,
+    woken: Arc<Woken>,
+    waker: Waker,
     connections: BTreeMap<ConnectionId, Connection>,
 }
 
 impl ClientPort {
+    /// With so much memory that no request of a test waits.
     pub(crate) fn new(database: SharedDatabase) -> Self {
-        Self { database, serves: false, statistics: Arc::default(), connections: BTreeMap::new() }
+        let settings = Config::default();
+        Self::with_limits(database, AdmissionControl::scaled(16 << 10, (1 << 30, 1 << 30), &settings), settings)
     }
 
-    pub(crate) fn open(&mut self, id: ConnectionId) {
+    pub(crate) fn with_limits(database: SharedDatabase, admission: AdmissionControl, settings: Config) -> Self {
+        let (limits, woken) = (ClientLimits::new(&Arc::new(settings)), Arc::<Woken>::default());
+        let (statistics, connections, waker) = (Arc::default(), BTreeMap::new(), Waker::from(Arc::clone(&woken)));
+        Self { database, serves: false, statistics, admission, limits, woken, waker, connections }
+    }
+
+    pub(crate) fn open(&mut self, id: ConnectionId) -> Arc<ClientConnection> {
         let client = ClientConnection::new(id, ([127, 0, 0, 1], 1).into(), 0, Arc::clone(&self.statistics));
-        self.connections.insert(id, Connection { client, input: BytesMut::new() });
+        let (socket, intake, record) = Default::default();
+        let connection =
+            Connection { client: Arc::clone(&client), socket, intake, due_ms: None, is_idle: true, record };
+        self.connections.insert(id, connection);
+        client
     }
 
     /// All connections, in the order of their numbers.
@@ -45,50 +82,109 @@ impl ClientPort {
     pub(crate) fn receive(&mut self, id: ConnectionId, bytes: &[u8]) -> bool {
         let connection = self.connections.get_mut(&id);
         connection.is_some_and(|connection| {
-            connection.input.extend_from_slice(bytes);
+            connection.socket.extend_from_slice(bytes);
+            connection.record.client_sends(bytes);
             true
         })
     }
 
-    /// Handles whole frames while the connection accepts them. Returns the inputs for the server.
+    /// Whether the server has read all that a client has sent.
+    pub(crate) fn has_read_all(&self, id: ConnectionId) -> bool {
+        self.connections.get(&id).is_some_and(|connection| connection.socket.is_empty())
+    }
+
+    /// When the next connection needs a turn although nothing else has happened, ms.
+    pub(crate) fn next_deadline(&self) -> Option<u64> {
+        self.connections.values().filter_map(|connection| connection.due_ms).min()
+    }
+
+    /// Whether a connection needs a turn because another has left a queue. The caller has to give one to all.
+    pub(crate) fn take_woken(&self) -> bool {
+        self.woken.0.swap(false, Relaxed)
+    }
+
+    /// Lets a connection read and handle what it can. Returns the inputs for the server.
     pub(crate) fn read(&mut self, id: ConnectionId, now_ms: u64) -> Vec<Input> {
-        let mut writes = Vec::new();
         let mut inputs = Vec::new();
-        let Some(Connection { client, input }) = self.connections.get_mut(&id) else { return inputs };
-        let database = self.database.read();
-        let mut state = client.lock();
-        while matches!(state.phase(), ConnectionPhase::New | ConnectionPhase::Open)
-            && let Some(length) = input.first_chunk().map(|length| u32::from_be_bytes(*length) as usize)
-            && let Some(frame) = input.get(4..4 + length).map(<[u8]>::to_vec)
-        {
-            input.advance(4 + length);
-            if state.phase() == ConnectionPhase::Open {
-                match receive(&database, client, &mut state, &frame, FrameArrival::at(now_ms)) {
-                    Received::Done => {}
-                    Received::Write(request) => writes.push(request),
-                }
-            } else if self.serves {
-                let request = receive_connect_request(&database, &mut state, client.address(), &frame, |_| true);
-                inputs.extend(request.map(|request| Input::Connect(Arc::clone(client), request)));
-            } else {
-                state.cut();
-            }
-        }
-        if state.has_long_read() {
-            drop(state);
-            let mut read = LongRead::default();
-            while !read.advance(&database, client, now_ms) {}
-        }
-        if !writes.is_empty() {
-            inputs.push(Input::Writes(writes));
-        }
+        while self.turn(id, now_ms, &mut inputs) {}
         inputs
+    }
+
+    /// Gives a connection one turn, and lets it read once. Returns whether it can go on at once.
+    pub(crate) fn turn(&mut self, id: ConnectionId, now_ms: u64, inputs: &mut Vec<Input>) -> bool {
+        let Some(Connection { client, socket, intake, due_ms, is_idle, record }) = self.connections.get_mut(&id) else {
+            return false;
+        };
+        let context = IntakeContext {
+            connection: client,
+            admission: &self.admission,
+            limits: &self.limits,
+            waker: &self.waker,
+            unsent: 0,
+            is_dismissed: false,
+            spare_output: Vec::new,
+        };
+        *is_idle = intake.is_idle(&context);
+        if *is_idle && socket.is_empty() {
+            (record.reason, *due_ms) = (None, None);
+            return false;
+        }
+        let database = self.database.read();
+        let mut give = |intake: &mut Intake, input| {
+            let mut turn = intake.turn(context, &database, input);
+            while turn.advance(Now { steady_ms: now_ms, wall_ms: now_ms.cast_signed() }) {}
+            let mut outcome = turn.end(now_ms);
+            let mut state = client.lock();
+            record.after_turn(&outcome, &state, now_ms);
+            match outcome.connect_request.take() {
+                Some(frame) if self.serves => {
+                    let request = receive_connect_request(&database, &mut state, client.address(), &frame, |_| true);
+                    inputs.extend(request.map(|request| Input::Connect(Arc::clone(client), request)));
+                }
+                Some(_) => drop(state.cut()),
+                None if outcome.writes.is_empty() => {}
+                None => inputs.push(Input::Writes(std::mem::take(&mut outcome.writes))),
+            }
+            *due_ms = outcome.due_ms;
+            (outcome.readable, outcome.has_progressed || outcome.due_ms == Some(now_ms))
+        };
+        let (readable, goes_on) =
+            if *is_idle { (self.admission.large_bytes(), false) } else { give(intake, SocketInput::Nothing) };
+        if goes_on || readable == 0 {
+            *is_idle = false;
+            return goes_on;
+        }
+        if socket.is_empty() {
+            intake.socket_is_empty();
+            return false;
+        }
+        let bytes = socket.split_to(readable.min(socket.len()));
+        give(intake, SocketInput::Bytes(&bytes));
+        *is_idle = false;
+        true
     }
 
     /// Takes the bytes for a client, and whether its connection closes after them.
     pub(crate) fn write(&mut self, id: ConnectionId) -> Option<(Vec<u8>, bool)> {
-        let mut state = self.connections.get(&id)?.client.lock();
-        Some((state.take_out(), state.is_finished()))
+        let Connection { client, socket, record, .. } = self.connections.get_mut(&id)?;
+        let (mut state, mut bytes) = (client.lock(), Vec::new());
+        while state.has_out() {
+            bytes.append(&mut state.take_out());
+        }
+        record.server_sends(&bytes, &state, !socket.is_empty());
+        Some((bytes, state.is_finished()))
+    }
+
+    /// A client that waits for its rate limit or for itself holds nothing. Call this after all connections have read.
+    pub(crate) fn check_holders(&self) {
+        let may_hold = |one: &Connection| {
+            let is_delayed = matches!(one.record.reason, Some(WaitReason::Rate | WaitReason::OwnOutput));
+            !one.is_idle && !is_delayed || one.client.lock().waiting() > 0
+        };
+        assert!(
+            self.connections.values().any(may_hold) || !self.admission.is_in_use(),
+            "[waiting] a connection that is delayed or gone holds a part of a pool"
+        );
     }
 
     /// The connection is closed. Returns the input for the server.

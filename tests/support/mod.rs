@@ -12,3 +12,4 @@ pub(crate) mod log_writer;
 pub(crate) mod quorum_port;
 pub(crate) mod standalone;
 pub(crate) mod storage;
+mod waits;

@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Waker;
 
 use bytes::Bytes;
 use zkd_core::config::Config;
@@ -55,9 +54,8 @@ impl Environment for Server {
     }
 
     fn give(&mut self, (): (), input: Input) {
-        let mut wake = Vec::new();
-        self.peer.handle(self.now, input, &mut wake);
-        wake.into_iter().for_each(Waker::wake);
+        self.peer.handle(self.now, input);
+        self.peer.wake_clients();
         while let Some(output) = self.peer.poll_output() {
             self.carry_out((), output);
         }
@@ -253,8 +251,13 @@ impl Client {
             paths.iter().for_each(|path| body.ustring(path));
         }
         self.send(server, OpCode::SET_WATCHES2, &body);
-        assert!(LongRead::default().advance(&server.database.read(), &self.connection, 0));
+        assert!(self.advance(server, &mut LongRead::default()));
         self.events()
+    }
+
+    /// Works on a deferred read. Returns whether it is answered.
+    pub(crate) fn advance(&self, server: &Server, read: &mut LongRead) -> bool {
+        read.advance(&server.database.read(), &self.connection, &mut self.connection.lock(), server.now.steady_ms)
     }
 
     /// The watch events before the next reply, such as "created /a".

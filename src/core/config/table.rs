@@ -335,9 +335,9 @@ settings! {
     /// Limits on new connections and on requests (features.md, CF-53 to CF-59).
     struct ThrottleConfig {
         in "throttling"
-        /// Maximum number of outstanding requests. At the limit, the server stops reading from all connections. 0 means unlimited.
+        /// Maximum number of outstanding requests. At the limit, requests [wait](overload.md#waiting). 0 means unlimited.
         requests_max: i64 = key("request_throttle_max_requests", "0", integer).misspelt("requestThrottleLimit").shared();
-        /// Maximum time that a throttled connection waits before it checks the limit again, in ms.
+        /// `request_throttle_wait_count` grows by one for each such time that a throttled request waits, in ms.
         stall_ms: u64 = key("request_throttle_stall_time", "100", positive).misspelt("requestThrottleStallTime").shared();
         /// Closes the connection of a stale request, as defined by the next two settings.
         drop_stale: bool = key("request_throttle_drop_stale", "true", flag).misspelt("requestThrottleDropStale").shared();

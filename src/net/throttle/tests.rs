@@ -1,6 +1,5 @@
-use std::sync::atomic::Ordering::Relaxed;
-
 use super::*;
+use crate::config::ThrottleConfig;
 
 fn rules() -> ThrottleConfig {
     ThrottleConfig {
@@ -11,13 +10,12 @@ fn rules() -> ThrottleConfig {
         decrease_ratio: 0.5,
         weighted: true,
         global_weight: 1,
-        requests_max: 2,
         ..ThrottleConfig::default()
     }
 }
 
 fn throttles(throttle: ThrottleConfig) -> Throttles {
-    Throttles::new(&Config { throttle, ..Config::default() }, Arc::default(), Arc::default())
+    Throttles::new(&Config { throttle, ..Config::default() }, Arc::default())
 }
 
 #[test]
@@ -50,30 +48,4 @@ fn an_empty_bucket_raises_the_chance_to_be_refused() {
 fn without_a_limit_all_sessions_are_admitted() {
     let throttles = throttles(ThrottleConfig { tokens: 0, ..rules() });
     assert!((0..1000).all(|_| throttles.admit(SessionId::NONE, 1, 0.0)));
-}
-
-#[test]
-fn stalled_connections_go_on_in_order_when_there_is_room() {
-    struct Woken(Mutex<Vec<u64>>, u64);
-    impl std::task::Wake for Woken {
-        fn wake(self: Arc<Self>) {
-            self.0.lock().push(self.1);
-        }
-    }
-    let throttles = throttles(rules());
-    throttles.statistics.outstanding.store(2, Relaxed);
-    assert!(!throttles.has_room());
-    let wakers: Vec<_> = (0..3).map(|at| Arc::new(Woken(Mutex::default(), at))).collect();
-    for (place, waker) in wakers.iter().enumerate() {
-        throttles.wait(place as u64, &Waker::from(Arc::clone(waker)));
-    }
-    let woken = || wakers.iter().flat_map(|waker| waker.0.lock().clone()).collect::<Vec<_>>();
-    throttles.wake_stalled();
-    assert_eq!(woken(), [0; 0]);
-    throttles.stop_waiting(1);
-    throttles.statistics.outstanding.store(1, Relaxed);
-    throttles.wake_stalled();
-    assert_eq!(woken(), [0]);
-    throttles.stop_waiting(0);
-    assert_eq!(woken(), [0, 2], "the first one has left room for the next");
 }

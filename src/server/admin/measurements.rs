@@ -121,7 +121,7 @@ fn copy_counts(view: &ServerView) {
         (Counter::request_commit_queued, summed(BasicSummary::commit_commit_proc_req_queued)),
     ];
     counted.iter().for_each(|(counter, value)| view.metrics.set(*counter, *value));
-    if !view.throttles.limits_requests() {
+    if view.settings.get().throttle.requests_max <= 0 {
         // No request has waited in the throttle.
         let waits = view.metrics.advanced(AdvancedSummary::request_throttle_queue_time_ms);
         waits.add_times(0, view.metrics.operations().saturating_sub(waits.count()));

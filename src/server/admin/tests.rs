@@ -117,7 +117,7 @@ pub(super) fn view_of(
         database: Arc::new(RwLock::new(database)),
         connections: Arc::new(Connections::default()),
         statistics: Arc::new(ServerStatistics::new(Arc::clone(&metrics))),
-        throttles: Arc::new(Throttles::new(&Default::default(), Arc::default(), Arc::default())),
+        throttles: Arc::new(Throttles::new(&Default::default(), Arc::default())),
         trace_mask: Arc::new(TRACE_MASK.into()),
         metrics,
         top: Arc::default(),

@@ -221,13 +221,12 @@ impl EventLoop {
 
     /// Runs until the server is told to stop and no request is in flight.
     pub(super) async fn run(mut self, mut inbox: EventLoopInbox) {
-        let (mut wake, mut permits, mut file_queries) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut permits, mut file_queries) = (Vec::new(), Vec::new());
         let (mut stopping, mut sessionless_check_ms) = (false, 0);
         loop {
             self.carry_out();
-            wake.drain(..).for_each(Waker::wake);
+            self.peer.wake_clients();
             let write_at = self.follow_files(&mut file_queries);
-            self.executor.clients.throttles.wake_stalled();
             if !self.executor.is_log_behind(self.peer.sync_backlog_bytes()) {
                 permits.clear();
             }
@@ -243,21 +242,22 @@ impl EventLoop {
                 ensemble.quorum.pace(now.steady_ms, &mut inputs.list);
             }
             for input in inputs.list {
-                self.handle(now, input, &mut wake);
+                self.handle(now, input);
             }
             if self.peer.next_deadline().is_some_and(|at| at <= now.steady_ms) {
-                self.handle(now, Input::Tick, &mut wake);
+                self.handle(now, Input::Tick);
             }
             if !permits.is_empty() {
-                self.peer.handle(now, Input::PeerInputPaused, &mut wake);
+                self.peer.handle(now, Input::PeerInputPaused);
             }
             permits.extend(inputs.permits);
             if now.steady_ms >= sessionless_check_ms {
                 sessionless_check_ms = now.steady_ms + SESSIONLESS_CHECK_MS;
-                let clients = &self.executor.clients;
+                let (clients, mut wake) = (&self.executor.clients, Vec::new());
                 clients.connections.expire_sessionless(clients.limits.get().settings.sessionless_ms, now.steady_ms);
                 clients.database.read().fit_clients_beside_tree(&clients.statistics.unread, &mut wake);
                 clients.statistics.unread.close_stalled(&mut wake);
+                wake.into_iter().for_each(Waker::wake);
                 return_free_memory();
             }
             for query in inputs.queries {
@@ -301,10 +301,10 @@ impl EventLoop {
     }
 
     /// Lets the peer handle an input, and measures how long it works on writes.
-    fn handle(&mut self, now: Now, input: Input, wake: &mut Vec<Waker>) {
+    fn handle(&mut self, now: Now, input: Input) {
         let metrics = &self.executor.metrics;
         let timer = WorkTimer::start(metrics);
-        self.peer.handle(now, input, wake);
+        self.peer.handle(now, input);
         let waiting = self.executor.clients.statistics.outstanding.load(Relaxed);
         let has_observers = || {
             let role_status = self.executor.role_status.read();

@@ -8,7 +8,8 @@ use super::settings::{ServerSettings, SettingsError};
 use crate::config::{AcceptedLogins, Config, DynamicConfig, HostResources, QuorumSaslConfig, SharedSettings};
 use crate::database::auth::SettingsZnode;
 use crate::database::auth::sasl::{SaslLogins, SaslMechanism};
-use crate::net::{ClientContext, ClientLimits};
+use crate::database::pipeline::ClientLimits;
+use crate::net::ClientContext;
 use crate::replication::peer::{Input, ReloadedSettings};
 use crate::server::admin::{ServerView, announce};
 use crate::wire::ids::Zxid;
@@ -76,6 +77,7 @@ impl LiveSettings {
         })));
         view.settings.set(Arc::clone(config));
         self.clients.limits.set(ClientLimits::new(&settings.config));
+        self.clients.admission.configure(config);
         view.throttles.configure(config);
         // A query runs after the inputs that were sent before it.
         self.event_loop.inspect(|_| ());

@@ -146,15 +146,15 @@ impl MemoryWatch {
         }
         let (connection, paths) = {
             let database = self.view.database.read();
-            let (watcher, _) = database.with_watches(WatchTable::largest_holder)?;
+            let (watcher, _) = database.with_watches(WatchTable::worst_holder)?;
             (database.watcher(watcher)?, database.with_watches(|watches| watches.num_paths_of(watcher)))
         };
         let (client, session) = (connection.address(), connection.lock().session());
         if !std::mem::replace(&mut self.has_warned_of_watches, true) {
             tracing::warn!(
                 percent, bytes = usage.watches, max = usage.watches_max, %client, %session, paths,
-                "the watches are approaching their share of memoryMaxBytes, where clients with many get no more; this client \
-                 has the most"
+                "the watches are approaching their share of memoryMaxBytes, where clients that leak them get no more; this \
+                 client is the likeliest cause"
             );
         }
         Some(Warning::WatchesNearLimit { percent, max: usage.watches_max, client, paths })

@@ -8,10 +8,10 @@ use parking_lot::RwLock;
 use super::event_loop::EventLoopHandle;
 use super::settings::{ServerSettings, absolute};
 use crate::config::Reloadable;
-use crate::database::pipeline::{ServerStatistics, SharedDatabase};
+use crate::database::pipeline::{AdmissionControl, ClientLimits, ServerStatistics, SharedDatabase};
 use crate::disk::VERSION_DIR;
 use crate::metrics::Metrics;
-use crate::net::{AdmissionControl, ClientContext, ClientLimits, Clock, Connections, Throttles};
+use crate::net::{ClientContext, Clock, Connections, Throttles};
 use crate::replication::peer::{Mode, RoleStatus};
 use crate::security::Tls;
 use crate::server::admin::{
@@ -36,7 +36,7 @@ pub(super) fn server_view(
     if settings.ensemble.is_some() {
         statistics.activity.set_ensemble();
     }
-    let throttles = Arc::new(Throttles::new(&settings.config, Arc::clone(&statistics), Arc::clone(&metrics)));
+    let throttles = Arc::new(Throttles::new(&settings.config, Arc::clone(&metrics)));
     let client_port = settings.client_address.as_ref().map_or(NO_PORT, |client| client.port.into());
     let connections = Arc::new(Connections::default());
     *connections.shared_settings.lock() = settings.config.sharing.is_enabled.then_some(Zxid::ZERO);
@@ -77,7 +77,7 @@ pub(super) fn client_context(
         statistics: Arc::clone(&view.statistics),
         limits: Reloadable::new(ClientLimits::new(&settings.config)),
         throttles: Arc::clone(&view.throttles),
-        admission: AdmissionControl::new(&settings.budget),
+        admission: AdmissionControl::new(&settings.budget, &settings.config),
         serving: AtomicBool::new(view.role_status.read().serves),
     })
 }

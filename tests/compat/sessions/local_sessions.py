@@ -112,7 +112,7 @@ def reconnect(member, client):
 
 
 def move(member, client):
-    """Reconnects, and waits for the claim."""
+    """Reconnects. The sync makes the claim."""
     moved = reconnect(member, client)
     moved.sync()
     return moved

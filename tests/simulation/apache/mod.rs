@@ -16,8 +16,6 @@ mod learner;
 mod state;
 mod sync_table;
 
-use std::task::Waker;
-
 use zkd_core::replication::peer::{Input, Output, PeerConfig, RecoveredState, StateMachine};
 use zkd_core::wire::ids::{Now, Zxid};
 
@@ -47,7 +45,7 @@ impl ApacheMember {
     pub(crate) fn new(config: PeerConfig, recovered: RecoveredState, now: Now) -> Self {
         let state = ApacheState::new(config, recovered, now);
         let mut member = Self { election: FastElection::new(&state), state, role: ApacheRole::Ending };
-        member.handle(now, Input::Tick, &mut Vec::new());
+        member.handle(now, Input::Tick);
         member
     }
 
@@ -123,13 +121,15 @@ impl ApacheMember {
 }
 
 impl StateMachine for ApacheMember {
-    fn handle(&mut self, now: Now, input: Input, _wake: &mut Vec<Waker>) {
+    fn handle(&mut self, now: Now, input: Input) {
         self.state.now = now;
         if let Err(reason) = self.dispatch(input) {
             self.end_role(reason);
         }
         self.change_role();
     }
+
+    fn wake_clients(&mut self) {}
 
     fn poll_output(&mut self) -> Option<Output> {
         self.state.outputs.pop_front()

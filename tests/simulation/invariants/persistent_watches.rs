@@ -1,7 +1,8 @@
 //! While its connection is open, a persistent watch fires once for each committed change, in the order of the txns, and before the
 //! client sees any newer state (ZooKeeper Programmer's Guide, "Persistent, Recursive Watches").
 //!
-//! After a reconnection, a cache that the watch feeds equals the tree, unless the server has reported an incomplete replay.
+//! After a reconnection, a cache that the watch feeds equals the tree, unless the server has reported an incomplete replay, or
+//! the client has missed changes for two session timeouts. Each replayed event is one that watching would have brought.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +14,23 @@ use zkd_core::wire::proto::{ErrorCode, ReplyHeader};
 use super::super::client::Pending;
 use super::super::model::{CHILDREN_CHANGED, DATA_CHANGED, DELETED, Model, WatchEvent};
 use super::super::requests::Request;
+use super::super::schedule::Us;
+
+/// When the last committed txn changed.
+#[derive(Default)]
+pub(crate) struct CommitTimes(Vec<(Us, Zxid)>);
+
+impl CommitTimes {
+    pub(crate) fn note(&mut self, now: Us, last: Zxid) {
+        if self.0.last().is_none_or(|(_, known)| *known != last) {
+            self.0.push((now, last));
+        }
+    }
+
+    pub(crate) fn last_before(&self, time: Us) -> Zxid {
+        self.0[..self.0.partition_point(|(at, _)| *at <= time)].last().map_or(Zxid::ZERO, |(_, last)| *last)
+    }
+}
 
 /// The only watch of a session.
 pub(crate) struct PersistentWatch {
@@ -30,6 +48,8 @@ struct Replay {
     events: Vec<WatchEvent>,
     server: Arc<Metrics>,
     incomplete_before: u64,
+    /// Changes up to this txn are too old to be replayed.
+    excused: Zxid,
 }
 
 fn incomplete_replays(server: &Metrics) -> u64 {
@@ -56,22 +76,34 @@ impl PersistentWatch {
             events: Vec::new(),
             server: Arc::clone(server),
             incomplete_before: incomplete_replays(server),
+            excused: Zxid::ZERO,
         });
         Request::ResumeWatch { path: self.path.clone(), recursive: self.recursive, since }
+    }
+
+    /// A replay that ends now need not have the changes up to this txn.
+    pub(crate) fn excuse(&mut self, zxid: Zxid) {
+        self.replay.iter_mut().for_each(|replay| replay.excused = zxid);
     }
 
     /// The cache works like CuratorCache: it applies a deletion unchecked, and reads the znode after any other event.
     fn check_replay(&mut self, replay: &Replay, zxid: Zxid, model: &Model) {
         let state = |path: &str, at| model.znode(path, at).map(|znode| (znode.czxid, znode.mzxid));
+        self.complete = self.complete.max(replay.excused.min(zxid));
         let changed = self.expected(model).take_while(|event| event.zxid <= zxid);
         let mut cache: BTreeMap<_, _> =
             changed.map(|event| (&*event.path, state(&event.path, self.complete))).collect();
-        for WatchEvent { kind, path, .. } in &replay.events {
+        for (at, event @ WatchEvent { kind, path, .. }) in replay.events.iter().enumerate() {
             let exists = path == "/" || state(path, zxid).is_some();
-            assert_eq!(exists, *kind != DELETED, "[persistent watches] {path} at {zxid} is replayed as {kind}");
+            let is_last = replay.events[at + 1..].iter().all(|later| later.path != *path);
+            assert!(
+                !is_last || exists == (*kind != DELETED),
+                "[persistent watches] {path} at {zxid} is replayed as {kind}"
+            );
+            assert!(model.events.contains(event), "[persistent watches] {event:?} is replayed, and has never happened");
             assert!(self.covers(*kind, path), "[persistent watches] {path} is not watched");
             if *kind != CHILDREN_CHANGED {
-                cache.insert(path, state(path, zxid));
+                cache.insert(path, state(path, zxid).filter(|_| *kind != DELETED));
             }
         }
         if incomplete_replays(&replay.server) == replay.incomplete_before {

@@ -337,7 +337,7 @@ impl World {
 
     fn input(&mut self, id: u8, input: Input) {
         let now = self.clock();
-        self.running(id).peer.handle(now, input, &mut Vec::new());
+        self.running(id).peer.handle(now, input);
         self.carry_out_outputs(id);
     }
 

@@ -25,15 +25,15 @@ pub use info::ConnectionInfo;
 pub use long_read::LongRead;
 pub(super) use pieces::OutputPiece;
 pub use pieces::UnsentMemory;
-pub use queue::WritePermit;
-pub use receive::{FrameArrival, ReceiveTurn, Received, keep_alive, receive, receive_too_long};
+pub use receive::{FrameArrival, Received, receive};
+pub(super) use receive::{ReceiveTurn, keep_alive, receive_too_long};
 
-use self::queue::{LargeRequest, QueuedRequest, RequestQueue, WaitingRead};
+use self::queue::{LargeRequest, QueuedRequest, RequestQueue, WaitingRead, WritePermit};
 
 use super::audit::{AuditRecord, DeletionNote};
 use super::database::Database;
 use super::early_refusal::RefusalReason;
-use super::read::{self, EncodedResults, IfLong};
+use super::read::{self, IfLong};
 use super::read_tally::ReadTally;
 use super::statistics::{ConnectionStatistics, ServerStatistics};
 use crate::database::auth::{AuthConfig, ClientStanding, Identities, Identity};
@@ -53,6 +53,11 @@ pub enum ConnectionPhase {
     Connecting,
     /// The client has a session and sends requests.
     Open,
+    /// The server has no leader. Requests are read and wait, and new output is withheld (rule C1 of docs/replication.md).
+    Held {
+        /// Whether the connection closes once the withheld output is sent.
+        closes: bool,
+    },
     /// The output buffer is still sent; then the socket is closed. Nothing more is read.
     Closing,
 }
@@ -272,6 +277,12 @@ impl ConnectionState {
         self.phase
     }
 
+    /// Whether the connection has a session and is not closing. It may be held.
+    #[must_use]
+    pub const fn is_open(&self) -> bool {
+        matches!(self.phase, ConnectionPhase::Open | ConnectionPhase::Held { closes: false })
+    }
+
     /// Whether the connection is closed without sending the rest.
     #[must_use]
     pub const fn is_cut(&self) -> bool {
@@ -320,11 +331,12 @@ impl ConnectionState {
         self.queue.as_ref().is_some_and(|queue| queue.expected_bytes >= read::SLICE_BYTES)
     }
 
-    /// Keeps `permit` until the last write that was received is answered.
-    pub fn keep_until_written(&mut self, permit: WritePermit) {
-        if let Some(queue) = &mut self.queue {
-            queue.attach(permit);
-        }
+    /// What the last write that was received holds until it is answered.
+    pub(super) fn last_write(&mut self) -> Option<&mut WritePermit> {
+        self.queue.as_mut()?.waiting.iter_mut().rev().find_map(|request| match request {
+            QueuedRequest::Write { permit, .. } => Some(&mut **permit.get_or_insert_default()),
+            QueuedRequest::Read(_) => None,
+        })
     }
 
     /// Notes that the connect request goes to the event loop.
@@ -348,7 +360,7 @@ impl ConnectionState {
     /// Whether the socket is to be closed, because nothing more will be sent.
     #[must_use]
     pub fn is_finished(&self) -> bool {
-        self.phase == ConnectionPhase::Closing && !self.is_held() && self.unsent() == 0
+        self.phase == ConnectionPhase::Closing && self.unsent() == 0
     }
 
     /// Bytes of responses and events that [`ConnectionState::take_out`] has not taken yet.
@@ -405,7 +417,8 @@ impl ConnectionState {
 
     /// Closes the connection after sending the output buffer. Waiting requests are dropped.
     pub fn close(&mut self) -> Option<Waker> {
-        self.phase = ConnectionPhase::Closing;
+        let is_withheld = self.is_held() && !self.is_cut;
+        self.phase = if is_withheld { ConnectionPhase::Held { closes: true } } else { ConnectionPhase::Closing };
         if let Some(queue) = &mut self.queue {
             queue.clear();
         }
@@ -435,7 +448,7 @@ impl ConnectionState {
 
     #[inline]
     pub(super) fn push_event(&mut self, frame: &[u8]) {
-        if self.phase != ConnectionPhase::Open {
+        if !self.is_open() {
             return;
         }
         self.statistics.sent += 1;
@@ -485,11 +498,11 @@ impl ConnectionState {
     }
 
     /// Removes the write that was just committed from the queue. Returns false if the connection was closed meanwhile.
-    pub(super) fn pop_write(&mut self) -> bool {
-        if self.phase != ConnectionPhase::Open {
+    pub(super) fn pop_write(&mut self, now_ms: u64) -> bool {
+        if !self.is_open() {
             return false;
         }
-        let was_first = self.queue.as_mut().is_some_and(|queue| queue.pop_write());
+        let was_first = self.queue.as_mut().is_some_and(|queue| queue.pop_write(now_ms));
         assert!(was_first, "a write was committed that the connection does not wait for: {:?}", self.queue);
         true
     }
@@ -536,13 +549,13 @@ pub(super) fn answer_waiting(
     answer_waiting_with(database, connection, state, now_ms, None)
 }
 
-/// The same, with the results that were encoded ahead for the first read.
+/// The same, for a first read that was deferred.
 fn answer_waiting_with(
     database: &Database,
     connection: &Arc<ClientConnection>,
     state: &mut ConnectionState,
     now_ms: u64,
-    mut encoded: Option<&mut EncodedResults>,
+    mut first: Option<IfLong<'_>>,
 ) -> usize {
     let (mut answered, mut tally) = (0, ReadTally::new(&connection.statistics));
     while let Some(read) = state.queue.as_mut().and_then(|queue| queue.pop_read()) {
@@ -551,8 +564,8 @@ fn answer_waiting_with(
         }
         let WaitingRead { header, received_ms, refusal, .. } = *read;
         let request = ReadRequest { header, body: &read.body, identities: &read.identities, received_ms, refusal };
-        let if_long = match encoded.take() {
-            Some(encoded) => IfLong::Finish(encoded),
+        let if_long = match first.take() {
+            Some(if_long) => if_long,
             None if state.waiting() == 0 => IfLong::Defer,
             None => IfLong::Answer,
         };

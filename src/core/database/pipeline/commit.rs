@@ -325,6 +325,10 @@ impl InFlight {
                 InFlightItem::Answer { error, origin } => origin.answer(error, database, now, wake),
             }
         }
+        if applied.txns > 0 {
+            let last = database.last_zxid();
+            database.timeline.note_time(last, now.steady_ms.cast_signed());
+        }
         applied
     }
 }
@@ -438,7 +442,7 @@ fn answer_client(
         }
         Origin::Reconnected(connection) => {
             let mut state = connection.lock();
-            if state.pop_write() {
+            if state.pop_write(now.steady_ms) {
                 let _reads = answer_waiting(database, connection, &mut state, now.steady_ms);
                 wake.extend(state.take_waker());
                 let unsent = state.unsent_memory();
@@ -450,7 +454,7 @@ fn answer_client(
             connection.statistics().outstanding.fetch_sub(1, Relaxed);
             let mut state = connection.lock();
             let queued = state.waiting();
-            if !state.pop_write() {
+            if !state.pop_write(now.steady_ms) {
                 connection.statistics().count_stale_reply();
                 return;
             }

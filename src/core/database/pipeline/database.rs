@@ -15,7 +15,7 @@ use super::client_connection::{ClientConnection, ConnectionState};
 use super::trace::Tracer;
 use crate::config::Config;
 use crate::database::auth::{AuthConfig, PathAccess};
-use crate::database::session::NO_LEASES;
+use crate::database::session::{NO_LEASES, TxnTimeline};
 use crate::database::storage::snapshot::SnapshotDigest;
 use crate::database::tree::{ChangeListener, Tree, TreeChange, WalkProgress};
 use crate::database::watch::{WatchKind, WatchTable, WatcherId};
@@ -37,6 +37,8 @@ pub struct Database {
     last_zxid: Zxid,
     /// The sessions of the log and the snapshots, with their timeouts, ms.
     sessions: BTreeMap<SessionId, i32>,
+    /// When txns were applied, and sessions began.
+    pub timeline: TxnTimeline,
     /// See [`Database::confirmed_ms`].
     confirmed_ms: AtomicU64,
     watchers: Mutex<Watchers>,
@@ -124,6 +126,7 @@ impl Database {
             tree,
             last_zxid,
             sessions,
+            timeline: TxnTimeline::default(),
             confirmed_ms: AtomicU64::new(NO_LEASES),
             watchers,
             auth,
@@ -191,7 +194,7 @@ impl Database {
     /// all connections must be closed. Snapshots that are being written or sent are aborted.
     pub fn install(&mut self, load: super::DatabaseBuilder) {
         (self.is_fuzzy, self.last_zxid, self.file_walk) = (load.is_fuzzy, load.last_zxid(), None);
-        (self.tree, self.sessions) = load.into_parts();
+        (self.tree, self.sessions, self.timeline) = load.into_parts();
     }
 
     /// Frees the tree until [`Database::install`] brings another.
@@ -230,6 +233,10 @@ impl Database {
     /// Sets the metrics in which reads and writes are counted.
     pub fn set_metrics(&mut self, metrics: &Arc<Metrics>) {
         self.metrics = Arc::clone(metrics);
+    }
+
+    pub(super) fn metrics(&self) -> &Metrics {
+        &self.metrics
     }
 
     /// The metrics that count reads and writes by namespace.
@@ -340,6 +347,7 @@ impl Database {
 
     /// Applies what a txn changes outside of the tree.
     fn apply_outside_tree(&mut self, entry: &LogEntry<'_>) {
+        self.timeline.note_session(entry);
         let session = entry.header.session;
         match entry.txn {
             Txn::CreateSession(timeout_ms) => {
@@ -509,6 +517,7 @@ impl ChangeListener for WatchTrigger<'_> {
         }
         match change {
             TreeChange::Created { path, acl, parent, parent_acl, .. } => {
+                self.watchers.table.set_absent(path, false);
                 self.fire(WatchKind::Data, EventType::Created, path, acl);
                 self.fire(WatchKind::Child, EventType::ChildrenChanged, parent, parent_acl);
             }
@@ -522,6 +531,9 @@ impl ChangeListener for WatchTrigger<'_> {
                     let before: HashSet<_> = self.triggered.iter().copied().collect();
                     self.triggered.extend(after.into_iter().filter(|id| !before.contains(id)));
                     self.send_event(data_watchers, EventType::Deleted, path, acl);
+                }
+                if !self.triggered.is_empty() {
+                    self.watchers.table.set_absent(path, true);
                 }
                 self.fire(WatchKind::Child, EventType::ChildrenChanged, parent, parent_acl);
             }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::database::Database;
 use super::znode_loader::{NewZnodeLoader, SameThreadLoader, ZnodeLoader};
 use crate::database::auth::AuthConfig;
+use crate::database::session::TxnTimeline;
 use crate::database::storage::snapshot_body::{SnapshotBodyFault, SnapshotSink};
 use crate::database::tree::{StoredStat, Tree, TreeBuilder, TreeOptions};
 use crate::wire::ids::{SessionId, Zxid};
@@ -23,6 +24,7 @@ pub struct DatabaseBuilder {
     new_loader: NewZnodeLoader,
     tree: Option<Tree>,
     sessions: BTreeMap<SessionId, i32>,
+    timeline: TxnTimeline,
     last_zxid: Zxid,
     /// Whether the tree may contain effects of txns after [`DatabaseBuilder::last_zxid`].
     pub is_fuzzy: bool,
@@ -45,6 +47,7 @@ impl DatabaseBuilder {
             new_loader,
             tree: None,
             sessions: BTreeMap::new(),
+            timeline: TxnTimeline::default(),
             last_zxid: Zxid::ZERO,
             is_fuzzy: false,
         }
@@ -85,6 +88,8 @@ impl DatabaseBuilder {
     pub fn apply(&mut self, entry: &LogEntry<'_>) {
         let tree = self.tree.get_or_insert_with(|| Tree::new(self.options));
         tree.apply(&entry.header, &entry.txn, &mut (), &mut Vec::new());
+        self.timeline.note_session(entry);
+        self.timeline.note_time(entry.header.zxid, entry.header.time_ms);
         match entry.txn {
             Txn::CreateSession(timeout_ms) => {
                 self.sessions.insert(entry.header.session, timeout_ms);
@@ -115,17 +120,18 @@ impl DatabaseBuilder {
         self.last_zxid = self.last_zxid.max(zxid);
     }
 
-    pub(super) fn into_parts(self) -> (Tree, BTreeMap<SessionId, i32>) {
-        (self.tree.unwrap_or_else(|| Tree::new(self.options)), self.sessions)
+    pub(super) fn into_parts(mut self) -> (Tree, BTreeMap<SessionId, i32>, TxnTimeline) {
+        self.timeline.interrupt();
+        (self.tree.unwrap_or_else(|| Tree::new(self.options)), self.sessions, self.timeline)
     }
 
     /// Returns the finished database.
     #[must_use]
     pub fn finish(self, auth: Arc<AuthConfig>) -> Database {
         let (last_zxid, is_fuzzy) = (self.last_zxid, self.is_fuzzy);
-        let (tree, sessions) = self.into_parts();
+        let (tree, sessions, timeline) = self.into_parts();
         let mut database = Database::new(tree, sessions, last_zxid, auth);
-        database.is_fuzzy = is_fuzzy;
+        (database.is_fuzzy, database.timeline) = (is_fuzzy, timeline);
         database
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A client first asks for a session ([`session_request`]). Each later request takes this path:
 //!
-//! 1. `net` reads a frame from the client's socket and calls [`receive`] with the client's [`ClientConnection`].
+//! 1. `net` gives the bytes from the client's socket to its [`Intake`], which calls [`receive`] for each request that need not wait.
 //! 2. A read is answered at once from the [`Database`], on the same thread ([`read`]). If the client still waits for a write,
 //!    the read waits in the connection's queue until that write is answered.
 //! 3. A write becomes a [`WriteRequest`] for the event loop, the task that calls the peer. A learner forwards it to its leader.
@@ -19,6 +19,7 @@
 //! The rules of semantics.md are in [`prepare`] for writes, and in [`read`] for all other requests.
 
 mod activity;
+mod admission;
 mod answer;
 mod audit;
 mod bulk_work;
@@ -28,6 +29,7 @@ mod database;
 mod database_builder;
 mod early_refusal;
 mod forwarded;
+mod intake;
 mod outstanding_changes;
 mod pending_usage;
 mod prepare;
@@ -42,23 +44,24 @@ mod unread_answers;
 mod znode_loader;
 
 pub use activity::{Activity, BusyPaths, RequestStage, SlowRequest, path_of_request};
+pub use admission::{AdmissionControl, ClientLimits};
 pub(crate) use audit::login_failed;
 pub use audit::{audit_action, audit_server, logged_in};
 pub use bulk_work::BulkPace;
 pub use client_connection::{
     ClientConnection, ClientPortKind, ConnectionInfo, ConnectionPhase, ConnectionState, FrameArrival, LongRead,
-    ReceiveTurn, Received, UnsentMemory, WritePermit, WriteRequest, disconnect, keep_alive, receive, receive_too_long,
+    Received, UnsentMemory, WriteRequest, disconnect, receive,
 };
 pub use commit::{Applied, InFlight, InFlightItem, Origin, SyncBarrier, SyncRequest};
 pub use database::{Database, DatabaseLimits, DigestLog, DigestSample, SharedDatabase};
 pub use database_builder::DatabaseBuilder;
 pub use forwarded::{ForwardedRequests, SyncOutcome};
+pub use intake::{Intake, IntakeContext, IntakeOutcome, IntakeTurn, SocketInput, Wait, WaitReason};
 pub use outstanding_changes::{ChangeCounts, OutstandingChanges};
 pub use prepare::{
     PrepareConfig, Prepared, Requester, SEQUENCE_WARNING, TxnPreparer, makes_ephemeral, multi_result_ops,
     refuse_unsafe_for_apache,
 };
-pub use read::unshared_response_bytes;
 pub use reaper::Reaper;
 pub use session_request::{SessionRequest, receive_connect_request};
 pub use statistics::{ConnectionStatistics, Latency, ServerStatistics};

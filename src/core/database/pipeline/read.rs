@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use self::clickhouse::{Children, is_plain, put_system_znode};
 pub(super) use self::multi::{EncodedResults, IfLong, SLICE_BYTES};
-pub(super) use self::set_watches::is_long_catch_up;
-pub(super) use self::shared::expected_response_bytes;
-pub use self::shared::unshared_response_bytes;
+pub(super) use self::set_watches::restores_much;
+pub(super) use self::shared::{expected_response_bytes, unshared_response_bytes};
+use self::watch_limits::OneShot;
 use super::activity::SLOW_MS;
 use super::answer::put_path_or_null;
 use super::client_connection::{ClientConnection, ConnectionState, ReadRequest};
@@ -100,7 +100,11 @@ pub(super) fn answer(
         state.push_reply(connection.statistics(), LATENCY, (op, request.received_ms, now_ms), header, end);
         return true;
     }
-    if matches!(if_long, IfLong::Defer) && reader.is_long(decoded) {
+    let is_deferred = match decoded {
+        Request::SetWatches(wanted) => !reader.set_watches(state, wanted, request.received_ms, &if_long),
+        read => matches!(if_long, IfLong::Defer) && reader.long_list(read).is_some(),
+    };
+    if is_deferred {
         return false;
     }
     let answer = reader.answer(state, decoded);
@@ -281,12 +285,6 @@ struct ReadContext<'a> {
 }
 
 impl<'a> ReadContext<'a> {
-    /// Whether a request has to wait for its turn among the long reads.
-    #[inline]
-    fn is_long(&self, request: &Request<'_>) -> bool {
-        is_long_catch_up(self.database, request) || self.long_list(request).is_some()
-    }
-
     /// The parent, if the request lists very many children.
     #[inline]
     fn long_list(&self, request: &Request<'_>) -> Option<ZnodeRef<'a>> {
@@ -302,25 +300,25 @@ impl<'a> ReadContext<'a> {
 
     fn answer(&self, state: &mut ConnectionState, request: &Request<'_>) -> Result<ReadResponse<'a>, ErrorCode> {
         match request {
-            Request::Ping => Ok(ReadResponse::Nothing),
+            Request::Ping | Request::SetWatches(_) => Ok(ReadResponse::Nothing),
             Request::Exists(WatchableRead { path, watch }) => self.exists(state, path, *watch),
             Request::GetData(WatchableRead { path, watch }) => {
                 if let Some(data) = self.system_znode(state, path) {
                     return Ok(ReadResponse::SystemZnode { data, with_data: true });
                 }
                 let znode = self.readable(state, path)?;
-                self.try_watch(state, *watch, WatchKind::Data, path)?;
+                self.try_watch(state, *watch, OneShot::Data, path)?;
                 Ok(ReadResponse::Data(znode))
             }
             Request::GetChildren(WatchableRead { path, watch }) => {
                 let znode = self.readable(state, path)?;
-                self.try_watch(state, *watch, WatchKind::Child, path)?;
+                self.try_watch(state, *watch, OneShot::Child, path)?;
                 self.database.prepare_list(znode);
                 Ok(ReadResponse::Children(znode))
             }
             Request::GetChildren2(WatchableRead { path, watch }) => {
                 let znode = self.readable(state, path)?;
-                self.try_watch(state, *watch, WatchKind::Child, path)?;
+                self.try_watch(state, *watch, OneShot::Child, path)?;
                 self.database.prepare_list(znode);
                 Ok(ReadResponse::ChildrenAndStat(znode))
             }
@@ -336,7 +334,8 @@ impl<'a> ReadContext<'a> {
             Request::Sync(path) => Ok(ReadResponse::Path(path.as_ref().map(ToString::to_string))),
             Request::AddWatch(path, mode) => {
                 self.check_path(state, path, PathAccess::Exists)?;
-                self.watch_within_limits(state, path, |watches, id| add_lasting(watches, id, path, *mode))?;
+                let is_absent = self.database.tree().find(path).is_none();
+                self.watch_within_limits(state, path, is_absent, |watches, id| add_lasting(watches, id, path, *mode))?;
                 Ok(ReadResponse::Int(0))
             }
             Request::CheckWatches(path, kind) => {
@@ -344,10 +343,6 @@ impl<'a> ReadContext<'a> {
             }
             Request::RemoveWatches(path, kind) => {
                 self.with_watcher(state, path.as_deref(), |watches, path, id| watches.remove(path, id, *kind))
-            }
-            Request::SetWatches(watches) => {
-                self.set_watches(state, watches);
-                Ok(ReadResponse::Nothing)
             }
             Request::List(list) => self.list(state, list),
             Request::ListRecursive(list) => self.list_recursive(state, list),
@@ -377,7 +372,7 @@ impl<'a> ReadContext<'a> {
         if let Some(znode) = znode {
             self.check_read(znode)?;
         }
-        self.try_watch(state, watch, WatchKind::Data, path)?;
+        self.try_watch(state, watch, znode.map_or(OneShot::Creation, |_| OneShot::Data), path)?;
         znode.map(ReadResponse::Stat).ok_or(ErrorCode::NO_NODE)
     }
 

@@ -4,9 +4,11 @@
 //! still had a quorum afterwards. That moment is *confirmed*. All times are on this server's monotonic clock, in ms.
 
 use std::sync::atomic::{
-    AtomicU32, AtomicU64,
+    AtomicI64, AtomicU32, AtomicU64,
     Ordering::{Relaxed, SeqCst},
 };
+
+use crate::wire::ids::Zxid;
 
 /// In place of a confirmed time: this server expires sessions alone, or its leader confirms nothing.
 pub const NO_LEASES: u64 = u64::MAX;
@@ -23,9 +25,22 @@ pub struct Heartbeat {
     unconfirmed_ms: AtomicU64,
     /// The timeout in the session's createSession txn, which is all that a new leader knows. 0: the session needs no lease.
     logged_timeout_ms: AtomicU32,
+    /// The last txn when the session began as a local one, which the log does not show. Otherwise 0.
+    local_start: AtomicI64,
 }
 
 impl Heartbeat {
+    /// The session is a local one, and begins after this txn.
+    pub fn begin_locally(&self, last: Zxid) {
+        self.local_start.store(last.0, Relaxed);
+    }
+
+    /// See [`Heartbeat::begin_locally`].
+    #[must_use]
+    pub fn local_start(&self) -> Option<Zxid> {
+        Some(Zxid(self.local_start.load(Relaxed))).filter(|zxid| *zxid > Zxid::ZERO)
+    }
+
     /// Notes that the session is active.
     pub fn touch(&self, steady_ms: u64) {
         if steady_ms > self.heard_ms() {

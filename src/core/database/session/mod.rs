@@ -3,9 +3,11 @@
 mod ended;
 mod heartbeat;
 mod password;
+mod timeline;
 mod tracker;
 
 pub use ended::EndedSessions;
 pub use heartbeat::{Heartbeat, NO_LEASES};
 pub use password::password;
+pub use timeline::TxnTimeline;
 pub use tracker::{Session, SessionOwner, SessionTimeoutBounds, Sessions};

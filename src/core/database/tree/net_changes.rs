@@ -1,7 +1,7 @@
 //! Finds the net change of each path that a client's persistent watches cover, since a zxid.
 //!
-//! The client may have had live events after that zxid. So each event is true of the tree as it is now, and a znode that came and
-//! went is reported as deleted.
+//! The client may have had live events after that zxid. So the last event of each path is true of the tree as it is now, and a znode
+//! that came and went is reported as deleted.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -17,27 +17,51 @@ use crate::wire::proto::{EventType, SetWatches};
 /// Limits on the events for one request.
 const EVENTS_MAX: usize = 10_000;
 const PATH_BYTES_MAX: usize = 1 << 20;
+/// The same for the paths that the client may not see.
+const HIDDEN_BYTES_MAX: usize = 16 << 20;
 /// How many znodes are searched if the recent changes do not reach back far enough.
 const WALKED_MAX: usize = 20_000;
-/// How many ancestors of changed znodes are looked at. Only paths of absurd depth need that many.
-const STEPS_MAX: usize = 1 << 20;
-/// This many changes are searched in microseconds.
-const FEW_CHANGES: usize = 32;
+/// How many changes and znodes one search looks at. That takes a few milliseconds.
+const STEPS_MAX: usize = 100_000;
+/// This many take less time than the request's system calls.
+const FEW_STEPS: usize = 256;
+
+/// What a client can have missed.
+#[derive(Clone, Copy, Debug)]
+pub struct CatchUpWindow {
+    /// The changes after this txn.
+    pub since: Zxid,
+    /// Set if that may be far too early. Of the writes that only the tree shows, it is then those of the last so many ms.
+    pub gap_ms: Option<i64>,
+}
 
 /// What has changed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ChangedZnode<'a> {
-    /// One that is gone, with its encoded ACL unless everybody could read it. Children sort before their parents.
+    /// One that was deleted, with its encoded ACL unless everybody could read it. Children sort before their parents.
     Deleted(Reverse<&'a str>, Option<&'a [u8]>),
     /// One that exists. Parents sort before their children.
     Existing(ZnodeId),
+}
+
+/// An event that a client has missed.
+#[derive(Debug)]
+pub struct MissedEvent<'a> {
+    /// The txn that has caused it.
+    pub zxid: Zxid,
+    /// Its type.
+    pub event: EventType,
+    /// Its path.
+    pub path: Cow<'a, str>,
+    /// Its znode.
+    pub znode: ChangedZnode<'a>,
 }
 
 /// The events that a client has missed.
 #[derive(Debug)]
 pub struct NetChanges<'a> {
     /// Oldest first.
-    pub events: Vec<(EventType, Cow<'a, str>, ChangedZnode<'a>)>,
+    pub events: Vec<MissedEvent<'a>>,
     /// Whether there can be no others.
     pub is_complete: bool,
 }
@@ -55,7 +79,7 @@ struct ChangeSearch<'a> {
     tree: &'a Tree,
     since: Zxid,
     found: Vec<FoundChange<'a>>,
-    may_have_deletions: bool,
+    steps_left: usize,
     is_complete: bool,
 }
 
@@ -67,57 +91,106 @@ impl Tree {
 
     /// Whether [`Tree::net_changes`] has next to nothing to search.
     #[must_use]
-    pub fn has_few_changes(&self, since: Zxid) -> bool {
-        self.expected_changes(since) <= FEW_CHANGES
+    pub fn has_few_changes(&self, watches: &SetWatches<'_>, since: Zxid) -> bool {
+        self.search(watches, since, FEW_STEPS).steps_left > 0
     }
 
-    /// How many events [`Tree::net_changes`] can find for recursive watches.
+    /// What the persistent watches of this request have missed, as far as the client `may_see` it.
     #[must_use]
-    pub fn expected_changes(&self, since: Zxid) -> usize {
-        let recent = &self.recent;
-        let writes = if recent.writes_after <= since { recent.writes_since(since).len() } else { EVENTS_MAX };
-        EVENTS_MAX.min(writes + recent.deletions_since(since).len())
+    pub fn net_changes(
+        &self,
+        watches: &SetWatches<'_>,
+        window: CatchUpWindow,
+        may_see: impl FnMut(&MissedEvent<'_>) -> bool,
+    ) -> NetChanges<'_> {
+        let mut search = self.search(watches, window.since, STEPS_MAX);
+        window.gap_ms.into_iter().for_each(|gap_ms| search.drop_old_writes(gap_ms));
+        search.finish(may_see)
     }
 
-    /// What the persistent watches of this request have missed. It takes a few milliseconds at most.
-    #[must_use]
-    pub fn net_changes(&self, watches: &SetWatches<'_>) -> NetChanges<'_> {
-        let since = watches.relative_zxid;
-        let mut search =
-            ChangeSearch { tree: self, since, found: Vec::new(), may_have_deletions: false, is_complete: true };
-        let [single, recursive] = [&watches.persistent, &watches.persistent_recursive]
-            .map(|paths| paths.iter().map(|path| &**path).filter(|path| !path.is_empty()).collect::<BTreeSet<_>>());
-        let tops: BTreeSet<_> = recursive.iter().filter_map(|path| search.find_watched(path)).collect();
-        if !tops.is_empty() && (self.recent.writes_after <= since || !search.walk(&tops)) {
-            search.may_have_deletions = true;
-            search.is_complete &= self.recent.writes_after <= since;
-            search.recent_writes(&tops);
+    fn search(&self, watches: &SetWatches<'_>, since: Zxid, steps: usize) -> ChangeSearch<'_> {
+        let mut search = ChangeSearch { tree: self, since, found: Vec::new(), steps_left: steps, is_complete: true };
+        for (paths, is_recursive) in [(&watches.persistent, false), (&watches.persistent_recursive, true)] {
+            paths.iter().filter(|path| !path.is_empty()).for_each(|path| search.search_path(path, is_recursive));
         }
-        for path in &single {
-            if let Some(id) = search.find_watched(path) {
-                search.note_data(id);
-                search.note_children(id);
-            }
-        }
-        if search.may_have_deletions {
-            search.is_complete &= self.recent.deletions_after <= since;
-            search.recent_deletions(&single, &recursive);
-        }
-        search.finish()
+        search.is_complete &= search.steps_left > 0;
+        search
     }
 }
 
 impl<'a> ChangeSearch<'a> {
-    /// If there is no such znode, the nearest ancestor shows whether there can have been one.
-    fn find_watched(&mut self, path: &str) -> Option<ZnodeId> {
-        let nodes = &self.tree.nodes;
+    fn search_path(&mut self, path: &str, is_recursive: bool) {
+        let (nodes, since) = (&self.tree.nodes, self.since.0);
         let found = nodes.find(path);
-        if found.is_none() {
-            let (Ok(nearest) | Err(nearest)) =
-                path.split('/').skip(1).try_fold(ROOT, |at, name| nodes.child(at, name).ok_or(at));
-            self.may_have_deletions |= nodes.stat(nearest).pzxid > self.since.0;
+        let mut may_have_deletions = found.map_or_else(
+            || {
+                // The nearest ancestor shows whether there can have been such a znode.
+                let (Ok(nearest) | Err(nearest)) =
+                    path.split('/').skip(1).try_fold(ROOT, |at, name| nodes.child(at, name).ok_or(at));
+                nodes.stat(nearest).pzxid > since
+            },
+            |id| nodes.stat(id).czxid > since,
+        );
+        if let Some(id) = found {
+            self.note_data(id);
+            if is_recursive {
+                may_have_deletions |= self.search_subtree(id);
+            } else {
+                self.note_children(id);
+            }
         }
-        found
+        if may_have_deletions {
+            self.search_deletions(path, is_recursive);
+        }
+    }
+
+    /// Notes the writes below `top`. Returns whether znodes may have been deleted there.
+    fn search_subtree(&mut self, top: ZnodeId) -> bool {
+        let Tree { nodes, recent, .. } = self.tree;
+        if recent.writes_after > self.since {
+            if let Some(has_new_lists) = self.walk(top, WALKED_MAX) {
+                return has_new_lists;
+            }
+            self.is_complete = false;
+        }
+        let Some((written, steps)) = recent.writes_below(nodes, top, self.since, self.steps_left) else {
+            let has_new_lists = self.walk(top, WALKED_MAX);
+            self.is_complete &= has_new_lists.is_some();
+            return has_new_lists.unwrap_or(true);
+        };
+        self.steps_left -= steps;
+        written.into_iter().for_each(|id| self.note_data(id));
+        // Deletions elsewhere may have displaced those here. A small subtree shows whether it had any.
+        recent.deletions_after <= self.since || self.walk(top, FEW_STEPS / 2).unwrap_or(true)
+    }
+
+    /// Notes the writes in a subtree. Returns whether any list of children has changed; `None` unless it has seen all znodes.
+    fn walk(&mut self, top: ZnodeId, most: usize) -> Option<bool> {
+        let (nodes, most) = (&self.tree.nodes, most.min(self.steps_left));
+        let (mut all, mut next, mut has_new_lists) = (vec![top], 0, false);
+        while let Some(&id) = all.get(next) {
+            self.note_data(id);
+            has_new_lists |= nodes.stat(id).pzxid > self.since.0;
+            all.extend(nodes.children(id).take(most.saturating_sub(all.len())));
+            next += 1;
+        }
+        self.steps_left = self.steps_left.saturating_sub(all.len());
+        (all.len() < most).then_some(has_new_lists)
+    }
+
+    fn search_deletions(&mut self, watched: &str, is_recursive: bool) {
+        let deletions = self.tree.recent.deletions_below(watched, self.since, self.steps_left);
+        self.is_complete &= deletions.is_some() && self.tree.recent.deletions_after <= self.since;
+        let mut seen = BTreeSet::new();
+        for Tombstone { zxid, path, acl } in deletions.into_iter().flatten() {
+            self.steps_left -= 1;
+            if (**path == *watched || is_recursive && path::covers(watched, path)) && seen.insert(path) {
+                let znode = ChangedZnode::Deleted(Reverse(path), acl.as_deref());
+                self.found.push(FoundChange { last: zxid.0, zxid: zxid.0, znode, event: EventType::Deleted });
+                // Whatever else is missing, a znode that exists again must not be left as deleted.
+                self.tree.nodes.find(path).into_iter().for_each(|id| self.note_data(id));
+            }
+        }
     }
 
     fn note_data(&mut self, id: ZnodeId) {
@@ -144,64 +217,44 @@ impl<'a> ChangeSearch<'a> {
         }
     }
 
-    /// Returns whether it has seen the whole subtrees.
-    fn walk(&mut self, tops: &BTreeSet<ZnodeId>) -> bool {
-        let (nodes, mut all, mut next) = (&self.tree.nodes, Vec::from_iter(tops.iter().copied()), 0);
-        while let Some(&id) = all.get(next) {
-            self.note_data(id);
-            self.may_have_deletions |= nodes.stat(id).pzxid > self.since.0;
-            all.extend(nodes.children(id).take(WALKED_MAX.saturating_sub(all.len())));
-            next += 1;
-        }
-        all.len() < WALKED_MAX
+    /// Of the writes from before the recent changes, keeps those within `gap_ms` of the newest.
+    fn drop_old_writes(&mut self, gap_ms: i64) {
+        let Tree { nodes, recent, .. } = self.tree;
+        let time_ms = |change: &FoundChange<'_>| match change.znode {
+            ChangedZnode::Existing(id)
+                if change.event != EventType::ChildrenChanged && change.last <= recent.writes_after.0 =>
+            {
+                Some(nodes.stat(id).mtime)
+            }
+            ChangedZnode::Existing(_) | ChangedZnode::Deleted(..) => None,
+        };
+        let (Some(newest_ms), before) = (self.found.iter().filter_map(time_ms).max(), self.found.len()) else { return };
+        self.found.retain(|change| time_ms(change).is_none_or(|at_ms| newest_ms.saturating_sub(at_ms) <= gap_ms));
+        self.is_complete &= self.found.len() == before;
     }
 
-    fn recent_writes(&mut self, tops: &BTreeSet<ZnodeId>) {
-        let (nodes, found_max, mut steps) = (&self.tree.nodes, self.found.len() + EVENTS_MAX, 0);
-        for &(zxid, id) in self.tree.recent.writes_since(self.since) {
-            if steps > STEPS_MAX || self.found.len() > found_max {
-                self.is_complete = false;
-                return;
-            }
-            if nodes.is_alive(id) && nodes.stat(id).mzxid == zxid.0 {
-                let upwards = std::iter::successors(Some(id), |&id| (id != ROOT).then(|| nodes.get(id).parent()));
-                if upwards.inspect(|_| steps += 1).any(|id| tops.contains(&id)) {
-                    self.note_data(id);
-                }
-            }
-        }
-    }
-
-    fn recent_deletions(&mut self, single: &BTreeSet<&str>, recursive: &BTreeSet<&str>) {
-        let mut seen = BTreeSet::new();
-        for Tombstone { zxid, path, acl } in self.tree.recent.deletions_since(self.since) {
-            let is_watched =
-                single.contains(&**path) || path::ancestors(path).chain([&**path]).any(|top| recursive.contains(top));
-            if is_watched && self.tree.nodes.find(path).is_none() && seen.insert(path) {
-                let znode = ChangedZnode::Deleted(Reverse(path), acl.as_deref());
-                self.found.push(FoundChange { last: zxid.0, zxid: zxid.0, znode, event: EventType::Deleted });
-            }
-        }
-    }
-
-    fn finish(mut self) -> NetChanges<'a> {
+    fn finish(mut self, mut may_see: impl FnMut(&MissedEvent<'_>) -> bool) -> NetChanges<'a> {
         self.found.sort_unstable_by_key(|change| Reverse((change.last, change.znode, change.event as u8)));
         self.found.dedup_by_key(|change| (change.znode, change.event));
-        let (mut kept, mut bytes) = (Vec::new(), 0);
-        for change in self.found {
-            if kept.len() == EVENTS_MAX || bytes > PATH_BYTES_MAX {
+        let (mut events, mut bytes, mut hidden_bytes) = (Vec::new(), 0, 0);
+        for FoundChange { zxid, znode, event, .. } in self.found {
+            if events.len() == EVENTS_MAX || bytes > PATH_BYTES_MAX || hidden_bytes > HIDDEN_BYTES_MAX {
                 self.is_complete = false;
                 break;
             }
-            let path: Cow<'_, str> = match change.znode {
+            let path: Cow<'_, str> = match znode {
                 ChangedZnode::Deleted(Reverse(path), _) => path.into(),
                 ChangedZnode::Existing(id) => self.tree.znode(id).path().into(),
             };
-            bytes += path.len();
-            kept.push((change, path));
+            let missed = MissedEvent { zxid: Zxid(zxid), event, path, znode };
+            if may_see(&missed) {
+                bytes += missed.path.len();
+                events.push(missed);
+            } else {
+                hidden_bytes += missed.path.len();
+            }
         }
-        kept.sort_unstable_by_key(|(change, _)| (change.zxid, change.znode, change.event as u8));
-        let events = kept.into_iter().map(|(change, path)| (change.event, path, change.znode)).collect();
+        events.sort_unstable_by_key(|missed| (missed.zxid, missed.znode, missed.event as u8));
         NetChanges { events, is_complete: self.is_complete }
     }
 }

@@ -1,5 +1,6 @@
 //! The watch tables, indexed by path and by watcher.
 
+mod leaks;
 mod reports;
 
 use std::hash::BuildHasher;
@@ -84,6 +85,8 @@ struct WatchedPath {
     path: Box<str>,
     data: PathWatchers,
     child: PathWatchers,
+    /// Whether the znode does not exist. Watches that leak are on such paths.
+    is_absent: bool,
 }
 
 impl WatchedPath {
@@ -111,6 +114,8 @@ pub struct WatchSummary {
 struct Holding {
     bytes: usize,
     peak_bytes: usize,
+    /// The part of `bytes` for absent znodes.
+    absent_bytes: usize,
 }
 
 /// All watches of one server.
@@ -130,6 +135,8 @@ pub struct WatchTable {
     recursive: usize,
     /// The total length of the watched paths.
     path_bytes: usize,
+    /// What the paths of absent znodes take, bytes.
+    absent_bytes: usize,
 }
 
 /// What a watched path takes beside its text, and what a watch takes, bytes. Both allow for the spare room in tables.
@@ -162,6 +169,9 @@ impl WatchTable {
             let holding = &mut self.holdings[number];
             holding.bytes += PATH_BYTES + path.len();
             holding.peak_bytes = holding.peak_bytes.max(holding.bytes);
+            if self.paths[id as usize].is_absent {
+                holding.absent_bytes += PATH_BYTES + path.len();
+            }
         }
     }
 
@@ -270,20 +280,6 @@ impl WatchTable {
         }
     }
 
-    /// The watcher whose paths take the most memory, and those bytes.
-    #[must_use]
-    pub fn largest_holder(&self) -> Option<(WatcherId, usize)> {
-        let all = (0..).map(WatcherId).zip(self.holdings.iter().map(|holding| holding.bytes));
-        all.filter(|(_, bytes)| *bytes > 0).max_by_key(|(_, bytes)| *bytes)
-    }
-
-    /// The bytes that a watcher would hold with one more path, if it has never held as many.
-    #[must_use]
-    pub fn new_peak_with(&self, watcher: WatcherId, path: &str) -> Option<usize> {
-        let holding = self.holdings.get(watcher.0 as usize).copied().unwrap_or_default();
-        Some(holding.bytes + PATH_BYTES + path.len()).filter(|bytes| *bytes > holding.peak_bytes)
-    }
-
     /// The metric `watch_count`: pairs of path and connection in both tables.
     #[must_use]
     pub const fn len(&self) -> usize {
@@ -389,7 +385,9 @@ impl WatchTable {
             && let Some(paths) = self.by_watcher.get_mut(watcher.0 as usize)
         {
             paths.remove(id, WATCHED);
-            self.holdings[watcher.0 as usize].bytes -= PATH_BYTES + watched.path.len();
+            let (holding, bytes) = (&mut self.holdings[watcher.0 as usize], PATH_BYTES + watched.path.len());
+            holding.bytes -= bytes;
+            holding.absent_bytes -= if watched.is_absent { bytes } else { 0 };
         }
     }
 
@@ -403,6 +401,7 @@ impl WatchTable {
         if let Ok(entry) = self.index.find_entry(hash, |&other| other == id) {
             entry.remove();
             self.path_bytes -= watched.path.len();
+            self.absent_bytes -= if watched.is_absent { PATH_BYTES + watched.path.len() } else { 0 };
             self.paths[id as usize] = WatchedPath::default();
             self.free.push(id);
         }

@@ -3,8 +3,6 @@
 //! Only a standalone server restores a snapshot: its own log is the quorum. It finishes pending disk work as at the end of any
 //! role, writes the new database to disk with a zxid above all txns in its log, and only then serves again.
 
-use std::task::Waker;
-
 use super::leave::{Leave, Outcome};
 use super::role_status::Mode;
 use super::server::{QuorumPeer, Role};
@@ -115,17 +113,17 @@ impl QuorumPeer {
     }
 
     /// Replaces the database once nothing is in flight any more, and serves again once the new one is on disk.
-    pub(super) fn try_restore(&mut self, now: Now, wake: &mut Vec<Waker>) {
+    pub(super) fn try_restore(&mut self, now: Now) {
         if !self.core.is_settled() || self.core.snapshots.is_writing_file() {
             return;
         }
         let last = self.core.log.last;
-        self.core.apply_log(now, wake);
+        self.core.apply_log(now);
         if let Some(mut load) = self.to_restore.take() {
             // This leaves a gap in the log. Without it, txns after the restore would appear to continue those before it.
             load.advance_last_zxid(Zxid(last.0 + 1));
             self.restored += 1;
-            self.core.take_over(now, *load, wake);
+            self.core.take_over(now, *load);
             return;
         }
         match Standalone::begin(&mut self.core, now) {

@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::task::Waker;
 
 use bytes::Bytes;
 
-use super::core::{Core, HeldSession, Upstream, drop_request};
+use super::core::{Core, HeldSession, Upstream};
 use super::local_sessions::LocalSessions;
 use crate::database::pipeline::{
     ClientConnection, Origin, SessionRequest, SyncRequest, WriteRequest, makes_ephemeral, multi_result_ops,
@@ -93,11 +92,11 @@ impl Clients {
 
     /// Takes over the held connections, if no earlier link can still deliver their writes. That renews no session: the leader is
     /// told only of activity that it may have missed, and of timeouts that it does not know.
-    pub(super) fn take_held(&mut self, core: &mut Core, wake: &mut Vec<Waker>) {
+    pub(super) fn take_held(&mut self, core: &mut Core) {
         let held = &core.clients.held;
         let (is_new_epoch, reported_ms) = (held.epoch != core.role_status.epoch, held.reported_ms);
         let is_fenced = is_new_epoch || [held.upstream, self.upstream] == [Upstream::Leader; 2];
-        core.cut_held_if(|_| !is_fenced, wake);
+        core.cut_held_if(|_| !is_fenced);
         for HeldSession { session, connection, timeout_ms, logged_timeout_ms, heartbeat } in core.held_sessions() {
             let told_ms =
                 if is_new_epoch && timeout_ms > logged_timeout_ms { 0 } else { reported_ms.saturating_sub(1) };
@@ -118,22 +117,22 @@ impl Clients {
 
     /// Takes the sessions that have been active since the last call. A connection that was silent for too long is
     /// closed: its client has gone to another server (client-protocol.md 3.6).
-    pub(super) fn heard(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Vec<(SessionId, i32)> {
+    pub(super) fn heard(&mut self, core: &mut Core, now: Now) -> Vec<(SessionId, i32)> {
         let mut heard = std::mem::take(&mut self.departed);
         self.known.retain(|id, session| {
             heard.extend(session.take_unreported(*id, session.heartbeat.poll(now.steady_ms)));
             let is_silent = session.is_silent(now);
-            core.clients.cut_connection(is_silent.then_some(session.connection), wake);
+            core.cut_connection(is_silent.then_some(session.connection));
             !is_silent
         });
         heard
     }
 
     /// These sessions have ended: closes their connections.
-    pub(super) fn ended(&mut self, core: &mut Core, ended: &[SessionId], wake: &mut Vec<Waker>) {
+    pub(super) fn ended(&mut self, core: &mut Core, ended: &[SessionId]) {
         for session in ended {
             let connection = self.known.remove(session).map(|session| session.connection);
-            core.clients.close_connection(connection, wake);
+            core.close_connection(connection);
         }
     }
 
@@ -144,27 +143,26 @@ impl Clients {
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
-        wake: &mut Vec<Waker>,
     ) -> bool {
         let timeout_ms = core.config.session_timeouts().negotiate(request.timeout_ms);
         let read_only = request.read_only.map(|_| false);
         if request.session == SessionId::NONE {
             match &mut self.local {
-                Some(local) => local.create(core, now, connection, request, wake),
+                Some(local) => local.create(core, now, connection, request),
                 None => self.create_session(core, now, connection, (timeout_ms, read_only)),
             }
             return false;
         }
-        if self.local.as_mut().is_some_and(|local| local.reattach(core, now, connection, request, wake)) {
+        if self.local.as_mut().is_some_and(|local| local.reattach(core, now, connection, request)) {
             return false;
         }
         let session = request.session;
         core.config.metrics.count(Counter::connection_revalidate_count, 1);
         // The old connection is closed before the password is checked (CL-10).
         core.clients.warn_of_takeover(session, self.known.get(&session).map(|known| known.connection), connection);
-        self.close_old(core, session, wake);
+        self.close_old(core, session);
         if !core.has_password(request) {
-            wake.extend(connection.refuse(read_only));
+            core.outbox.wake.extend(connection.refuse(read_only));
             return false;
         }
         core.clients.connections.insert(Arc::clone(connection));
@@ -180,20 +178,19 @@ impl Clients {
         now: Now,
         link: LinkId,
         (session, timeout_ms): (SessionId, i32),
-        wake: &mut Vec<Waker>,
     ) {
-        self.close_old(core, session, wake);
+        self.close_old(core, session);
         self.ask(core, now, (session, timeout_ms), ClientPlace::AtObserver(link));
     }
 
     /// Closes the connections that have this session, or have asked for it.
-    pub(super) fn close_old(&mut self, core: &mut Core, session: SessionId, wake: &mut Vec<Waker>) {
+    pub(super) fn close_old(&mut self, core: &mut Core, session: SessionId) {
         let known = self.known.remove(&session).map(|session| session.connection);
-        core.clients.cut_connection(known, wake);
-        core.cut_held(session, wake);
+        core.cut_connection(known);
+        core.cut_held(session);
         for returning in self.returning.get(&session).into_iter().flatten() {
             if let ClientPlace::Here(connection, _) = &returning.place {
-                core.clients.cut_connection(Some(connection.id), wake);
+                core.cut_connection(Some(connection.id));
             }
         }
     }
@@ -228,14 +225,7 @@ impl Clients {
     }
 
     /// The leader says whether a session is valid. If an observer had asked, returns its connection.
-    pub(super) fn revalidated(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        session: SessionId,
-        valid: bool,
-        wake: &mut Vec<Waker>,
-    ) -> Option<LinkId> {
+    pub(super) fn revalidated(&mut self, core: &mut Core, now: Now, session: SessionId, valid: bool) -> Option<LinkId> {
         let asked = self.returning.get_mut(&session)?;
         let Returning { timeout_ms, asked_ms, place } = asked.pop_front()?;
         if asked.is_empty() {
@@ -250,7 +240,7 @@ impl Clients {
             ClientPlace::AtObserver(link) => {
                 // The client connected here briefly after it had connected there.
                 let old = if valid { self.known.remove(&session) } else { None };
-                core.clients.cut_connection(old.map(|session| session.connection), wake);
+                core.cut_connection(old.map(|session| session.connection));
                 return Some(link);
             }
         };
@@ -261,33 +251,32 @@ impl Clients {
         if valid {
             let heartbeat = self.admit(now, session, connection.id, timeout_ms);
             core.grant_lease((session, timeout_ms), &heartbeat, asked_ms);
-            core.open_connection(&connection, (session, timeout_ms), heartbeat, read_only, wake);
-            claim(core, session, &connection);
+            core.open_connection(&connection, (session, timeout_ms), heartbeat, read_only);
         } else {
             core.clients.connections.remove(connection.id);
-            wake.extend(connection.refuse(read_only));
+            core.outbox.wake.extend(connection.refuse(read_only));
         }
         None
     }
 
     /// Forwards a client's write to the leader, or responds to it locally.
-    pub(super) fn write(&mut self, core: &mut Core, now: Now, request: WriteRequest, wake: &mut Vec<Waker>) {
+    pub(super) fn write(&mut self, core: &mut Core, now: Now, request: WriteRequest) {
         let (connection, session, xid, op) = (request.connection.id, request.session, request.xid, request.op);
         let is_local = self.local.as_ref().is_some_and(|local| local.is_here(session, connection));
         if !is_local && self.known.get(&session).is_none_or(|known| known.connection != connection) {
-            drop_request(&request.connection, wake);
+            core.outbox.drop_request(&request.connection);
             return;
         }
         if !core.database.read().leader_knows_clickhouse() && needs_clickhouse_leader(op, &request.body) {
             // The client has connected under another leader. Once it reconnects, it is told what this leader can do.
-            drop_request(&request.connection, wake);
+            core.outbox.drop_request(&request.connection);
             return;
         }
         let result_ops = multi_result_ops(op, &request.body);
         let local_answer = self.answer_local(core, now, is_local, session, (op, &request.body));
         if let Some(error) = local_answer.or_else(|| refuse_unsafe_for_apache(op, &request.body)) {
             let origin = Origin::Request { request, result_ops };
-            core.clients.forwarded.answer(error, origin, &core.database.read(), now, wake);
+            core.clients.forwarded.answer(error, origin, &core.database.read(), now, &mut core.outbox.wake);
             return;
         }
         claim(core, session, &request.connection);
@@ -333,8 +322,8 @@ impl Clients {
 
     /// An operator closes a session. For a global one the leader gets the request that its client would send, with the cxid of
     /// an expiry. No client waits for that txn, so it has no place among the forwarded requests.
-    pub(super) fn close_session(&mut self, core: &mut Core, session: SessionId, wake: &mut Vec<Waker>) {
-        let is_local = self.local.as_mut().is_some_and(|local| local.close(core, session, wake));
+    pub(super) fn close_session(&mut self, core: &mut Core, session: SessionId) {
+        let is_local = self.local.as_mut().is_some_and(|local| local.close(core, session));
         if !is_local && core.database.read().sessions().contains_key(&session) {
             let (op, identities) = (OpCode::CLOSE_SESSION, Some(Vec::new()));
             let request = LearnerRequest { session, cxid: 0, op, body: Bytes::new(), identities };
@@ -351,9 +340,9 @@ impl Clients {
     }
 
     /// Ends the local sessions that have expired.
-    pub(super) fn tick(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now) {
         if let Some(local) = &mut self.local {
-            local.expire(core, now, wake);
+            local.expire(core, now);
         }
     }
 

@@ -15,7 +15,6 @@ mod synchronisation;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::task::Waker;
 
 use self::dialling::Dialling;
 pub(super) use self::observers::Observers;
@@ -23,7 +22,7 @@ use self::serving::{ReceivedPackets, Serving};
 use self::synchronisation::Synchronisation;
 use super::Output;
 use super::clients::Clients;
-use super::core::{Core, drop_request};
+use super::core::Core;
 use super::leave::{Leave, Outcome};
 use crate::database::pipeline::{ClientConnection, SessionRequest, WriteRequest};
 use crate::database::storage::epochs::EpochFile;
@@ -297,7 +296,6 @@ impl Learner {
         now: Now,
         link: LinkId,
         messages: Vec<LeaderMessage>,
-        wake: &mut Vec<Waker>,
     ) -> Outcome {
         if link != self.link {
             return Ok(());
@@ -309,12 +307,12 @@ impl Learner {
         }
         self.heard_ms = now.steady_ms;
         self.inbox.extend(messages);
-        self.handle_inbox(core, now, wake)
+        self.handle_inbox(core, now)
     }
 
     /// Handles what the leader has sent, as far as that is possible now. It has to wait while the log is being truncated, or
     /// while a snapshot file is written and the next message changes files as well.
-    fn handle_inbox(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+    fn handle_inbox(&mut self, core: &mut Core, now: Now) -> Outcome {
         let metrics = Arc::clone(&core.config.metrics);
         let mut received = ReceivedPackets::new(&metrics);
         while !matches!(self.phase, LearnerPhase::Truncating(_))
@@ -342,18 +340,18 @@ impl Learner {
                     }
                 }
                 LeaderMessage::Packet(Packet::Unleased(_)) => {}
-                LeaderMessage::Database(load) => self.take_database(core, now, *load, wake)?,
+                LeaderMessage::Database(load) => self.take_database(core, now, *load)?,
                 LeaderMessage::Packet(packet) => match &mut self.phase {
-                    LearnerPhase::Serving(_) => self.serve_packet(core, now, packet, &mut received, wake)?,
-                    LearnerPhase::Synchronising(_) => self.synchronise(core, now, packet, wake)?,
-                    _ => self.handshake(core, now, packet, wake)?,
+                    LearnerPhase::Serving(_) => self.serve_packet(core, now, packet, &mut received)?,
+                    LearnerPhase::Synchronising(_) => self.synchronise(core, now, packet)?,
+                    _ => self.handshake(core, now, packet)?,
                 },
             }
         }
         Ok(())
     }
 
-    fn handshake(&mut self, core: &mut Core, now: Now, packet: Packet, wake: &mut Vec<Waker>) -> Outcome {
+    fn handshake(&mut self, core: &mut Core, now: Now, packet: Packet) -> Outcome {
         match (&mut self.phase, packet) {
             (_, Packet::Ping(_)) => Ok(()),
             (LearnerPhase::AwaitingEpoch, Packet::LeaderInfo { zxid, features, epochs, configurations }) => {
@@ -395,7 +393,7 @@ impl Learner {
                 Ok(())
             }
             (LearnerPhase::AwaitingSync(epoch), Packet::Snap(zxid)) => {
-                core.unload_large_tree(wake);
+                core.unload_large_tree();
                 self.phase = LearnerPhase::Synchronising(Synchronisation::with_snapshot(std::mem::take(epoch), zxid));
                 Ok(())
             }
@@ -414,7 +412,7 @@ impl Learner {
                     Ok(_) | Err(_) => self.ask_for_snapshot(core, now, UNKNOWN_ORIGIN),
                 }
             }
-            (LearnerPhase::AwaitingSync(_), Packet::Trunc(zxid)) => self.truncate(core, now, zxid, wake),
+            (LearnerPhase::AwaitingSync(_), Packet::Trunc(zxid)) => self.truncate(core, now, zxid),
             (phase, packet) => Err(Leave::because(format!(
                 "the leader sent {packet:?} while this server was waiting for {}",
                 phase.awaited()
@@ -471,33 +469,26 @@ impl Learner {
     }
 
     /// This server's log is synced up to `core.log.durable`.
-    pub(super) fn log_synced(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+    pub(super) fn log_synced(&mut self, core: &mut Core, now: Now) {
         core.outbox.log_synced(core.log.durable);
         if let LearnerPhase::Synchronising(synchronisation) = &mut self.phase {
-            synchronisation.log_history(core, now, wake);
+            synchronisation.log_history(core, now);
         }
     }
 
     /// A snapshot file is written, or could not be written.
-    pub(super) fn snapshot_written(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+    pub(super) fn snapshot_written(&mut self, core: &mut Core, now: Now) -> Outcome {
         if let LearnerPhase::Synchronising(synchronisation) = &mut self.phase {
-            synchronisation.log_history(core, now, wake);
+            synchronisation.log_history(core, now);
         }
-        self.handle_inbox(core, now, wake)
+        self.handle_inbox(core, now)
     }
 
     /// Packets from an observer that learns from this server.
-    pub(super) fn observer_packets(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        link: LinkId,
-        packets: Vec<Packet>,
-        wake: &mut Vec<Waker>,
-    ) {
+    pub(super) fn observer_packets(&mut self, core: &mut Core, now: Now, link: LinkId, packets: Vec<Packet>) {
         let Some(Serving { observers: Some(observers), clients, .. }) = self.serving_mut() else { return };
         for (session, timeout_ms) in observers.packets(core, now, link, packets) {
-            clients.observer_asks(core, now, link, (session, timeout_ms), wake);
+            clients.observer_asks(core, now, link, (session, timeout_ms));
         }
     }
 
@@ -508,38 +499,37 @@ impl Learner {
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
-        wake: &mut Vec<Waker>,
     ) {
         match self.serving_mut().filter(|_| !core.stopping) {
-            Some(serving) => serving.connect(core, now, connection, request, wake),
-            None => wake.extend(connection.lock().cut()),
+            Some(serving) => serving.connect(core, now, connection, request),
+            None => core.outbox.wake.extend(connection.lock().cut()),
         }
     }
 
     /// Writes of this server's clients.
-    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>, wake: &mut Vec<Waker>) {
+    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>) {
         core.config.metrics.sample(BasicSummary::learner_request_processor_queue_size, requests.len() as u64);
         match self.serving_mut() {
-            Some(serving) => serving.writes(core, now, requests, wake),
-            None => requests.iter().for_each(|request| drop_request(&request.connection, wake)),
+            Some(serving) => serving.writes(core, now, requests),
+            None => requests.iter().for_each(|request| core.outbox.drop_request(&request.connection)),
         }
     }
 
     /// Applies what is committed, and sends the responses to clients.
-    pub(super) fn apply(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+    pub(super) fn apply(&mut self, core: &mut Core, now: Now) {
         if let Some(serving) = self.serving_mut() {
-            serving.apply(core, now, wake);
+            serving.apply(core, now);
         }
     }
 
-    pub(super) fn tick(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now) -> Outcome {
         match &mut self.phase {
             LearnerPhase::Connecting => {
                 if let Some(link) = self.dialling.tick(core, now)? {
                     self.link = link;
                 }
             }
-            LearnerPhase::Serving(serving) => serving.tick(core, now, wake),
+            LearnerPhase::Serving(serving) => serving.tick(core, now),
             _ => {}
         }
         if self.next_heartbeat_ms().is_some_and(|at| at <= now.steady_ms) {

@@ -22,7 +22,6 @@ mod unleased;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::task::Waker;
 
 use self::broadcast::Broadcast;
 use self::confirmation::Confirmation;
@@ -31,7 +30,7 @@ use self::duplicate_myid::Duplicates;
 use self::establishment::{Discovery, Establishment, NewEpoch};
 use self::support::GivingWay;
 use self::unleased::Unleased;
-use super::core::{Core, refuse_all};
+use super::core::Core;
 use super::learner_handler::{
     LearnerHandler, LearnerHandlers, LearnerStage, learner_statuses, remove_learner, send_cards,
 };
@@ -173,26 +172,19 @@ impl Leader {
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
-        wake: &mut Vec<Waker>,
     ) -> Outcome {
         let takes_clients = self.takes_clients(core) && !self.is_handing_over();
         match self.coordinator_mut().filter(|_| takes_clients) {
-            Some(coordinator) => coordinator.connect(core, now, connection, request, wake),
+            Some(coordinator) => coordinator.connect(core, now, connection, request),
             None => {
-                wake.extend(connection.lock().cut());
+                core.outbox.wake.extend(connection.lock().cut());
                 Ok(())
             }
         }
     }
 
     /// Writes of this server's clients.
-    pub(super) fn writes(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        requests: Vec<WriteRequest>,
-        wake: &mut Vec<Waker>,
-    ) -> Outcome {
+    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>) -> Outcome {
         if matches!(self.phase, LeaderPhase::Broadcast(_)) && (!self.takes_writes() || self.is_handing_over()) {
             core.clients.held.unsent.extend(requests);
             return Ok(());
@@ -202,40 +194,37 @@ impl Leader {
         let reconfigures = requests.iter().any(|request| request.op == OpCode::RECONFIG);
         let followers = if reconfigures { self.followers(core, now) } else { BTreeSet::new() };
         match self.coordinator_mut() {
-            Some(coordinator) => coordinator.writes(core, now, requests, (&followers, round), wake),
-            None => refuse_all(&requests, wake),
+            Some(coordinator) => coordinator.writes(core, now, requests, (&followers, round)),
+            None => {
+                requests.iter().for_each(|request| core.outbox.drop_request(&request.connection));
+                Ok(())
+            }
         }
     }
 
     /// An operator closes a session.
-    pub(super) fn close_session(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        session: SessionId,
-        wake: &mut Vec<Waker>,
-    ) -> Outcome {
+    pub(super) fn close_session(&mut self, core: &mut Core, now: Now, session: SessionId) -> Outcome {
         let makes_txns = self.takes_writes() && !self.is_handing_over();
         match self.coordinator_mut().filter(|_| makes_txns) {
-            Some(coordinator) => coordinator.close_session(core, now, session, wake),
+            Some(coordinator) => coordinator.close_session(core, now, session),
             None => Ok(()),
         }
     }
 
     /// Serves the held clients again, once the epoch has begun. Its history has all their writes that will ever take effect.
-    pub(super) fn resume_clients(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+    pub(super) fn resume_clients(&mut self, core: &mut Core, now: Now) -> Outcome {
         let takes_writes = self.takes_writes();
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return Ok(()) };
         if !takes_writes {
             return Ok(());
         }
         if !core.quorum().leader_serves {
-            core.cut_held_if(|_| true, wake);
+            core.cut_held_if(|_| true);
             return Ok(());
         }
         broadcast.coordinator.take_held(core, now);
-        let writes = core.resume_clients(now, wake);
-        self.writes(core, now, writes, wake)
+        let writes = core.resume_clients(now);
+        self.writes(core, now, writes)
     }
 
     /// How many SYNC requests of learners wait.
@@ -291,14 +280,7 @@ impl Leader {
     }
 
     /// Packets from a learner.
-    pub(super) fn learner_packets(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        link: LinkId,
-        packets: Vec<Packet>,
-        wake: &mut Vec<Waker>,
-    ) -> Outcome {
+    pub(super) fn learner_packets(&mut self, core: &mut Core, now: Now, link: LinkId, packets: Vec<Packet>) -> Outcome {
         let requests = packets.iter().filter(|packet| matches!(packet, Packet::Request(_))).count();
         if requests > 0 {
             core.config.metrics.sample(BasicSummary::prep_processor_queue_size, requests as u64);
@@ -316,7 +298,7 @@ impl Leader {
             match (learner.stage, packet) {
                 (LearnerStage::Connected, Packet::LearnerInfo(info)) => self.greet(core, now, link, info)?,
                 (LearnerStage::EpochSent, Packet::AckEpoch { zxid, epoch }) => {
-                    self.epoch_accepted(core, now, link, (zxid, epoch), wake)
+                    self.epoch_accepted(core, now, link, (zxid, epoch))
                 }
                 (stage, Packet::Refuse(last)) if stage >= LearnerStage::EpochSent => {
                     self.refused(core, now, link, last)
@@ -324,7 +306,7 @@ impl Leader {
                 (stage, Packet::Ack(zxid)) if stage >= LearnerStage::NewLeaderSent => {
                     self.ack(core, now, link, zxid)?
                 }
-                (stage, packet) if stage >= LearnerStage::Synced => self.request(core, now, link, packet, wake)?,
+                (stage, packet) if stage >= LearnerStage::Synced => self.request(core, now, link, packet)?,
                 (stage, Packet::Pong { .. })
                     if stage > LearnerStage::EpochSent && learner.features.has_early_heartbeats() =>
                 {
@@ -344,7 +326,7 @@ impl Leader {
     }
 
     /// Requests that a learner sends on behalf of its clients.
-    fn request(&mut self, core: &mut Core, now: Now, link: LinkId, packet: Packet, wake: &mut Vec<Waker>) -> Outcome {
+    fn request(&mut self, core: &mut Core, now: Now, link: LinkId, packet: Packet) -> Outcome {
         if matches!(packet, Packet::Request(_) | Packet::Revalidate { .. })
             && let Some(pause) = self.pause_mut()
         {
@@ -359,7 +341,7 @@ impl Leader {
                 let followers = if reconfigures { self.followers(core, now) } else { BTreeSet::new() };
                 let owner = self.owner(link);
                 if let Some(coordinator) = self.coordinator_mut() {
-                    coordinator.learner_request(core, now, (owner, &request), &followers, wake)?;
+                    coordinator.learner_request(core, now, (owner, &request), &followers)?;
                 }
                 if request.op == OpCode::SYNC {
                     self.sync(core, link);
@@ -387,7 +369,7 @@ impl Leader {
                     coordinator.propose_nothing(core, now)?;
                 }
                 core.config.metrics.count(Counter::revalidate_count, 1);
-                let valid = coordinator.revalidate(core, now, owner, (session, timeout_ms), wake);
+                let valid = coordinator.revalidate(core, now, owner, (session, timeout_ms));
                 self.send_confirmed(core, link, Packet::Revalidated { session, valid });
             }
             // Unknown kinds are ignored once the handshake is over (zab.md 1).
@@ -474,12 +456,12 @@ impl Leader {
         });
     }
 
-    pub(super) fn tick(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
-        self.end_overdue_pause(core, now, wake)?;
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now) -> Outcome {
+        self.end_overdue_pause(core, now)?;
         if !self.is_handing_over()
             && let LeaderPhase::Broadcast(broadcast) = &mut self.phase
         {
-            broadcast.coordinator.tick(core, now, |session| self.unleased.may_expire(session), wake)?;
+            broadcast.coordinator.tick(core, now, |session| self.unleased.may_expire(session))?;
         }
         self.admit_duplicates(core, now)?;
         if let Some((until_ms, awaited)) = self.timeout()
@@ -497,7 +479,7 @@ impl Leader {
             self.ping(core, now);
             self.digests.check_own(core);
             self.check_silence(core, now)?;
-            core.cut_unleased(now, wake);
+            core.cut_unleased(now);
             self.consider_moving(core, now);
         }
         self.commit_alone(core, now);

@@ -2,7 +2,6 @@
 //! session as a local one.
 
 use std::sync::Arc;
-use std::task::Waker;
 
 use super::core::Core;
 use crate::database::pipeline::{ClientConnection, SessionRequest};
@@ -35,10 +34,10 @@ impl LocalSessions {
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
-        wake: &mut Vec<Waker>,
     ) {
         let session = core.new_session(|id| self.sessions.get(id).is_some());
-        self.open(core, now, connection, session, request, wake);
+        self.open(core, now, connection, session, request);
+        self.sessions.get(session).iter().for_each(|new| new.heartbeat.begin_locally(core.database.read().last_zxid()));
     }
 
     /// A client reconnects to its session. Returns false if that is not a local session.
@@ -48,7 +47,6 @@ impl LocalSessions {
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
-        wake: &mut Vec<Waker>,
     ) -> bool {
         let session = request.session;
         let Some(tracked) = self.sessions.get_mut(session) else { return false };
@@ -56,8 +54,8 @@ impl LocalSessions {
         tracked.owner = None;
         // The old connection is closed before the password is checked (CL-10).
         core.clients.warn_of_takeover(session, old, connection);
-        core.clients.cut_connection(old, wake);
-        self.attach(core, now, connection, request, wake);
+        core.cut_connection(old);
+        self.attach(core, now, connection, request);
         true
     }
 
@@ -68,12 +66,11 @@ impl LocalSessions {
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
-        wake: &mut Vec<Waker>,
     ) {
         if core.has_password(request) {
-            self.open(core, now, connection, request.session, request, wake);
+            self.open(core, now, connection, request.session, request);
         } else {
-            wake.extend(connection.refuse(request.read_only.map(|_| self.read_only)));
+            core.outbox.wake.extend(connection.refuse(request.read_only.map(|_| self.read_only)));
         }
     }
 
@@ -84,13 +81,12 @@ impl LocalSessions {
         connection: &Arc<ClientConnection>,
         session: SessionId,
         request: &SessionRequest,
-        wake: &mut Vec<Waker>,
     ) {
         let timeout_ms = core.config.session_timeouts().negotiate(request.timeout_ms);
         let tracked = self.sessions.track(now, session, timeout_ms);
         tracked.owner = Some(SessionOwner::Connection(connection.id));
         let read_only = request.read_only.map(|_| self.read_only);
-        core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only, wake);
+        core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only);
         core.clients.connections.insert(Arc::clone(connection));
     }
 
@@ -112,22 +108,22 @@ impl LocalSessions {
     }
 
     /// Ends the sessions that have expired.
-    pub(super) fn expire(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+    pub(super) fn expire(&mut self, core: &mut Core, now: Now) {
         if now.steady_ms < core.pauses.expires_from_ms() {
             return;
         }
         for session in self.sessions.expire(now) {
             Event::LocalSessionExpired { session }.report();
             let connection = self.sessions.remove(session).and_then(|session| session.connection());
-            core.clients.cut_connection(connection, wake);
+            core.cut_connection(connection);
         }
     }
 
     /// An operator closes a session. Returns false if it is not a local one.
-    pub(super) fn close(&mut self, core: &mut Core, session: SessionId, wake: &mut Vec<Waker>) -> bool {
+    pub(super) fn close(&mut self, core: &mut Core, session: SessionId) -> bool {
         let Some(closed) = self.sessions.remove(session) else { return false };
-        core.cut_held(session, wake);
-        core.clients.cut_connection(closed.connection(), wake);
+        core.cut_held(session);
+        core.cut_connection(closed.connection());
         true
     }
 

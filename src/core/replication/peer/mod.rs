@@ -296,11 +296,12 @@ pub struct RecoveredState {
 
 /// How the event loop drives a server.
 pub trait StateMachine {
-    /// Handles one input completely. Its outputs wait in [`StateMachine::poll_output`]. The tasks of connections that have
-    /// something to send are put into `wake`.
-    fn handle(&mut self, now: Now, input: Input, wake: &mut Vec<std::task::Waker>);
+    /// Handles one input completely. Its outputs wait in [`StateMachine::poll_output`].
+    fn handle(&mut self, now: Now, input: Input);
     /// Takes the next output.
     fn poll_output(&mut self) -> Option<Output>;
+    /// Wakes the tasks of the client connections that have something to send.
+    fn wake_clients(&mut self);
     /// When [`Input::Tick`] is due, on the steady clock.
     fn next_deadline(&self) -> Option<u64>;
 }

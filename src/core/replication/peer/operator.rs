@@ -1,7 +1,6 @@
 //! What an operator asks of a server, in whichever role it is: a new card or settings, the end of a session, another leader.
 
 use std::sync::Arc;
-use std::task::Waker;
 
 use super::config::ReloadedSettings;
 use super::core::{Core, VoterTooSmall};
@@ -51,20 +50,20 @@ impl QuorumPeer {
         self.core.check_voter_sizes(next, self.core.database.read().tree().memory_bytes())
     }
 
-    pub(super) fn close_session(&mut self, now: Now, session: SessionId, wake: &mut Vec<Waker>) -> Outcome {
+    pub(super) fn close_session(&mut self, now: Now, session: SessionId) -> Outcome {
         let core = &mut self.core;
         match &mut self.role {
-            Role::Standalone(standalone) => standalone.coordinator.close_session(core, now, session, wake)?,
-            Role::Leading(leader) => leader.close_session(core, now, session, wake)?,
+            Role::Standalone(standalone) => standalone.coordinator.close_session(core, now, session)?,
+            Role::Leading(leader) => leader.close_session(core, now, session)?,
             Role::Following(learner) => {
                 if let Some(clients) = learner.clients_mut() {
-                    clients.close_session(core, session, wake);
+                    clients.close_session(core, session);
                 }
             }
             // A read-only server keeps global sessions among its local ones, and cannot end them.
             Role::Looking { read_only: Some(read_only), .. } => {
                 if !core.database.read().sessions().contains_key(&session) {
-                    read_only.local.close(core, session, wake);
+                    read_only.local.close(core, session);
                 }
             }
             Role::WindingUp { .. } | Role::Looking { .. } => {}

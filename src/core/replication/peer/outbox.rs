@@ -13,11 +13,13 @@
 //! 6. Packets on one connection keep their order, and a snapshot has its place among them.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
 
 use bytes::Bytes;
 
 use super::{LearnerPort, Output, SnapshotStart};
-use crate::database::pipeline::WriteRequest;
+use crate::database::pipeline::{ClientConnection, WriteRequest};
 use crate::database::storage::Durable;
 use crate::replication::zab::{LoggedTxn, Packet};
 use crate::wire::ids::{LinkId, SessionId, Sid, Zxid};
@@ -41,6 +43,8 @@ pub(super) struct Outbox {
     send_to_leader: Vec<u8>,
     /// Proposals whose ACK waits until the log has synced them.
     unsynced: VecDeque<Zxid>,
+    /// The tasks of client connections that have something to send, or have to close.
+    pub(super) wake: Vec<Waker>,
 }
 
 impl Outbox {
@@ -53,6 +57,12 @@ impl Outbox {
     pub(super) fn after_log(&mut self, output: Output) {
         self.append_records();
         self.outputs.push_back(output);
+    }
+
+    /// Closes a connection without responding to one of its writes.
+    pub(super) fn drop_request(&mut self, connection: &ClientConnection) {
+        connection.statistics().outstanding.fetch_sub(1, Relaxed);
+        self.wake.extend(connection.lock().cut());
     }
 
     /// Appends a record to the log.

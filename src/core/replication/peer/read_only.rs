@@ -1,7 +1,6 @@
 //! Read-only mode: a server without a quorum serves clients that accept a read-only server (semantics.md 7.1).
 
 use std::sync::Arc;
-use std::task::Waker;
 
 use super::core::Core;
 use super::local_sessions::LocalSessions;
@@ -19,12 +18,12 @@ pub(super) struct ReadOnlyService {
 
 impl ReadOnlyService {
     /// Begins to serve.
-    pub(super) fn begin(core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Self {
+    pub(super) fn begin(core: &mut Core, now: Now) -> Self {
         Event::ReadOnly.report();
         // Only a connect response can tell a client that its server is read-only.
-        core.cut_held_if(ClientConnection::accepts_read_only, wake);
+        core.cut_held_if(ClientConnection::accepts_read_only);
         // Clients may have seen any txn in the log at other servers.
-        core.apply_log(now, wake);
+        core.apply_log(now);
         let since = core.database.read().last_zxid();
         let since_ms = now.steady_ms;
         let (mode, no_service) = (Mode::ReadOnly, core.role_status.no_service.clone());
@@ -38,7 +37,6 @@ impl ReadOnlyService {
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
-        wake: &mut Vec<Waker>,
     ) {
         let session = request.session;
         let has = |local: &LocalSessions| local.sessions().get(session).is_some();
@@ -50,25 +48,25 @@ impl ReadOnlyService {
         // may be newer than this server's database.
         let is_over = !is_new && !is_known && core.quorum().local_sessions;
         if core.stopping || request.read_only != Some(true) || !(is_new || is_known || is_over) {
-            wake.extend(connection.lock().cut());
+            core.outbox.wake.extend(connection.lock().cut());
         } else if is_new {
-            self.local.create(core, now, connection, request, wake);
+            self.local.create(core, now, connection, request);
         } else if is_over {
-            wake.extend(connection.refuse(Some(true)));
-        } else if !self.local.reattach(core, now, connection, request, wake) {
-            self.local.attach(core, now, connection, request, wake);
+            core.outbox.wake.extend(connection.refuse(Some(true)));
+        } else if !self.local.reattach(core, now, connection, request) {
+            self.local.attach(core, now, connection, request);
         }
     }
 
     /// Refuses all writes, because they need a quorum. A client may end its session.
-    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>, wake: &mut Vec<Waker>) {
+    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>) {
         for request in requests {
             let mut error = ErrorCode::NOT_READ_ONLY;
             if request.op == OpCode::CLOSE_SESSION {
                 self.local.remove(request.session);
                 error = ErrorCode::OK;
             }
-            core.log.in_flight.refuse(error, Origin::of(request), &core.database.read(), now, wake);
+            core.log.in_flight.refuse(error, Origin::of(request), &core.database.read(), now, &mut core.outbox.wake);
         }
     }
 }

@@ -1,7 +1,5 @@
 //! Role transitions: a server finishes its pending disk work ("winds up"), looks for a leader, and then leads or follows.
 
-use std::task::Waker;
-
 use super::Output;
 use super::core::Upstream;
 use super::following::Learner;
@@ -20,7 +18,7 @@ const READ_ONLY_AFTER_MS: u64 = 2000;
 
 impl QuorumPeer {
     /// Ends the role.
-    pub(super) fn wind_up(&mut self, now: Now, leave: Leave, wake: &mut Vec<Waker>) {
+    pub(super) fn wind_up(&mut self, now: Now, leave: Leave) {
         let Leave { reason, next } = leave;
         match (&self.election, &self.role) {
             (Some(_), Role::Leading(_)) => Event::SteppedDown { reason: &reason }.report(),
@@ -61,21 +59,21 @@ impl QuorumPeer {
         self.core.ended_roles += 1;
         self.role = Role::WindingUp { not_before_ms, hand_over };
         self.core.log.history.release_all();
-        self.core.hold_clients(now, local, upstream, wake);
+        self.core.hold_clients(now, local, upstream);
         self.report_looking();
     }
 
     /// Looks for a leader once the whole log is synced: a vote covers everything in it (election.md 4). Txns that are not
     /// known to be committed stay unapplied, because the next leader may not have them.
-    pub(super) fn try_look(&mut self, now: Now, wake: &mut Vec<Waker>) {
+    pub(super) fn try_look(&mut self, now: Now) {
         let Role::WindingUp { not_before_ms, hand_over } = self.role else { return };
         self.core.reload_if_unloaded();
-        self.core.write_unlogged(now, wake);
+        self.core.write_unlogged(now);
         if !self.core.is_settled() || now.steady_ms < not_before_ms {
             return;
         }
         match hand_over {
-            Some(hand_over) => self.take_over(now, hand_over, wake),
+            Some(hand_over) => self.take_over(now, hand_over),
             None => self.look(now),
         }
     }
@@ -114,7 +112,7 @@ impl QuorumPeer {
     }
 
     /// Lets the election take a step. If that decides it, this server takes its new role.
-    pub(super) fn elect(&mut self, now: Now, wake: &mut Vec<Waker>) {
+    pub(super) fn elect(&mut self, now: Now) {
         let Some(election) = &mut self.election else { return };
         election.call_missing_voters(now, self.core.membership());
         let is_looking = matches!(self.role, Role::Looking { .. });
@@ -127,12 +125,12 @@ impl QuorumPeer {
             self.core.outbox.after_log(Output::ElectionEnded);
             self.core.detector.search_ended(now);
             let timeout_ms = self.core.init_limit_ms();
-            self.take_role(now, leader, timeout_ms, wake);
+            self.take_role(now, leader, timeout_ms);
         }
     }
 
     /// Takes a role without an election, because the last leader has named its successor.
-    fn take_over(&mut self, now: Now, HandOver { successor, stopping }: HandOver, wake: &mut Vec<Waker>) {
+    fn take_over(&mut self, now: Now, HandOver { successor, stopping }: HandOver) {
         let Some(election) = &mut self.election else { return };
         let mut expected = self.core.membership().voters();
         expected.retain(|sid| Some(*sid) != stopping);
@@ -140,13 +138,13 @@ impl QuorumPeer {
         // The servers that were told to follow connect at once.
         let timeout_ms =
             self.core.join_timeout_ms(self.core.ticks_ms(SUCCESSOR_TIMEOUT_TICKS).max(self.core.silence_max_ms()));
-        self.take_role(now, successor, timeout_ms, wake);
+        self.take_role(now, successor, timeout_ms);
     }
 
     /// Leads or follows. A leader's quorum has to connect within `timeout_ms`.
-    fn take_role(&mut self, now: Now, leader: Sid, timeout_ms: u64, wake: &mut Vec<Waker>) {
+    fn take_role(&mut self, now: Now, leader: Sid, timeout_ms: u64) {
         if let Role::Looking { read_only: Some(_), .. } = self.role {
-            self.core.cut_unheld(wake);
+            self.core.cut_unheld();
             self.report_looking();
         }
         self.role = if leader == self.core.me() {
@@ -158,11 +156,9 @@ impl QuorumPeer {
     }
 
     /// Serves the held clients again, if this server has begun an epoch.
-    pub(super) fn resume_as_leader(&mut self, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+    pub(super) fn resume_as_leader(&mut self, now: Now) -> Outcome {
         match &mut self.role {
-            Role::Leading(leader) if !self.core.clients.held.is_empty() => {
-                leader.resume_clients(&mut self.core, now, wake)
-            }
+            Role::Leading(leader) if !self.core.clients.held.is_empty() => leader.resume_clients(&mut self.core, now),
             _ => Ok(()),
         }
     }

@@ -1,10 +1,9 @@
 //! `QuorumPeer`: holds a server's current role and dispatches inputs to it.
 
 use std::sync::Arc;
-use std::task::Waker;
 
 use super::config::PeerConfig;
-use super::core::{Core, refuse_all};
+use super::core::Core;
 use super::following::{Learner, Observers};
 use super::leading::Leader;
 use super::leave::{HandOver, Leave, Outcome};
@@ -103,7 +102,7 @@ impl QuorumPeer {
         if peer.election.is_some() {
             peer.report_looking();
             peer.look(now);
-            peer.elect(now, &mut Vec::new());
+            peer.elect(now);
         } else {
             peer.core.provenance.forks_after = (peer.core.epochs.current > 0).then_some(peer.core.log.last);
             match Standalone::begin(&mut peer.core, now) {
@@ -209,10 +208,10 @@ impl QuorumPeer {
         is_done || self.core.disk_full || self.stop_by_ms.is_some_and(|at| now.steady_ms >= at)
     }
 
-    fn dispatch(&mut self, now: Now, input: Input, wake: &mut Vec<Waker>) -> Outcome {
+    fn dispatch(&mut self, now: Now, input: Input) -> Outcome {
         match input {
-            Input::Connect(connection, request) => self.connect(now, &connection, &request, wake)?,
-            Input::Writes(requests) => self.writes(now, requests, wake)?,
+            Input::Connect(connection, request) => self.connect(now, &connection, &request)?,
+            Input::Writes(requests) => self.writes(now, requests)?,
             Input::Disconnected(connection) => {
                 if let Some(connection) = self.core.clients.connections.remove(connection) {
                     self.disconnected(&connection);
@@ -223,7 +222,7 @@ impl QuorumPeer {
                 match &mut self.role {
                     Role::Standalone(_) => self.core.commit(self.core.log.durable.zxid()),
                     Role::Leading(leader) => leader.log_synced(&mut self.core, now),
-                    Role::Following(learner) => learner.log_synced(&mut self.core, now, wake),
+                    Role::Following(learner) => learner.log_synced(&mut self.core, now),
                     Role::WindingUp { .. } | Role::Looking { .. } => {}
                 }
             }
@@ -238,14 +237,14 @@ impl QuorumPeer {
             Input::SnapshotWritten(number, durable) => {
                 self.core.snapshot_written(number, durable);
                 if let Role::Following(learner) = &mut self.role {
-                    learner.snapshot_written(&mut self.core, now, wake)?;
+                    learner.snapshot_written(&mut self.core, now)?;
                 }
             }
             Input::LogFileFull => self.core.outbox.after_log(Output::RollLog),
             Input::EpochWritten(file, epoch) => {
                 self.core.epoch_written(file, epoch);
                 match &mut self.role {
-                    Role::Leading(leader) => leader.epoch_written(&mut self.core, now, file, wake)?,
+                    Role::Leading(leader) => leader.epoch_written(&mut self.core, now, file)?,
                     Role::Following(learner) => learner.epoch_written(&mut self.core, now, file, epoch),
                     Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
                 }
@@ -261,8 +260,8 @@ impl QuorumPeer {
                 }
             }
             Input::FromLearner(link, packets) => match &mut self.role {
-                Role::Leading(leader) => leader.learner_packets(&mut self.core, now, link, packets, wake)?,
-                Role::Following(learner) => learner.observer_packets(&mut self.core, now, link, packets, wake),
+                Role::Leading(leader) => leader.learner_packets(&mut self.core, now, link, packets)?,
+                Role::Following(learner) => learner.observer_packets(&mut self.core, now, link, packets),
                 Role::Standalone(_) | Role::WindingUp { .. } | Role::Looking { .. } => {}
             },
             Input::SnapshotProgress(link) => match self.role.master() {
@@ -287,7 +286,7 @@ impl QuorumPeer {
             }
             Input::FromLeader(link, messages) => {
                 if let Role::Following(learner) = &mut self.role {
-                    learner.leader_messages(&mut self.core, now, link, messages, wake)?;
+                    learner.leader_messages(&mut self.core, now, link, messages)?;
                 }
             }
             Input::LeaderGone(link) => {
@@ -296,12 +295,12 @@ impl QuorumPeer {
                 }
             }
             Input::Truncated(restored) => {
-                let is_truncated = restored.map(|restored| self.core.take_truncated(now, *restored, wake)).is_some();
-                self.truncated(now, is_truncated, wake)?;
+                let is_truncated = restored.map(|restored| self.core.take_truncated(now, *restored)).is_some();
+                self.truncated(now, is_truncated)?;
             }
             Input::LogTruncated(durable) => {
                 let is_truncated = durable.map(|durable| self.core.log_truncated(now, durable)).is_some();
-                self.truncated(now, is_truncated, wake)?;
+                self.truncated(now, is_truncated)?;
             }
             Input::Notified(from, notification) => {
                 self.learn_members(now, from, &notification)?;
@@ -319,13 +318,13 @@ impl QuorumPeer {
                 self.core.detector.backlogged_ms = Some(now.steady_ms);
             }
             Input::Restore(load) => self.restore(load)?,
-            Input::Oracle(answer) => self.oracle_answered(now, answer, wake)?,
+            Input::Oracle(answer) => self.oracle_answered(now, answer)?,
             Input::Announce(card) => self.announce(*card),
             Input::NewSettings(new) => self.change_settings(*new),
-            Input::CloseSession(session) => self.close_session(now, session, wake)?,
+            Input::CloseSession(session) => self.close_session(now, session)?,
             Input::MoveLeader(wanted) => self.move_leader(now, wanted, false),
             Input::CheckLeaderMove(wanted) => self.move_leader(now, wanted, true),
-            Input::Tick => self.tick(now, wake)?,
+            Input::Tick => self.tick(now)?,
             Input::Stop => {
                 self.core.stopping = true;
                 self.stop_by_ms = Some(now.steady_ms + FAREWELL_MS);
@@ -334,56 +333,53 @@ impl QuorumPeer {
         Ok(())
     }
 
-    fn connect(
-        &mut self,
-        now: Now,
-        connection: &Arc<ClientConnection>,
-        request: &SessionRequest,
-        wake: &mut Vec<Waker>,
-    ) -> Outcome {
+    fn connect(&mut self, now: Now, connection: &Arc<ClientConnection>, request: &SessionRequest) -> Outcome {
         let core = &mut self.core;
         // Apache closes the session's connection first (CL-10), which would let any client disconnect any other.
         let has_secret = core.database.read().auth().has_session_secret();
         if has_secret && request.session != SessionId::NONE && !core.has_password(request) {
-            wake.extend(connection.refuse(request.read_only.map(|_| false)));
+            self.core.outbox.wake.extend(connection.refuse(request.read_only.map(|_| false)));
             return Ok(());
         }
         connection.set_accepts_read_only(request.read_only == Some(true));
         if request.session != SessionId::NONE && self.election.is_some() {
             connection.require_claim();
         }
-        core.cut_held(request.session, wake);
+        core.cut_held(request.session);
         match &mut self.role {
-            Role::Standalone(standalone) => standalone.coordinator.connect(core, now, connection, request, wake)?,
-            Role::Leading(leader) => leader.connect(core, now, connection, request, wake)?,
-            Role::Following(learner) => learner.connect(core, now, connection, request, wake),
-            Role::Looking { read_only: Some(read_only), .. } => read_only.connect(core, now, connection, request, wake),
-            Role::WindingUp { .. } | Role::Looking { .. } => wake.extend(connection.lock().cut()),
+            Role::Standalone(standalone) => standalone.coordinator.connect(core, now, connection, request)?,
+            Role::Leading(leader) => leader.connect(core, now, connection, request)?,
+            Role::Following(learner) => learner.connect(core, now, connection, request),
+            Role::Looking { read_only: Some(read_only), .. } => read_only.connect(core, now, connection, request),
+            Role::WindingUp { .. } | Role::Looking { .. } => self.core.outbox.wake.extend(connection.lock().cut()),
         }
         Ok(())
     }
 
-    fn writes(&mut self, now: Now, mut requests: Vec<WriteRequest>, wake: &mut Vec<Waker>) -> Outcome {
+    fn writes(&mut self, now: Now, mut requests: Vec<WriteRequest>) -> Outcome {
         self.core.defer_held_writes(&mut requests);
         match &mut self.role {
-            Role::Standalone(standalone) => standalone.writes(&mut self.core, now, requests, wake),
-            Role::Leading(leader) => leader.writes(&mut self.core, now, requests, wake),
+            Role::Standalone(standalone) => standalone.writes(&mut self.core, now, requests),
+            Role::Leading(leader) => leader.writes(&mut self.core, now, requests),
             Role::Following(learner) => {
-                learner.writes(&mut self.core, now, requests, wake);
+                learner.writes(&mut self.core, now, requests);
                 Ok(())
             }
             Role::Looking { read_only: Some(read_only), .. } => {
-                read_only.writes(&mut self.core, now, requests, wake);
+                read_only.writes(&mut self.core, now, requests);
                 Ok(())
             }
-            Role::WindingUp { .. } | Role::Looking { .. } => refuse_all(&requests, wake),
+            Role::WindingUp { .. } | Role::Looking { .. } => {
+                requests.iter().for_each(|request| self.core.outbox.drop_request(&request.connection));
+                Ok(())
+            }
         }
     }
 
-    fn truncated(&mut self, now: Now, is_truncated: bool, wake: &mut Vec<Waker>) -> Outcome {
+    fn truncated(&mut self, now: Now, is_truncated: bool) -> Outcome {
         self.core.disk_work_done();
         let Role::Following(learner) = &mut self.role else { return Ok(()) };
-        learner.truncated(&mut self.core, now, is_truncated, wake)
+        learner.truncated(&mut self.core, now, is_truncated)
     }
 
     /// Whether this server has to notice its own pauses: it expires sessions, or judges the silence of other servers.
@@ -414,32 +410,33 @@ impl QuorumPeer {
     /// acknowledge anything.
     fn disk_full(&mut self, full: bool) -> Outcome {
         self.core.disk_full = full;
+        self.core.database.write().timeline.interrupt();
         if full && matches!(self.role, Role::Leading(_) | Role::Following(_)) {
             return Err(Leave::because("the transaction log's disk is full"));
         }
         Ok(())
     }
 
-    fn oracle_answered(&mut self, now: Now, answer: OracleAnswer, wake: &mut Vec<Waker>) -> Outcome {
+    fn oracle_answered(&mut self, now: Now, answer: OracleAnswer) -> Outcome {
         match (self.core.note_oracle(now, answer), &mut self.role) {
-            (true, Role::Leading(leader)) => leader.oracle_changed(&mut self.core, now, wake),
+            (true, Role::Leading(leader)) => leader.oracle_changed(&mut self.core, now),
             (_, _) => Ok(()),
         }
     }
 
-    fn tick(&mut self, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+    fn tick(&mut self, now: Now) -> Outcome {
         self.explain_no_service(now);
         self.core.report_repairs(now);
-        self.core.expire_held(now, wake);
+        self.core.expire_held(now);
         match &mut self.role {
-            Role::Standalone(standalone) => standalone.coordinator.tick(&mut self.core, now, |_| true, wake),
-            Role::Leading(leader) => leader.tick(&mut self.core, now, wake),
-            Role::Following(learner) => learner.tick(&mut self.core, now, wake),
+            Role::Standalone(standalone) => standalone.coordinator.tick(&mut self.core, now, |_| true),
+            Role::Leading(leader) => leader.tick(&mut self.core, now),
+            Role::Following(learner) => learner.tick(&mut self.core, now),
             Role::Looking { read_only_at_ms, read_only } => {
                 if let Some(read_only) = read_only {
-                    read_only.local.expire(&mut self.core, now, wake);
+                    read_only.local.expire(&mut self.core, now);
                 } else if read_only_at_ms.is_some_and(|at| at <= now.steady_ms) {
-                    *read_only = Some(Box::new(ReadOnlyService::begin(&mut self.core, now, wake)));
+                    *read_only = Some(Box::new(ReadOnlyService::begin(&mut self.core, now)));
                 }
                 Ok(())
             }
@@ -448,22 +445,22 @@ impl QuorumPeer {
     }
 
     /// Does what is due after every input.
-    fn settle(&mut self, now: Now, wake: &mut Vec<Waker>) {
+    fn settle(&mut self, now: Now) {
         match &mut self.role {
-            Role::Standalone(standalone) => standalone.apply(&mut self.core, now, wake),
+            Role::Standalone(standalone) => standalone.apply(&mut self.core, now),
             Role::Leading(leader) => {
                 leader.confirm(&mut self.core, now);
-                leader.apply(&mut self.core, now, wake);
+                leader.apply(&mut self.core, now);
                 leader.hand_over(&mut self.core, now);
                 leader.send_proposals(&mut self.core);
                 leader.announce_flush(&mut self.core);
             }
-            Role::Following(learner) => learner.apply(&mut self.core, now, wake),
-            Role::WindingUp { .. } if self.election.is_none() => self.try_restore(now, wake),
-            Role::WindingUp { .. } => self.try_look(now, wake),
+            Role::Following(learner) => learner.apply(&mut self.core, now),
+            Role::WindingUp { .. } if self.election.is_none() => self.try_restore(now),
+            Role::WindingUp { .. } => self.try_look(now),
             Role::Looking { .. } => {}
         }
-        self.elect(now, wake);
+        self.elect(now);
         self.core.outbox.send_packets();
         self.core.snapshots.note_time(now);
         self.core.begin_due_snapshot();
@@ -483,26 +480,28 @@ impl QuorumPeer {
 }
 
 impl StateMachine for QuorumPeer {
-    fn handle(&mut self, now: Now, input: Input, wake: &mut Vec<Waker>) {
+    fn handle(&mut self, now: Now, input: Input) {
         let gap_max_ms = self.watches_time().then(|| self.core.input_gap_max_ms());
         self.core.pauses.note_input(now, gap_max_ms);
         if self.core.members.oracle_answer.is_some_and(|answer| answer.has_expired(now))
             && !matches!(input, Input::Oracle(_))
         {
-            self.handle(now, Input::Oracle(OracleAnswer::No), wake);
+            self.handle(now, Input::Oracle(OracleAnswer::No));
         }
-        if let Err(leave) = self
-            .dispatch(now, input, wake)
-            .and_then(|()| self.check_support(now))
-            .and_then(|()| self.resume_as_leader(now, wake))
+        if let Err(leave) =
+            self.dispatch(now, input).and_then(|()| self.check_support(now)).and_then(|()| self.resume_as_leader(now))
         {
             if self.election.is_some() || self.to_restore.is_some() {
-                self.wind_up(now, leave, wake);
+                self.wind_up(now, leave);
             } else {
                 self.core.outbox.push(Output::Fail(leave.reason));
             }
         }
-        self.settle(now, wake);
+        self.settle(now);
+    }
+
+    fn wake_clients(&mut self) {
+        self.core.outbox.wake.drain(..).for_each(std::task::Waker::wake);
     }
 
     fn poll_output(&mut self) -> Option<Output> {

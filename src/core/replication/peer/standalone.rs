@@ -1,7 +1,6 @@
 //! A standalone server: its own log is the quorum, so that a txn is committed as soon as it is synced.
 
 use std::collections::BTreeSet;
-use std::task::Waker;
 
 use super::core::Core;
 use super::leave::{Leave, Outcome};
@@ -29,19 +28,13 @@ impl Standalone {
         Ok(Self { coordinator })
     }
 
-    pub(super) fn writes(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        requests: Vec<WriteRequest>,
-        wake: &mut Vec<Waker>,
-    ) -> Outcome {
-        self.coordinator.writes(core, now, requests, (&BTreeSet::new(), 0), wake)
+    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>) -> Outcome {
+        self.coordinator.writes(core, now, requests, (&BTreeSet::new(), 0))
     }
 
     /// Applies what is committed, and sends the responses to clients.
-    pub(super) fn apply(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+    pub(super) fn apply(&mut self, core: &mut Core, now: Now) {
         core.fork_if_written();
-        self.coordinator.apply(core, now, &[AdvancedSummary::propagation_latency], wake);
+        self.coordinator.apply(core, now, &[AdvancedSummary::propagation_latency]);
     }
 }

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::Waker;
 
 use super::Output;
-use super::core::{Core, HeldSession, drop_request, is_claim};
+use super::core::{Core, HeldSession, is_claim};
 use super::leave::{Leave, Outcome};
 use super::local_sessions::LocalSessions;
 use crate::database::pipeline::{
@@ -66,8 +65,8 @@ impl WriteCoordinator {
     }
 
     /// Applies what is committed, and sends the responses to clients.
-    pub(super) fn apply(&mut self, core: &mut Core, now: Now, latencies: &[AdvancedSummary], wake: &mut Vec<Waker>) {
-        let applied = core.apply(now, core.log.committed, latencies, wake);
+    pub(super) fn apply(&mut self, core: &mut Core, now: Now, latencies: &[AdvancedSummary]) {
+        let applied = core.apply(now, core.log.committed, latencies);
         let last = core.database.read().last_zxid();
         let changes = self.prepare.applied(last);
         for (counter, count) in [
@@ -81,7 +80,7 @@ impl WriteCoordinator {
         for session in applied.ended {
             self.expiring.remove(&session);
             let connection = self.sessions.remove(session).and_then(|session| session.connection());
-            core.clients.close_connection(connection, wake);
+            core.close_connection(connection);
             if self.local.is_some() {
                 // A learner that is further behind than this has been disconnected.
                 self.ended.insert(now, session, core.init_limit_ms() + 2 * core.sync_limit_ms());
@@ -111,22 +110,21 @@ impl WriteCoordinator {
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
-        wake: &mut Vec<Waker>,
     ) -> Outcome {
         if core.stopping || core.disk_full && request.session == SessionId::NONE {
-            wake.extend(connection.lock().cut());
+            core.outbox.wake.extend(connection.lock().cut());
             return Ok(());
         }
         let timeout_ms = core.config.session_timeouts().negotiate(request.timeout_ms);
         let read_only = request.read_only.map(|_| false);
         if request.session == SessionId::NONE {
             if let Some(local) = &mut self.local {
-                local.create(core, now, connection, request, wake);
+                local.create(core, now, connection, request);
                 return Ok(());
             }
             return self.create_session(core, now, connection, timeout_ms, read_only);
         }
-        if self.local.as_mut().is_some_and(|local| local.reattach(core, now, connection, request, wake)) {
+        if self.local.as_mut().is_some_and(|local| local.reattach(core, now, connection, request)) {
             return Ok(());
         }
         let session = request.session;
@@ -134,9 +132,9 @@ impl WriteCoordinator {
         // The old connection is closed before the password is checked (CL-10).
         let old = self.sessions.get(session).and_then(Session::connection);
         core.clients.warn_of_takeover(session, old, connection);
-        core.clients.cut_connection(old, wake);
+        core.cut_connection(old);
         if !self.is_alive(session) || !core.has_password(request) {
-            wake.extend(connection.refuse(read_only));
+            core.outbox.wake.extend(connection.refuse(read_only));
             return Ok(());
         }
         let tracked = match core.config.ensemble {
@@ -147,10 +145,9 @@ impl WriteCoordinator {
         // This server may have been deposed since its last confirmation.
         let leased_from_ms = now.steady_ms.min(core.database.read().confirmed_ms());
         core.grant_lease((session, timeout_ms), &tracked.heartbeat, leased_from_ms);
-        core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only, wake);
+        core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only);
         core.clients.connections.insert(Arc::clone(connection));
-        let database = Arc::clone(&core.database);
-        self.claim_here(core, now, database.read().tree(), session, connection)
+        Ok(())
     }
 
     fn create_session(
@@ -214,7 +211,6 @@ impl WriteCoordinator {
         now: Now,
         requests: Vec<WriteRequest>,
         (followers, round): (&BTreeSet<Sid>, u64),
-        wake: &mut Vec<Waker>,
     ) -> Outcome {
         core.config.metrics.sample(BasicSummary::prep_processor_queue_size, requests.len() as u64);
         let database = Arc::clone(&core.database);
@@ -224,7 +220,7 @@ impl WriteCoordinator {
             let queued_ms = now.steady_ms.saturating_sub(request.received_ms);
             core.config.metrics.observe(AdvancedSummary::prep_processor_queue_time_ms, queued_ms);
             if core.stopping {
-                drop_request(&request.connection, wake);
+                core.outbox.drop_request(&request.connection);
                 continue;
             }
             if let Err(leave) = self.claim_here(core, now, database.tree(), request.session, &request.connection) {
@@ -232,7 +228,7 @@ impl WriteCoordinator {
                 return Err(leave);
             }
             if request.op == OpCode::SYNC {
-                sync(core, request, round, now, &database, wake);
+                sync(core, request, round, now, &database);
                 continue;
             }
             match self.prepare_write(core, now, database.tree(), &request, followers) {
@@ -240,13 +236,13 @@ impl WriteCoordinator {
                     core.append(zxid, body, Origin::Request { request, result_ops });
                 }
                 Some(Prepared::Refused(error)) => {
-                    core.log.in_flight.refuse(error, Origin::of(request), &database, now, wake);
+                    core.log.in_flight.refuse(error, Origin::of(request), &database, now, &mut core.outbox.wake);
                 }
                 Some(Prepared::EpochFull) => {
                     core.clients.held.unsent.extend([request].into_iter().chain(requests));
                     return Err(epoch_is_full());
                 }
-                None => drop_request(&request.connection, wake),
+                None => core.outbox.drop_request(&request.connection),
             }
         }
         Ok(())
@@ -319,7 +315,6 @@ impl WriteCoordinator {
         now: Now,
         (here, request): (SessionOwner, &LearnerRequest),
         followers: &BTreeSet<Sid>,
-        wake: &mut Vec<Waker>,
     ) -> Outcome {
         let LearnerRequest { session, cxid, op, body, identities } = request;
         let (session, cxid, op) = (*session, *cxid, *op);
@@ -350,7 +345,7 @@ impl WriteCoordinator {
                 }
                 Some(tracked) if !tracked.closing => {
                     if let Some(SessionOwner::Kept(connection)) = tracked.owner {
-                        core.clients.cut_connection(Some(connection), wake);
+                        core.cut_connection(Some(connection));
                         tracked.owner = None;
                     }
                     // A client may end its session at any server where it was (client-protocol.md 3.4).
@@ -414,13 +409,12 @@ impl WriteCoordinator {
         now: Now,
         owner: SessionOwner,
         (session, timeout_ms): (SessionId, i32),
-        wake: &mut Vec<Waker>,
     ) -> bool {
         if !self.is_alive(session) {
             return false;
         }
         let tracked = self.sessions.extend(now, session, timeout_ms);
-        core.clients.cut_connection(tracked.connection(), wake);
+        core.cut_connection(tracked.connection());
         (tracked.owner, tracked.needs_claim) = (Some(owner), true);
         true
     }
@@ -441,13 +435,7 @@ impl WriteCoordinator {
     }
 
     /// A session that is due lives on while `may_expire` is false for it.
-    pub(super) fn tick(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        may_expire: impl Fn(&Session) -> bool,
-        wake: &mut Vec<Waker>,
-    ) -> Outcome {
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now, may_expire: impl Fn(&Session) -> bool) -> Outcome {
         if core.disk_full || core.stopping {
             return Ok(());
         }
@@ -458,10 +446,10 @@ impl WriteCoordinator {
             let Some(session) = self.sessions.expire_next(now, &may_expire) else { break };
             Event::SessionExpired { session }.report();
             core.outbox.after_log(Output::SessionExpired(session));
-            self.end_session(core, now, session, wake)?;
+            self.end_session(core, now, session)?;
         }
         if let Some(local) = &mut self.local {
-            local.expire(core, now, wake);
+            local.expire(core, now);
         }
         let database = Arc::clone(&core.database);
         let database = database.read();
@@ -472,27 +460,20 @@ impl WriteCoordinator {
     }
 
     /// An operator closes a session. To its client it has expired.
-    pub(super) fn close_session(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        session: SessionId,
-        wake: &mut Vec<Waker>,
-    ) -> Outcome {
-        if core.disk_full || core.stopping || self.local.as_mut().is_some_and(|local| local.close(core, session, wake))
-        {
+    pub(super) fn close_session(&mut self, core: &mut Core, now: Now, session: SessionId) -> Outcome {
+        if core.disk_full || core.stopping || self.local.as_mut().is_some_and(|local| local.close(core, session)) {
             return Ok(());
         }
         let Some(tracked) = self.sessions.get_mut(session).filter(|tracked| !tracked.closing) else { return Ok(()) };
         tracked.closing = true;
-        self.end_session(core, now, session, wake)
+        self.end_session(core, now, session)
     }
 
     /// Ends a global session, which is marked as closing, without a request of its client.
-    fn end_session(&mut self, core: &mut Core, now: Now, session: SessionId, wake: &mut Vec<Waker>) -> Outcome {
+    fn end_session(&mut self, core: &mut Core, now: Now, session: SessionId) -> Outcome {
         let connection = self.sessions.get(session).and_then(Session::connection);
         if let Some(connection) = connection.and_then(|connection| core.clients.connections.get(connection)) {
-            wake.extend(connection.lock().cut());
+            core.outbox.wake.extend(connection.lock().cut());
         }
         core.config.metrics.session_ends.fetch_add(1, Relaxed);
         let prepared = self.prepare.close_session(now, core.database.read().tree(), session, 0);
@@ -540,14 +521,16 @@ fn epoch_is_full() -> Leave {
     Leave::because("the zxid counter of this epoch is exhausted; a new epoch is needed")
 }
 
-fn sync(core: &mut Core, request: WriteRequest, round: u64, now: Now, database: &Database, wake: &mut Vec<Waker>) {
+fn sync(core: &mut Core, request: WriteRequest, round: u64, now: Now, database: &Database) {
     match Request::decode(OpCode::SYNC, &request.body) {
         Ok((_, Request::Sync(path))) => {
             let path = path.map(std::borrow::Cow::into_owned);
             let sync = (SyncRequest { origin: Origin::of(request), path }, core.sync_barrier(round));
             // On a full disk, writes may stay in flight for long, and no client has received a response to them.
-            core.log.in_flight.sync(sync, core.disk_full, database, now, wake);
+            core.log.in_flight.sync(sync, core.disk_full, database, now, &mut core.outbox.wake);
         }
-        Ok(_) | Err(_) => core.log.in_flight.refuse(ErrorCode::MARSHALLING, Origin::of(request), database, now, wake),
+        Ok(_) | Err(_) => {
+            core.log.in_flight.refuse(ErrorCode::MARSHALLING, Origin::of(request), database, now, &mut core.outbox.wake)
+        }
     }
 }

@@ -17,7 +17,6 @@ use crate::client::api::rebalance::{ClientShare, balanced_clients};
 use crate::client::api::sessions::counted;
 use crate::client::api::{Rebalance, Rebalanced};
 use crate::client::overview::Overview;
-use crate::database::pipeline::ConnectionPhase;
 use crate::net::Comebacks;
 use crate::replication::peer::Mode;
 use crate::server::admin::view::ServerView;
@@ -84,7 +83,7 @@ fn hindrance(view: &ServerView, overview: &Overview) -> Option<&'static str> {
 
 /// Whether a client can be expected to resume its session if its connection is closed now.
 fn may_close(client: &PresentClient, spared: &HashSet<IpAddr>, now_ms: u64) -> bool {
-    let is_open = client.connection.lock().phase() == ConnectionPhase::Open;
+    let is_open = client.connection.lock().is_open();
     is_open
         && client.resumes_session
         && client.obstacle.is_none()

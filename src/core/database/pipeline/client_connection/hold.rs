@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Waker;
 
-use super::{ClientConnection, ConnectionState, answer_waiting};
+use super::{ClientConnection, ConnectionPhase, ConnectionState, answer_waiting};
 use crate::database::pipeline::Database;
 use crate::database::session::Heartbeat;
 
@@ -13,13 +13,14 @@ impl ConnectionState {
     /// Withholds everything that is added to the output from now on.
     pub fn hold(&mut self) {
         let pieces = self.all_in_pieces();
-        pieces.before_hold = Some(pieces.bytes);
+        pieces.before_hold = pieces.bytes;
+        self.phase = ConnectionPhase::Held { closes: false };
     }
 
     /// Whether the output is withheld.
     #[must_use]
-    pub fn is_held(&self) -> bool {
-        self.queue.as_ref().is_some_and(|queue| queue.pieces.before_hold.is_some())
+    pub const fn is_held(&self) -> bool {
+        matches!(self.phase, ConnectionPhase::Held { .. })
     }
 
     /// The activity of the session.
@@ -47,7 +48,7 @@ impl ClientConnection {
         self.accepts_read_only.store(accepts, Relaxed);
     }
 
-    /// A claim is due, at the latest before the next write or sync (rule C2 of docs/replication.md).
+    /// A claim is due before the next write or sync (rule C2 of docs/replication.md).
     pub fn require_claim(&self) {
         self.needs_claim.store(true, Relaxed);
     }
@@ -60,9 +61,8 @@ impl ClientConnection {
     /// Sends what was withheld, and answers the reads that have waited for nothing else.
     pub fn release(self: &Arc<Self>, database: &Database, now_ms: u64, wake: &mut Vec<Waker>) {
         let mut state = self.lock();
-        if state.queue.as_mut().and_then(|queue| queue.pieces.before_hold.take()).is_none() {
-            return;
-        }
+        let ConnectionPhase::Held { closes } = state.phase else { return };
+        state.phase = if closes { ConnectionPhase::Closing } else { ConnectionPhase::Open };
         let _reads = answer_waiting(database, self, &mut state, now_ms);
         state.queue.take_if(|queue| queue.is_unused());
         wake.extend(state.take_waker());

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use super::{ClientConnection, ConnectionState, QueuedRequest, ReadRequest, WaitingRead, answer_waiting_with};
-use crate::database::pipeline::read::{EncodedResults, unshared_response_bytes};
+use crate::database::pipeline::read::{EncodedResults, IfLong, SLICE_BYTES, unshared_response_bytes};
 use crate::database::pipeline::{Database, UnreadResponses};
+use crate::wire::proto::OpCode;
 
 /// The progress of a deferred read.
 #[derive(Debug, Default)]
@@ -12,16 +13,31 @@ pub struct LongRead(EncodedResults);
 
 impl LongRead {
     /// Works on the connection's deferred read for a short time. Returns whether there is nothing more to do.
-    pub fn advance(&mut self, database: &Database, connection: &Arc<ClientConnection>, now_ms: u64) -> bool {
-        let mut state = connection.lock();
+    pub fn advance(
+        &mut self,
+        database: &Database,
+        connection: &Arc<ClientConnection>,
+        state: &mut ConnectionState,
+        now_ms: u64,
+    ) -> bool {
         let Some(read) = state.deferred_read() else { return true };
         let (header, body, identities) = (read.header, read.body.clone(), Arc::clone(&read.identities));
         let request = ReadRequest { header, body: &body, identities: &identities, received_ms: now_ms, refusal: None };
-        let is_done = self.0.encode_slice(database, connection, &mut state, &request);
+        let is_done = self.0.encode_slice(database, connection, state, &request);
         if is_done {
-            let _reads = answer_waiting_with(database, connection, &mut state, now_ms, Some(&mut self.0));
+            let _reads = answer_waiting_with(database, connection, state, now_ms, Some(IfLong::Finish(&mut self.0)));
         }
         is_done
+    }
+
+    /// Restores the watches of a deferred request without the changes that they have missed.
+    pub(in crate::database::pipeline) fn skip(
+        database: &Database,
+        connection: &Arc<ClientConnection>,
+        state: &mut ConnectionState,
+        now_ms: u64,
+    ) {
+        let _reads = answer_waiting_with(database, connection, state, now_ms, Some(IfLong::Skip));
     }
 }
 
@@ -42,9 +58,18 @@ impl ConnectionState {
         self.deferred_read().is_some()
     }
 
+    /// Whether that read restores persistent watches.
+    pub(in crate::database::pipeline) fn has_catch_up(&self) -> bool {
+        self.deferred_read().is_some_and(|read| read.header.op == OpCode::SET_WATCHES2)
+    }
+
     /// The approximate memory that its response needs, bytes.
-    #[must_use]
-    pub fn long_read_bytes(&self, database: &Database, unread: &UnreadResponses) -> usize {
-        self.deferred_read().map_or(0, |read| unshared_response_bytes(database, unread, read.header.op, &read.body))
+    pub(in crate::database::pipeline) fn long_read_bytes(
+        &self,
+        database: &Database,
+        unread: &UnreadResponses,
+    ) -> usize {
+        let bytes = |read: &WaitingRead| unshared_response_bytes(database, unread, read.header.op, &read.body);
+        if self.has_catch_up() { SLICE_BYTES / 2 } else { self.deferred_read().map_or(0, bytes) }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes};
 
-use super::{ConnectionPhase, ConnectionState};
+use super::ConnectionState;
 use crate::database::pipeline::ServerStatistics;
 use crate::database::pipeline::shared_output::SharedBytes;
 use crate::metrics::AdvancedSummary;
@@ -52,15 +52,11 @@ pub(super) struct OutputPieces {
     pieces: VecDeque<(OutputPiece, usize)>,
     pub(super) bytes: usize,
     memory: UnsentMemory,
-    /// Set while the connection is held: how many of the bytes are from before, and are still sent.
-    pub(super) before_hold: Option<usize>,
+    /// While the connection is held: how many of the bytes are from before, and are still sent.
+    pub(super) before_hold: usize,
 }
 
 impl OutputPieces {
-    fn sendable(&self) -> usize {
-        self.before_hold.unwrap_or(self.bytes)
-    }
-
     fn push(&mut self, piece: OutputPiece) {
         match piece {
             OutputPiece::Shared(bytes) => self.push_shared(&bytes),
@@ -93,7 +89,7 @@ impl OutputPieces {
     }
 
     fn peek(&self, out: &mut [u8]) -> usize {
-        let length = out.len().min(self.sendable());
+        let length = out.len().min(self.bytes);
         let (mut rest, mut pieces) = (&mut out[..length], self.pieces.iter());
         while let Some((piece, _)) = pieces.next().filter(|_| !rest.is_empty()) {
             let part;
@@ -108,9 +104,9 @@ impl OutputPieces {
 
     fn consume(&mut self, bytes: usize) {
         // The connection may have been cut since the bytes were copied.
-        let mut left = bytes.min(self.sendable());
+        let mut left = bytes.min(self.bytes);
         self.bytes -= left;
-        self.before_hold = self.before_hold.map(|before| before - left);
+        self.before_hold = self.before_hold.saturating_sub(left);
         while let Some((piece, counted)) = self.pieces.pop_front_if(|(piece, _)| piece.len() <= left) {
             left -= piece.len();
             self.memory.own -= ENTRY_BYTES;
@@ -141,12 +137,20 @@ impl ConnectionState {
     #[must_use]
     #[inline]
     pub fn has_pieces(&self) -> bool {
-        self.queue.as_ref().is_some_and(|queue| queue.pieces.sendable() > 0)
+        self.sendable_pieces() > 0
+    }
+
+    #[inline]
+    fn sendable_pieces(&self) -> usize {
+        self.queue
+            .as_ref()
+            .map_or(0, |queue| if self.is_held() { queue.pieces.before_hold } else { queue.pieces.bytes })
     }
 
     /// Copies the next bytes of the pieces to `out`, and returns their number.
     pub fn peek_pieces(&self, out: &mut [u8]) -> usize {
-        self.queue.as_ref().map_or(0, |queue| queue.pieces.peek(out))
+        let length = out.len().min(self.sendable_pieces());
+        self.queue.as_ref().map_or(0, |queue| queue.pieces.peek(&mut out[..length]))
     }
 
     /// Removes bytes of the pieces that were sent.
@@ -156,9 +160,9 @@ impl ConnectionState {
 
     #[cold]
     pub(super) fn take_pieces(&mut self) -> Vec<u8> {
-        let pieces = self.all_in_pieces();
-        let mut buffer = vec![0; pieces.sendable().min(TAKEN_BYTES)];
-        pieces.consume(pieces.peek(&mut buffer));
+        self.all_in_pieces();
+        let mut buffer = vec![0; self.sendable_pieces().min(TAKEN_BYTES)];
+        self.consume_pieces(self.peek_pieces(&mut buffer));
         buffer
     }
 
@@ -171,7 +175,7 @@ impl ConnectionState {
     }
 
     pub(in crate::database::pipeline) fn push_shared_event(&mut self, frame: &SharedBytes) {
-        if self.phase == ConnectionPhase::Open {
+        if self.is_open() {
             self.statistics.sent += 1;
             self.all_in_pieces().push_shared(frame);
         }

@@ -1,7 +1,6 @@
 //! The requests of one connection that are not answered yet.
 
 use std::collections::VecDeque;
-use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -10,26 +9,23 @@ use bytes::Bytes;
 use super::pieces::OutputPieces;
 use crate::database::auth::Identities;
 use crate::database::auth::sasl::LoginExchange;
+use crate::database::pipeline::admission::PoolShare;
 use crate::database::pipeline::audit::AuditRecord;
 use crate::database::pipeline::early_refusal::RefusalReason;
-use crate::database::pipeline::read::{SLICE_BYTES, expected_response_bytes, is_long_catch_up};
+use crate::database::pipeline::read::{SLICE_BYTES, expected_response_bytes};
 use crate::database::pipeline::{Database, ServerStatistics};
-use crate::wire::proto::{OpCode, Request, RequestHeader};
+use crate::wire::proto::{OpCode, RequestHeader};
 
 /// The size of the response is looked up for one in this many waiting reads, and is taken to hold for the others.
 const SAMPLED_READS: usize = 8;
 
-/// What admits writes. It is dropped when they are answered, or when their connection closes.
-#[derive(Debug)]
-pub struct WritePermit {
-    _guard: Box<dyn Debug + Send>,
-}
-
-impl WritePermit {
-    /// A permit that drops `guard`.
-    pub fn new(guard: impl Debug + Send + 'static) -> Self {
-        Self { _guard: Box::new(guard) }
-    }
+/// What a write holds until it is answered, or its connection closes.
+#[derive(Debug, Default)]
+pub(in crate::database::pipeline) struct WritePermit {
+    /// A part of the write window, and when that began, ms.
+    pub(in crate::database::pipeline) turn: Option<(PoolShare, u64)>,
+    /// A place among the outstanding requests.
+    pub(in crate::database::pipeline) slot: Option<PoolShare>,
 }
 
 /// Requests that are not answered yet, in order.
@@ -55,7 +51,7 @@ pub(super) struct RequestQueue {
 #[derive(Debug)]
 pub(super) enum QueuedRequest {
     /// The event loop handles this write.
-    Write { bytes: usize, _size: LargeRequest, permit: Option<WritePermit> },
+    Write { bytes: usize, _size: LargeRequest, permit: Option<Box<WritePermit>> },
     /// A request that this server answers itself, after the ones before it. Boxed, because the queue keeps its capacity after
     /// the first write.
     Read(Box<WaitingRead>),
@@ -105,12 +101,10 @@ impl RequestQueue {
     }
 
     /// What a read that has to wait adds to the expected responses. It may read what a write before it writes.
-    pub(super) fn expect(&mut self, database: &Database, op: OpCode, body: &[u8]) -> usize {
+    pub(super) fn expect(&mut self, database: &Database, op: OpCode, body: &[u8], is_long_catch_up: bool) -> usize {
         self.reads += 1;
         // A read can be deferred only if nothing follows it.
-        if op == OpCode::SET_WATCHES2
-            && Request::decode(op, body).is_ok_and(|(_, read)| is_long_catch_up(database, &read))
-        {
+        if is_long_catch_up {
             SLICE_BYTES
         } else if matches!(
             op,
@@ -121,14 +115,6 @@ impl RequestQueue {
             SAMPLED_READS * expected_response_bytes(database, op, body).max(self.largest_write)
         } else {
             0
-        }
-    }
-
-    /// Gives `permit` to the last write.
-    pub(super) fn attach(&mut self, new: WritePermit) {
-        let is_write = |request: &&mut QueuedRequest| matches!(request, QueuedRequest::Write { .. });
-        if let Some(QueuedRequest::Write { permit, .. }) = self.waiting.iter_mut().rev().find(is_write) {
-            *permit = Some(new);
         }
     }
 
@@ -144,9 +130,12 @@ impl RequestQueue {
 
     /// Removes the next request if it is a write.
     #[inline]
-    pub(super) fn pop_write(&mut self) -> bool {
+    pub(super) fn pop_write(&mut self, now_ms: u64) -> bool {
         let next = self.waiting.pop_front_if(|next| matches!(next, QueuedRequest::Write { .. }));
-        let Some(QueuedRequest::Write { bytes, .. }) = next else { return false };
+        let Some(QueuedRequest::Write { bytes, permit, .. }) = next else { return false };
+        if let Some((turn, began_ms)) = permit.and_then(|permit| permit.turn) {
+            turn.answered(began_ms, now_ms);
+        }
         self.waiting_bytes -= bytes;
         true
     }

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 
 use super::{
-    ClientConnection, ConnectionPhase, ConnectionState, LargeRequest, ReadRequest, WaitingRead, WriteRequest,
-    answer_waiting, authentication, check_lease, end_of_lease,
+    ClientConnection, ConnectionState, LargeRequest, ReadRequest, WaitingRead, WriteRequest, answer_waiting,
+    authentication, check_lease, end_of_lease,
 };
 use crate::config::Config;
 use crate::database::auth::Identities;
@@ -29,7 +29,7 @@ pub struct FrameArrival {
     pub wall_ms: i64,
     /// How long the frame waited because too many requests were in flight, ms.
     pub waited_ms: u64,
-    /// False for a frame that was delayed: [`keep_alive`] has renewed the session when it arrived.
+    /// False for a frame that was delayed: its arrival has renewed the session.
     pub renews_session: bool,
 }
 
@@ -52,7 +52,7 @@ pub enum Received {
 
 /// Handles the frames that have arrived on one connection together. The server's statistics have its reads once it is dropped.
 #[derive(Debug)]
-pub struct ReceiveTurn<'a> {
+pub(in crate::database::pipeline) struct ReceiveTurn<'a> {
     connection: &'a Arc<ClientConnection>,
     reads: ReadTally<'a>,
     /// Those of the last read. The next one saves two atomic operations if they are the same.
@@ -61,13 +61,12 @@ pub struct ReceiveTurn<'a> {
 
 impl<'a> ReceiveTurn<'a> {
     /// Begins a turn of `connection`.
-    #[must_use]
-    pub fn new(connection: &'a Arc<ClientConnection>) -> Self {
+    pub(in crate::database::pipeline) fn new(connection: &'a Arc<ClientConnection>) -> Self {
         Self { connection, reads: ReadTally::new(&connection.statistics), identities: None }
     }
 
     /// Like [`receive`].
-    pub fn receive(
+    pub(in crate::database::pipeline) fn receive(
         &mut self,
         database: &Database,
         state: &mut ConnectionState,
@@ -91,7 +90,7 @@ pub fn receive(
 
 /// Handles a request of `length` bytes that exceeds `jute.maxbuffer`, of which `start` has arrived. It gets an error in its turn.
 /// The connection is closed instead if the client would not notice that error.
-pub fn receive_too_long(
+pub(in crate::database::pipeline) fn receive_too_long(
     database: &Database,
     connection: &Arc<ClientConnection>,
     state: &mut ConnectionState,
@@ -122,7 +121,7 @@ pub fn receive_too_long(
 
 /// Renews the session, because bytes of its client have arrived. If it may have expired, closes the connection and returns false.
 #[inline]
-pub fn keep_alive(
+pub(in crate::database::pipeline) fn keep_alive(
     database: &Database,
     connection: &ClientConnection,
     state: &mut ConnectionState,
@@ -147,7 +146,7 @@ fn receive_or_refuse(
     (arrival, refusal): (FrameArrival, Option<RefusalReason>),
 ) -> Received {
     let (connection, now_ms) = (turn.connection, arrival.now_ms);
-    if state.phase != ConnectionPhase::Open {
+    if !state.is_open() {
         return Received::Done;
     }
     state.statistics.received += 1;
@@ -221,17 +220,20 @@ fn receive_or_refuse(
     }
     turn.identities.take_if(|known| !Arc::ptr_eq(known, &state.identities));
     let identities = &*turn.identities.get_or_insert_with(|| Arc::clone(&state.identities));
-    let expected =
-        match state.queue.as_mut().filter(|queue| queue.pieces.before_hold.is_some() || !queue.waiting.is_empty()) {
-            Some(queue) => queue.expect(database, header.op, body),
-            None => {
-                let request = ReadRequest { header, body, identities, received_ms, refusal };
-                if read::answer(database, connection, state, &request, (now_ms, &mut turn.reads), IfLong::Defer) {
-                    return Received::Done;
-                }
-                SLICE_BYTES
+    // A ping overtakes a deferred read, but not a write: a client has to leave a server whose writes are stuck.
+    let waits = state.is_held() || state.waiting() > 0 && !(header.op == OpCode::PING && state.has_long_read());
+    let is_long_catch_up =
+        header.op == OpCode::SET_WATCHES2 && waits && read::restores_much(database, state, body, received_ms);
+    let expected = match state.queue.as_mut().filter(|_| waits) {
+        Some(queue) => queue.expect(database, header.op, body, is_long_catch_up),
+        None => {
+            let request = ReadRequest { header, body, identities, received_ms, refusal };
+            if read::answer(database, connection, state, &request, (now_ms, &mut turn.reads), IfLong::Defer) {
+                return Received::Done;
             }
-        };
+            SLICE_BYTES
+        }
+    };
     let (body, identities) = (Bytes::copy_from_slice(body), Arc::clone(identities));
     let read = WaitingRead { header, body, identities, received_ms, refusal, expected_bytes: 0, _size: size };
     state.queue.get_or_insert_default().push_read(Box::new(read), expected);

@@ -95,7 +95,7 @@ impl Database {
         self.has_excess_watches.store(true, Relaxed);
     }
 
-    /// While the watches exceed their share by more than a quarter, closes the connection that holds the most. Unlike a refused
+    /// While the watches exceed their share by more than a quarter, closes the connection that is most to blame. Unlike a refused
     /// watch, that is noticed by every recipe. The caller must not hold the lock of any connection.
     #[inline]
     pub fn close_largest_watchers(&self, wake: &mut Vec<Waker>) {
@@ -111,7 +111,7 @@ impl Database {
         let (connection, paths, bytes) = {
             let watchers = self.watchers.lock();
             let bytes = watchers.table.memory_bytes();
-            let (id, _) = (bytes > max).then_some(&watchers.table).and_then(WatchTable::largest_holder)?;
+            let (id, _) = (bytes > max).then_some(&watchers.table).and_then(WatchTable::worst_holder)?;
             (watchers.connections.get(id.0 as usize)?.clone()?, watchers.table.num_paths_of(id), bytes)
         };
         if self.overload().reach(ClientLimit::Watches) {

@@ -8,13 +8,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::shared::{EncodedResult, expected_response_bytes, record_key};
+use super::watch_limits::OneShot;
 use super::{ReadContext, ReadResponse, clickhouse, reply};
 use crate::database::pipeline::client_connection::{ClientConnection, ConnectionState, OutputPiece, ReadRequest};
 use crate::database::pipeline::database::Database;
 use crate::database::pipeline::early_refusal::{CHECKS_LIMIT, are_too_many_checks, log_too_large};
 use crate::database::pipeline::trace::TracedRequest;
 use crate::database::tree::{ListState, ZnodeId};
-use crate::database::watch::WatchKind;
 use crate::wire::jute::JuteWrite;
 use crate::wire::proto::{ErrorCode, List, MultiHeader, OpCode, ReplyHeader, Request, Stat};
 
@@ -39,6 +39,8 @@ pub(in crate::database::pipeline) enum IfLong<'a> {
     Answer,
     /// It is answered with these results.
     Finish(&'a mut EncodedResults),
+    /// It restores watches, and they do not catch up.
+    Skip,
 }
 
 /// The results that are encoded ahead, each with the Stat that its znode had.
@@ -125,7 +127,7 @@ pub(super) fn answer(
         {
             &mut none
         }
-        IfLong::Defer | IfLong::Answer => match reader.short_results(state, reads, traced.as_ref()) {
+        IfLong::Defer | IfLong::Answer | IfLong::Skip => match reader.short_results(state, reads, traced.as_ref()) {
             Some(results) => {
                 reply(database, connection, state, request, now_ms, Ok(results));
                 return true;
@@ -160,7 +162,7 @@ impl<'a> ReadContext<'a> {
         let (mut total, mut work) = (0, 0);
         let mut results = Vec::with_capacity(reads.len());
         for read in reads {
-            if self.is_long(read) {
+            if self.long_list(read).is_some() {
                 return None;
             }
             let result = self.answer(state, read);
@@ -268,13 +270,10 @@ impl<'a> ReadContext<'a> {
         }
         let kind = match (read, result) {
             _ if !state.is_clickhouse => return Ok(()),
-            (Request::Exists(read), Ok(_) | Err(ErrorCode::NO_NODE)) | (Request::GetData(read), Ok(_))
-                if read.watch =>
-            {
-                WatchKind::Data
-            }
-            (Request::GetChildren(read) | Request::GetChildren2(read), Ok(_)) if read.watch => WatchKind::Child,
-            (Request::List(List { watch: true, .. }), Ok(_)) => WatchKind::Child,
+            (Request::Exists(read), Err(ErrorCode::NO_NODE)) if read.watch => OneShot::Creation,
+            (Request::Exists(read) | Request::GetData(read), Ok(_)) if read.watch => OneShot::Data,
+            (Request::GetChildren(read) | Request::GetChildren2(read), Ok(_)) if read.watch => OneShot::Child,
+            (Request::List(List { watch: true, .. }), Ok(_)) => OneShot::Child,
             (_, _) => return Ok(()),
         };
         ReadContext { sets_watches: true, ..*self }.try_watch(state, true, kind, path)

@@ -33,8 +33,12 @@ pub(in crate::database::pipeline) fn expected_response_bytes(database: &Database
 }
 
 /// The approximate size of the response to a read, without the results that it would share with unread responses, bytes.
-#[must_use]
-pub fn unshared_response_bytes(database: &Database, unread: &UnreadResponses, op: OpCode, body: &[u8]) -> usize {
+pub(in crate::database::pipeline) fn unshared_response_bytes(
+    database: &Database,
+    unread: &UnreadResponses,
+    op: OpCode,
+    body: &[u8],
+) -> usize {
     sum_of_results(op, body, |read| {
         let bytes = result_bytes(database, read);
         let is_shared = || record_key(database, read).is_some_and(|key| unread.shared.record(&key).is_some());
@@ -52,9 +56,6 @@ fn sum_of_results(op: OpCode, body: &[u8], bytes_of: impl Fn(&Request<'_>) -> us
 
 fn result_bytes(database: &Database, read: &Request<'_>) -> usize {
     match (read, read.read_path().and_then(|path| database.tree().find(path))) {
-        (Request::SetWatches(wanted), _) if !wanted.persistent_recursive.is_empty() => {
-            RESULT_BYTES * (1 + database.tree().expected_changes(wanted.relative_zxid))
-        }
         (Request::Exists(_), _) | (_, None) => RESULT_BYTES,
         (Request::GetData(_), Some(znode)) => RESULT_BYTES + znode.data().map_or(0, <[u8]>::len),
         (_, Some(znode)) => {

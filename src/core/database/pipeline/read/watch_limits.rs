@@ -7,8 +7,28 @@ use crate::database::watch::{WatchKind, WatchModes, WatchTable, WatcherId};
 use crate::metrics::ClientLimit;
 use crate::wire::proto::{ErrorCode, WatcherType};
 
-/// A connection whose watches take less does not leak them, even if no other has more, bytes.
+/// A connection whose watches on absent znodes take less does not leak them, even if no other has more, bytes.
 const LEAK_BYTES_MIN: usize = 64 << 10;
+
+/// What a one-shot watch waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum OneShot {
+    Data,
+    Child,
+    /// A znode that does not exist.
+    Creation,
+}
+
+impl OneShot {
+    pub(super) fn add(self, watches: &mut WatchTable, id: WatcherId, path: &str) {
+        watches.add(
+            if self == Self::Child { WatchKind::Child } else { WatchKind::Data },
+            path,
+            id,
+            WatchModes::ONE_SHOT,
+        );
+    }
+}
 
 impl ReadContext<'_> {
     /// Sets a one-shot watch, if the request asks for one.
@@ -17,7 +37,7 @@ impl ReadContext<'_> {
         &self,
         state: &mut ConnectionState,
         watch: bool,
-        kind: WatchKind,
+        kind: OneShot,
         path: &str,
     ) -> Result<(), ErrorCode> {
         if !(watch && self.sets_watches) {
@@ -27,8 +47,8 @@ impl ReadContext<'_> {
     }
 
     #[inline(never)]
-    fn watch_once(&self, state: &mut ConnectionState, kind: WatchKind, path: &str) -> Result<(), ErrorCode> {
-        self.watch_within_limits(state, path, |watches, id| watches.add(kind, path, id, WatchModes::ONE_SHOT))
+    fn watch_once(&self, state: &mut ConnectionState, kind: OneShot, path: &str) -> Result<(), ErrorCode> {
+        self.watch_within_limits(state, path, kind == OneShot::Creation, |watches, id| kind.add(watches, id, path))
     }
 
     /// Calls `add` if the connection may watch `path`.
@@ -37,14 +57,18 @@ impl ReadContext<'_> {
         &self,
         state: &mut ConnectionState,
         path: &str,
+        is_absent: bool,
         add: impl FnOnce(&mut WatchTable, WatcherId),
     ) -> Result<(), ErrorCode> {
         let (limits, memory) = (self.database.limits(), &self.database.settings().memory);
         let added = self.database.watch(self.connection, state, |watches, id| {
             if memory.session_watches_max.is_some() || watches.memory_bytes() > limits.watches.least() {
-                self.check_limits(watches, id, path)?;
+                self.check_limits(watches, id, path, is_absent)?;
             }
             add(watches, id);
+            if is_absent {
+                watches.set_absent(path, true);
+            }
             Ok(())
         });
         added.map_err(|reached| self.refuse_watch(state, path, reached))
@@ -61,28 +85,24 @@ impl ReadContext<'_> {
 
     /// The error has the number of paths that the connection watches, and the limit that it has reached.
     #[inline(never)]
-    fn check_limits(&self, watches: &WatchTable, id: WatcherId, path: &str) -> Result<(), (usize, &'static str)> {
+    fn check_limits(
+        &self,
+        watches: &WatchTable,
+        id: WatcherId,
+        path: &str,
+        is_absent: bool,
+    ) -> Result<(), (usize, &'static str)> {
         let paths = watches.num_paths_of(id);
         let limit = if self.database.settings().memory.session_watches_max.is_some_and(|max| paths >= max) {
             "maxWatchesPerSession"
         } else if watches.memory_bytes() <= self.database.watch_bytes_max() {
             return Ok(());
-        } else if self.is_leak(watches, id, path) {
+        } else if is_absent && watches.is_leaking(id, path, LEAK_BYTES_MIN) {
             "the share of memoryMaxBytes for watches"
         } else {
             self.database.note_excess_watches();
             return Ok(());
         };
         if watches.contains(path, id, WatcherType::Any) { Ok(()) } else { Err((paths, limit)) }
-    }
-
-    /// Whether one of the largest holders wants more than it has ever had, for a znode that does not exist. No other watch may be
-    /// refused: caches do not retry, and they watch existing znodes, or set a watch again that has fired.
-    fn is_leak(&self, watches: &WatchTable, id: WatcherId, path: &str) -> bool {
-        watches.new_peak_with(id, path).is_some_and(|bytes| {
-            bytes >= LEAK_BYTES_MIN
-                && self.database.tree().find(path).is_none()
-                && watches.largest_holder().is_none_or(|(_, most)| bytes >= most / 2)
-        })
     }
 }

@@ -2,16 +2,11 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-use std::task::Waker;
 
 use super::Core;
 use super::held::HeldClients;
-use crate::database::pipeline::{
-    ClientConnection, ForwardedRequests, InFlightItem, Origin, SessionRequest, WriteRequest,
-};
+use crate::database::pipeline::{ClientConnection, ForwardedRequests, InFlightItem, Origin, SessionRequest};
 use crate::database::session::{Heartbeat, NO_LEASES};
-use crate::replication::peer::leave::Outcome;
 use crate::replication::peer::role_status::Mode;
 use crate::replication::zab::LearnerRequest;
 use crate::wire::id_table::IdTable;
@@ -49,20 +44,6 @@ impl ConnectedClients {
         }
     }
 
-    /// Closes a client's connection after everything that was sent on it.
-    pub(crate) fn close_connection(&mut self, connection: Option<ConnectionId>, wake: &mut Vec<Waker>) {
-        if let Some(connection) = connection.and_then(|connection| self.connections.remove(connection)) {
-            wake.extend(connection.lock().close());
-        }
-    }
-
-    /// Closes a client's connection at once.
-    pub(crate) fn cut_connection(&mut self, connection: Option<ConnectionId>, wake: &mut Vec<Waker>) {
-        if let Some(connection) = connection.and_then(|connection| self.connections.remove(connection)) {
-            wake.extend(connection.lock().cut());
-        }
-    }
-
     /// Warns if a client at another address takes over a session, whose old connection is closed then.
     pub(crate) fn warn_of_takeover(&self, session: SessionId, old: Option<ConnectionId>, client: &ClientConnection) {
         let old = old.and_then(|old| self.connections.get(old)).map(|connection| connection.address());
@@ -73,6 +54,20 @@ impl ConnectedClients {
 }
 
 impl Core {
+    /// Closes a client's connection after everything that was sent on it.
+    pub(crate) fn close_connection(&mut self, connection: Option<ConnectionId>) {
+        if let Some(connection) = connection.and_then(|connection| self.clients.connections.remove(connection)) {
+            self.outbox.wake.extend(connection.lock().close());
+        }
+    }
+
+    /// Closes a client's connection at once.
+    pub(crate) fn cut_connection(&mut self, connection: Option<ConnectionId>) {
+        if let Some(connection) = connection.and_then(|connection| self.clients.connections.remove(connection)) {
+            self.outbox.wake.extend(connection.lock().cut());
+        }
+    }
+
     /// The next id for a session of a client of this server.
     pub(crate) fn new_session(&mut self, is_taken: impl Fn(SessionId) -> bool) -> SessionId {
         let database = Arc::clone(&self.database);
@@ -103,7 +98,7 @@ impl Core {
 
     /// While confirmations are overdue, closes the connections whose leases end before the next heartbeat. Their clients would
     /// otherwise find out only with their next request.
-    pub(crate) fn cut_unleased(&mut self, now: Now, wake: &mut Vec<Waker>) {
+    pub(crate) fn cut_unleased(&mut self, now: Now) {
         let (confirmed_ms, heartbeat_ms) = (self.database.read().confirmed_ms(), self.heartbeat_ms());
         if now.steady_ms.saturating_sub(confirmed_ms) <= OVERDUE_HEARTBEATS * heartbeat_ms {
             return;
@@ -116,7 +111,7 @@ impl Core {
         if !ending.is_empty() {
             info!(connections = ending.len(), "closing client connections: no leader confirms their sessions");
         }
-        ending.into_iter().for_each(|connection| self.clients.cut_connection(Some(connection), wake));
+        ending.into_iter().for_each(|connection| self.cut_connection(Some(connection)));
     }
 
     /// Opens a connection for an existing session. Its reads come after the writes that the session has in flight: a client
@@ -127,14 +122,13 @@ impl Core {
         (session, timeout_ms): (SessionId, i32),
         heartbeat: Arc<Heartbeat>,
         read_only: Option<bool>,
-        wake: &mut Vec<Waker>,
     ) {
         // A deposed leader must not tell a client that its session is alive. The connect request was its last activity.
         let confirmed_ms = self.database.read().confirmed_ms();
         if confirmed_ms != NO_LEASES
             && heartbeat.lease_end_ms(confirmed_ms, timeout_ms) <= heartbeat.heard_ms() + self.heartbeat_ms()
         {
-            return wake.extend(connection.lock().cut());
+            return self.outbox.wake.extend(connection.lock().cut());
         }
         // On a learner, the writes of its clients are in `forwarded` until they come back from the leader.
         let learns = matches!(self.role_status.mode, Mode::Follower | Mode::Observer);
@@ -144,7 +138,14 @@ impl Core {
             self.log.in_flight.has_request_of(session)
         };
         self.clients.forwarded.arrived(session);
-        wake.extend(connection.open(self.database.read().auth(), session, timeout_ms, heartbeat, read_only, behind));
+        self.outbox.wake.extend(connection.open(
+            self.database.read().auth(),
+            session,
+            timeout_ms,
+            heartbeat,
+            read_only,
+            behind,
+        ));
         let origin = Origin::Reconnected(Arc::clone(connection));
         match (behind, learns) {
             (false, _) => {}
@@ -152,16 +153,4 @@ impl Core {
             (true, false) => self.log.in_flight.push(InFlightItem::Answer { error: ErrorCode::OK, origin }),
         }
     }
-}
-
-/// Closes a connection without responding to its pending requests.
-pub(crate) fn drop_request(connection: &ClientConnection, wake: &mut Vec<Waker>) {
-    connection.statistics().outstanding.fetch_sub(1, Relaxed);
-    wake.extend(connection.lock().cut());
-}
-
-/// Closes the connections of these requests, because this server cannot order writes.
-pub(crate) fn refuse_all(requests: &[WriteRequest], wake: &mut Vec<Waker>) -> Outcome {
-    requests.iter().for_each(|request| drop_request(&request.connection, wake));
-    Ok(())
 }

@@ -7,9 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::task::Waker;
 
-use super::{Core, drop_request};
+use super::Core;
 use crate::database::pipeline::{ClientConnection, ConnectionPhase, Origin, WriteRequest};
 use crate::database::session::Heartbeat;
 use crate::events::Event;
@@ -78,14 +77,8 @@ impl HeldClients {
 
 impl Core {
     /// A role has ended. `local` are its local sessions.
-    pub(crate) fn hold_clients(
-        &mut self,
-        now: Now,
-        local: Option<LocalSessions>,
-        upstream: Upstream,
-        wake: &mut Vec<Waker>,
-    ) {
-        let _role_has_ended = self.apply(now, self.log.committed, &[], wake);
+    pub(crate) fn hold_clients(&mut self, now: Now, local: Option<LocalSessions>, upstream: Upstream) {
+        let _role_has_ended = self.apply(now, self.log.committed, &[]);
         self.log.in_flight.hand_clients_to(&mut self.clients.forwarded);
         let may_serve_soon = !self.stopping && !self.disk_full;
         let keeps = may_serve_soon && self.config.ensemble.is_some() && self.quorum().keeps_connections;
@@ -98,9 +91,9 @@ impl Core {
             self.clients.forwarded.interrupt();
         }
         self.clients.forwarded.abandon();
-        self.cut_unheld(wake);
-        self.cut_held_if(|_| !keeps, wake);
-        self.drop_requests_if_none_held(wake);
+        self.cut_unheld();
+        self.cut_held_if(|_| !keeps);
+        self.drop_requests_if_none_held();
     }
 
     fn hold_open_connections(&mut self, now: Now, upstream: Upstream) {
@@ -118,9 +111,7 @@ impl Core {
             let is_local = || held.local.as_ref().is_some_and(|local| local.is_here(session, connection.id));
             if state.phase() == ConnectionPhase::Closing {
                 closing.push(connection.id);
-            } else if state.phase() == ConnectionPhase::Open
-                && (database.sessions().contains_key(&session) || is_local())
-            {
+            } else if state.is_open() && (database.sessions().contains_key(&session) || is_local()) {
                 let until_ms = from_ms + u64::try_from(state.timeout_ms()).unwrap_or(0) / TIMEOUT_DIVISOR;
                 held.deadlines
                     .insert((until_ms.min(until_ms_max).min(state.lease_end_ms(database.confirmed_ms())), session));
@@ -135,51 +126,51 @@ impl Core {
     }
 
     /// Closes all connections that are not held.
-    pub(crate) fn cut_unheld(&mut self, wake: &mut Vec<Waker>) {
+    pub(crate) fn cut_unheld(&mut self) {
         let is_held = |connection: &ClientConnection| self.clients.held.has(connection.lock().session(), connection);
         let others: Vec<_> = self.clients.connections.iter().filter(|one| !is_held(one)).map(|one| one.id).collect();
-        others.into_iter().for_each(|connection| self.clients.cut_connection(Some(connection), wake));
+        others.into_iter().for_each(|connection| self.cut_connection(Some(connection)));
     }
 
     /// Closes the held connection of a session, if it has one.
-    pub(crate) fn cut_held(&mut self, session: SessionId, wake: &mut Vec<Waker>) {
+    pub(crate) fn cut_held(&mut self, session: SessionId) {
         let Some(connection) = self.clients.held.connections.remove(&session) else { return };
-        wake.extend(connection.lock().cut());
+        self.outbox.wake.extend(connection.lock().cut());
         self.clients.connections.remove(connection.id);
-        self.drop_requests_if_none_held(wake);
+        self.drop_requests_if_none_held();
     }
 
     /// Closes the held connections for which `is_chosen` is true.
-    pub(crate) fn cut_held_if(&mut self, is_chosen: impl Fn(&ClientConnection) -> bool, wake: &mut Vec<Waker>) {
+    pub(crate) fn cut_held_if(&mut self, is_chosen: impl Fn(&ClientConnection) -> bool) {
         let chosen = self.clients.held.connections.iter().filter(|(_, connection)| is_chosen(connection));
         for session in chosen.map(|(session, _)| *session).collect::<Vec<_>>() {
-            self.cut_held(session, wake);
+            self.cut_held(session);
         }
     }
 
     /// These sessions have ended. A client that has closed its own still gets the response.
-    pub(super) fn held_sessions_ended(&mut self, ended: &[SessionId], wake: &mut Vec<Waker>) {
+    pub(super) fn held_sessions_ended(&mut self, ended: &[SessionId]) {
         for session in ended {
             let held = self.clients.held.connections.get(session);
-            if held.is_some_and(|connection| connection.lock().phase() == ConnectionPhase::Open) {
-                self.cut_held(*session, wake);
+            if held.is_some_and(|connection| connection.lock().is_open()) {
+                self.cut_held(*session);
             }
         }
     }
 
     /// Closes the connections that were held for too long.
-    pub(crate) fn expire_held(&mut self, now: Now, wake: &mut Vec<Waker>) {
+    pub(crate) fn expire_held(&mut self, now: Now) {
         while let Some(&(_, session)) = self.clients.held.deadlines.first().filter(|(at, _)| *at <= now.steady_ms) {
             self.clients.held.deadlines.pop_first();
-            self.cut_held(session, wake);
+            self.cut_held(session);
         }
     }
 
     /// Forgets what is kept for held clients, unless there are any.
-    fn drop_requests_if_none_held(&mut self, wake: &mut Vec<Waker>) {
+    fn drop_requests_if_none_held(&mut self) {
         if self.clients.held.is_empty() {
             self.clients.held.deadlines.clear();
-            self.clients.held.unsent.drain(..).for_each(|request| drop_request(&request.connection, wake));
+            self.clients.held.unsent.drain(..).for_each(|request| self.outbox.drop_request(&request.connection));
             self.clients.forwarded.take_interrupted().into_iter().for_each(Origin::abandon);
         }
     }
@@ -199,7 +190,7 @@ impl Core {
         let database = self.database.read();
         let held = self.clients.held.connections.iter().filter_map(|(&session, connection)| {
             let (state, logged_timeout_ms) = (connection.lock(), *database.sessions().get(&session)?);
-            let heartbeat = Arc::clone(state.heartbeat().filter(|_| state.phase() == ConnectionPhase::Open)?);
+            let heartbeat = Arc::clone(state.heartbeat().filter(|_| state.is_open())?);
             Some(HeldSession {
                 session,
                 connection: connection.id,
@@ -213,15 +204,15 @@ impl Core {
 
     /// Serves the held clients again. The database must have every txn that an interrupted write can ever cause. Returns the
     /// writes that the role has to order.
-    pub(crate) fn resume_clients(&mut self, now: Now, wake: &mut Vec<Waker>) -> Vec<WriteRequest> {
-        self.expire_held(now, wake);
+    pub(crate) fn resume_clients(&mut self, now: Now) -> Vec<WriteRequest> {
+        self.expire_held(now);
         let (database, clients) = (self.database.read(), &mut self.clients);
         let mut writes = Vec::new();
         for origin in clients.forwarded.take_interrupted() {
             match origin {
                 Origin::Request { request, .. } => writes.push(request),
                 Origin::Claim(connection) => connection.require_claim(),
-                Origin::Reconnected(_) => origin.answer(ErrorCode::OK, &database, now, wake),
+                Origin::Reconnected(_) => origin.answer(ErrorCode::OK, &database, now, &mut self.outbox.wake),
                 Origin::NoClientRecorded | Origin::Connect { .. } => {}
             }
         }
@@ -229,19 +220,19 @@ impl Core {
         if let Upstream::Older { .. } = clients.held.upstream {
             // Such a leader logs no claims, so the history cannot show that these writes are still wanted.
             let doubtful = writes.iter().filter(|write| write.op != OpCode::SYNC);
-            wake.extend(doubtful.filter_map(|write| write.connection.lock().cut()));
+            self.outbox.wake.extend(doubtful.filter_map(|write| write.connection.lock().cut()));
         }
         clients.held.deadlines.clear();
         let connections = clients.held.connections.len();
         for (session, connection) in std::mem::take(&mut clients.held.connections) {
             if clients.forwarded.has_moved(session) {
-                wake.extend(connection.lock().cut());
+                self.outbox.wake.extend(connection.lock().cut());
             }
-            connection.release(&database, now.steady_ms, wake);
+            connection.release(&database, now.steady_ms, &mut self.outbox.wake);
         }
-        clients.forwarded.answer_first(&database, now, wake);
-        let is_gone = |write: &mut WriteRequest| write.connection.lock().phase() != ConnectionPhase::Open;
-        writes.extract_if(.., is_gone).for_each(|write| drop_request(&write.connection, wake));
+        clients.forwarded.answer_first(&database, now, &mut self.outbox.wake);
+        let is_gone = |write: &mut WriteRequest| !write.connection.lock().is_open();
+        writes.extract_if(.., is_gone).for_each(|write| self.outbox.drop_request(&write.connection));
         Event::ClientsResumed { connections, writes: writes.len() }.report();
         writes
     }

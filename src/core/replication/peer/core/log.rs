@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::Waker;
 
 use bytes::Bytes;
 
@@ -118,13 +117,7 @@ impl Core {
 
     /// Applies everything in flight up to `upto`, and begins a snapshot if one is due. `latencies` are the metrics that get the
     /// age of each txn.
-    pub(crate) fn apply(
-        &mut self,
-        now: Now,
-        upto: Zxid,
-        latencies: &[AdvancedSummary],
-        wake: &mut Vec<Waker>,
-    ) -> Applied {
+    pub(crate) fn apply(&mut self, now: Now, upto: Zxid, latencies: &[AdvancedSummary]) -> Applied {
         if !self.log.in_flight.is_ready(upto) {
             return Applied::default();
         }
@@ -140,7 +133,8 @@ impl Core {
                 history.push(zxid, body);
             }
         };
-        let applied = self.log.in_flight.apply(upto, &mut database, &mut self.clients.forwarded, now, keep, wake);
+        let (forwarded, wake) = (&mut self.clients.forwarded, &mut self.outbox.wake);
+        let applied = self.log.in_flight.apply(upto, &mut database, forwarded, now, keep, wake);
         if applied.txns > 0 {
             metrics.sample(BasicSummary::commit_commit_proc_req_queued, applied.txns as u64);
             metrics.own_commits.fetch_add(applied.own_txns as u64, Relaxed);
@@ -150,7 +144,7 @@ impl Core {
             self.begin_file(&mut database);
         }
         if !self.clients.held.is_empty() {
-            self.held_sessions_ended(&applied.ended, wake);
+            self.held_sessions_ended(&applied.ended);
         }
         applied
     }
@@ -161,8 +155,8 @@ impl Core {
     }
 
     /// Applies the whole log, committed or not. Only held clients may be connected: what it sends them is withheld.
-    pub(crate) fn apply_log(&mut self, now: Now, wake: &mut Vec<Waker>) {
-        let _no_role_has_sessions = self.apply(now, self.log.last, &[], wake);
+    pub(crate) fn apply_log(&mut self, now: Now) {
+        let _no_role_has_sessions = self.apply(now, self.log.last, &[]);
     }
 
     /// Whether the log can end at `last` without undoing anything in the database.

@@ -18,7 +18,7 @@ mod unloading;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) use self::clients::{drop_request, is_claim, refuse_all};
+pub(super) use self::clients::is_claim;
 pub use self::data_limit::VoterTooSmall;
 pub(super) use self::held::{HeldSession, Upstream};
 pub(super) use self::log::age_ms;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::task::Waker;
 
 use super::Core;
 use super::divergence::TopZnodes;
@@ -169,10 +168,10 @@ impl Core {
 
     /// If this server was an observer without a log and has become a voter, it writes its database to disk. That waits until no
     /// older snapshot is being written.
-    pub(crate) fn write_unlogged(&mut self, now: Now, wake: &mut Vec<Waker>) {
+    pub(crate) fn write_unlogged(&mut self, now: Now) {
         self.snapshots.has_unlogged &= self.wants_log();
         if self.snapshots.has_unlogged && self.snapshots.file.is_none() {
-            self.apply_log(now, wake);
+            self.apply_log(now);
             let database = Arc::clone(&self.database);
             let walk = self.begin_file(&mut database.write());
             self.snapshots.installing =
@@ -182,7 +181,7 @@ impl Core {
     }
 
     /// Another database replaces this server's. It is written to disk before anything is logged after it.
-    pub(crate) fn take_over(&mut self, now: Now, load: DatabaseBuilder, wake: &mut Vec<Waker>) {
+    pub(crate) fn take_over(&mut self, now: Now, load: DatabaseBuilder) {
         let before = match &self.snapshots.installing {
             Some(earlier) => earlier.logged_before,
             // The remains of a lost or replaced database may have any zxid.
@@ -195,7 +194,7 @@ impl Core {
             // After a crash, the txns of the old history must not be replayed on the new snapshot.
             self.outbox.after_log(Output::DiscardAbove(Zxid::ZERO));
         }
-        self.install(now, load, Vec::new(), wake);
+        self.install(now, load, Vec::new());
         if !self.keeps_log() {
             return;
         }
@@ -205,14 +204,14 @@ impl Core {
     }
 
     /// The log was truncated, and this database is left.
-    pub(crate) fn take_truncated(&mut self, now: Now, restored: ReloadedDatabase, wake: &mut Vec<Waker>) {
-        self.install(now, restored.load, restored.history, wake);
+    pub(crate) fn take_truncated(&mut self, now: Now, restored: ReloadedDatabase) {
+        self.install(now, restored.load, restored.history);
         self.log.durable = restored.durable;
     }
 
     /// Replaces the database, and drops the txns that it has not applied.
-    fn install(&mut self, now: Now, load: DatabaseBuilder, history: Vec<LoggedTxn>, wake: &mut Vec<Waker>) {
-        self.cut_held_if(|_| true, wake);
+    fn install(&mut self, now: Now, load: DatabaseBuilder, history: Vec<LoggedTxn>) {
+        self.cut_held_if(|_| true);
         self.clients.forwarded = ForwardedRequests::default();
         self.log.in_flight = InFlight::default();
         self.log.last = load.last_zxid();

@@ -3,8 +3,6 @@
 //! The files do not change, so the server still has its history. If the role ends without a replacement, the server loads the
 //! database from them before it votes again, as after a restart. Until then it writes no snapshot and has no clients.
 
-use std::task::Waker;
-
 use super::Core;
 use super::divergence::TopZnodes;
 use crate::database::pipeline::InFlight;
@@ -17,7 +15,7 @@ impl Core {
     }
 
     /// Another database is about to be loaded.
-    pub(crate) fn unload_large_tree(&mut self, wake: &mut Vec<Waker>) {
+    pub(crate) fn unload_large_tree(&mut self) {
         let database = self.database.read();
         let tree = database.tree();
         // A tree that is being installed is not in the files yet.
@@ -30,7 +28,7 @@ impl Core {
         info!(bytes = tree.memory_bytes(), "dropping the tree from memory to make room for its replacement");
         self.snapshots.unloaded = Some(TopZnodes::of(tree));
         drop(database);
-        self.cut_held_if(|_| true, wake);
+        self.cut_held_if(|_| true);
         self.log.in_flight = InFlight::default();
         self.database.write().drop_tree();
     }

@@ -3,7 +3,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::task::Waker;
 
 use bytes::Bytes;
 
@@ -16,7 +15,7 @@ use crate::database::session::NO_LEASES;
 use crate::database::storage::log_files::follows;
 use crate::metrics::{AdvancedSummary, Counter, Metrics, SampleBatch};
 use crate::replication::peer::clients::Clients;
-use crate::replication::peer::core::{Core, Upstream, age_ms, drop_request};
+use crate::replication::peer::core::{Core, Upstream, age_ms};
 use crate::replication::peer::leave::{Leave, Outcome};
 use crate::replication::zab::{LearnerRequest, MoveMessage, Packet, PeerFeatures};
 use crate::wire::ids::{Epoch, Now, SessionId, Zxid};
@@ -131,7 +130,7 @@ impl Serving {
     }
 
     /// Applies what is committed, and sends the responses to clients.
-    pub(super) fn apply(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+    pub(super) fn apply(&mut self, core: &mut Core, now: Now) {
         // An observer that got ahead of the leader could not move to it.
         let on_both = self.leader_flushed.min(core.log.durable.zxid());
         if on_both > core.log.committed && self.observers.is_none() {
@@ -139,8 +138,8 @@ impl Serving {
         }
         self.pass_on(core, None);
         let latencies = [AdvancedSummary::propagation_latency, AdvancedSummary::commit_propagation_latency];
-        let applied = core.apply(now, core.log.committed, &latencies, wake);
-        self.clients.ended(core, &applied.ended, wake);
+        let applied = core.apply(now, core.log.committed, &latencies);
+        self.clients.ended(core, &applied.ended);
         if let Some(observers) = &mut self.observers {
             observers.applied(core, &applied.ended);
         }
@@ -154,22 +153,22 @@ impl Serving {
     }
 
     /// Tells the leader that this server is there, and which sessions it has heard of.
-    fn send_pong(&mut self, core: &mut Core, now: Now, zxid: Zxid, wake: &mut Vec<Waker>) {
+    fn send_pong(&mut self, core: &mut Core, now: Now, zxid: Zxid) {
         self.speak_at_ms = now.steady_ms + core.heartbeat_ms();
         self.digest_doubt.tick(core, now);
-        let mut sessions = self.clients.heard(core, now, wake);
+        let mut sessions = self.clients.heard(core, now);
         sessions.extend(self.observers.iter_mut().flat_map(Observers::heard));
         core.outbox.report_sessions(zxid, sessions);
         if self.leader.has_leases() {
             core.outbox.send_to_leader(&Packet::Heartbeat(now.steady_ms));
-            core.cut_unleased(now, wake);
+            core.cut_unleased(now);
         }
     }
 
     /// The leader has answered the heartbeat of `sent_ms`, so it knows of all activity before that.
-    fn heartbeat_answered(&mut self, core: &mut Core, now: Now, sent_ms: u64, wake: &mut Vec<Waker>) {
+    fn heartbeat_answered(&mut self, core: &mut Core, now: Now, sent_ms: u64) {
         // Sessions that the leader had expired by then must not get a new lease.
-        self.apply(core, now, wake);
+        self.apply(core, now);
         let sent_ms = sent_ms.min(now.steady_ms);
         core.detector.note_round_trip(sent_ms, now, &core.pauses);
         core.database.read().confirm(sent_ms);
@@ -179,23 +178,23 @@ impl Serving {
     }
 
     /// Forwards writes of this server's clients.
-    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>, wake: &mut Vec<Waker>) {
+    pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>) {
         core.outbox.expect_requests(&requests);
         for request in requests {
             if core.stopping || self.observers.as_mut().is_some_and(|all| all.has_moved(core, request.session, None)) {
-                drop_request(&request.connection, wake);
+                core.outbox.drop_request(&request.connection);
             } else {
-                self.clients.write(core, now, request, wake);
+                self.clients.write(core, now, request);
             }
         }
     }
 
     /// Sends a sync for the held clients. Its response follows every txn that their earlier requests have caused, and confirms
     /// their sessions as a heartbeat does (rule C3 of docs/replication.md).
-    pub(super) fn begin_resumption(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
-        self.clients.take_held(core, wake);
+    pub(super) fn begin_resumption(&mut self, core: &mut Core, now: Now) {
+        self.clients.take_held(core);
         if !core.clients.held.is_empty() {
-            let sessions = self.clients.heard(core, now, wake);
+            let sessions = self.clients.heard(core, now);
             core.outbox.report_sessions(core.log.last, sessions);
             core.outbox.send_to_leader(&Packet::Request(LearnerRequest::barrier()));
             self.barrier_ms = Some(now.steady_ms);
@@ -203,15 +202,15 @@ impl Serving {
     }
 
     /// The leader has responded to the oldest SYNC.
-    fn synced(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+    fn synced(&mut self, core: &mut Core, now: Now) -> Outcome {
         if let Some(sent_ms) = self.barrier_ms.take() {
             let confirmed_ms = core.database.read().confirmed_ms().max(sent_ms);
             core.database.read().confirm(confirmed_ms);
-            let writes = core.resume_clients(now, wake);
-            self.writes(core, now, writes, wake);
+            let writes = core.resume_clients(now);
+            self.writes(core, now, writes);
             return Ok(());
         }
-        let synced = core.clients.forwarded.synced(&core.database.read(), now, wake);
+        let synced = core.clients.forwarded.synced(&core.database.read(), now, &mut core.outbox.wake);
         match synced {
             SyncOutcome::Answered => {}
             SyncOutcome::Relayed(link) => core.outbox.send_to_learner(link, &Packet::Sync),
@@ -224,8 +223,8 @@ impl Serving {
     }
 
     /// The leader says whether a session may go on here, or at an observer that learns from this server.
-    fn revalidated(&mut self, core: &mut Core, now: Now, session: SessionId, valid: bool, wake: &mut Vec<Waker>) {
-        let observer = self.clients.revalidated(core, now, session, valid, wake);
+    fn revalidated(&mut self, core: &mut Core, now: Now, session: SessionId, valid: bool) {
+        let observer = self.clients.revalidated(core, now, session, valid);
         match (&mut self.observers, observer) {
             (Some(observers), Some(link)) => observers.revalidated(core, link, session, valid),
             (Some(observers), None) if !valid => observers.session_is_gone(session),
@@ -240,21 +239,20 @@ impl Serving {
         now: Now,
         connection: &Arc<ClientConnection>,
         request: &SessionRequest,
-        wake: &mut Vec<Waker>,
     ) {
-        let asks_leader = self.clients.connect(core, now, connection, request, wake);
+        let asks_leader = self.clients.connect(core, now, connection, request);
         if let (true, Some(observers)) = (asks_leader, &mut self.observers) {
             observers.session_is_here(request.session);
         }
     }
 
-    pub(super) fn tick(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
-        self.clients.tick(core, now, wake);
+    pub(super) fn tick(&mut self, core: &mut Core, now: Now) {
+        self.clients.tick(core, now);
         if let Some(observers) = &mut self.observers {
             observers.tick(core, now);
         }
         if self.speaks() && now.steady_ms >= self.speak_at_ms {
-            self.send_pong(core, now, core.log.last, wake);
+            self.send_pong(core, now, core.log.last);
         }
     }
 
@@ -305,7 +303,6 @@ impl Learner {
         now: Now,
         packet: Packet,
         received: &mut ReceivedPackets<'_>,
-        wake: &mut Vec<Waker>,
     ) -> Outcome {
         let LearnerPhase::Serving(serving) = &mut self.phase else { return Ok(()) };
         match packet {
@@ -325,7 +322,7 @@ impl Learner {
             Packet::CommitAndActivate { zxid, designated } => {
                 serving.commit(core, zxid)?;
                 serving.pass_on(core, Some((zxid, designated)));
-                serving.apply(core, now, wake);
+                serving.apply(core, now);
                 self.stay(core, designated)?;
             }
             Packet::Inform { zxid, txn } => {
@@ -334,31 +331,31 @@ impl Learner {
             }
             Packet::InformAndActivate { zxid, designated, txn } => {
                 serving.inform(core, zxid, txn)?;
-                serving.apply(core, now, wake);
+                serving.apply(core, now);
                 self.stay(core, designated)?;
             }
             // Finding the active sessions takes time, and every batch of syncs may cause a PING.
             Packet::Ping(zxid) if serving.leader.has_leases() => core.outbox.report_sessions(zxid, Vec::new()),
             Packet::Ping(zxid) => {
-                serving.send_pong(core, now, zxid, wake);
+                serving.send_pong(core, now, zxid);
                 serving.clients.probe(core, now);
             }
-            Packet::Heartbeat(sent_ms) => serving.heartbeat_answered(core, now, sent_ms, wake),
+            Packet::Heartbeat(sent_ms) => serving.heartbeat_answered(core, now, sent_ms),
             Packet::Expiring(zxid, session) => {
                 serving.last_expiry = serving.last_expiry.max(zxid);
-                serving.clients.close_old(core, session, wake);
+                serving.clients.close_old(core, session);
             }
             Packet::Unheard(sessions) => core.detector.note_unheard(now, &sessions),
             Packet::Sync => {
                 // The client that asked has to see everything that was committed before.
-                serving.apply(core, now, wake);
-                serving.synced(core, now, wake)?;
+                serving.apply(core, now);
+                serving.synced(core, now)?;
             }
             Packet::Digest(message) => {
-                serving.apply(core, now, wake);
+                serving.apply(core, now);
                 digest_message(core, now, message)?;
             }
-            Packet::Revalidated { session, valid } => serving.revalidated(core, now, session, valid, wake),
+            Packet::Revalidated { session, valid } => serving.revalidated(core, now, session, valid),
             Packet::HandOver { successor, stays: true } => {
                 return Err(Leave::to(successor, None, "the leader hands over to"));
             }

@@ -5,7 +5,6 @@
 //! acknowledged.
 
 use std::collections::VecDeque;
-use std::task::Waker;
 
 use bytes::Bytes;
 
@@ -117,7 +116,7 @@ impl Synchronisation {
     }
 
     /// Logs the history that the epoch begins with. Once it is synced, the epoch is written to disk.
-    pub(super) fn log_history(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+    pub(super) fn log_history(&mut self, core: &mut Core, now: Now) {
         if self.step != SyncStep::Logging || core.snapshots.is_installing() {
             return;
         }
@@ -125,7 +124,7 @@ impl Synchronisation {
         while let Some((zxid, txn)) = self.received.pop_front_if(|(zxid, _)| *zxid <= committed) {
             core.append(zxid, txn, Origin::NoClientRecorded);
         }
-        let _no_role_has_sessions = core.apply(now, committed, &[], wake);
+        let _no_role_has_sessions = core.apply(now, committed, &[]);
         if !core.is_log_synced() {
             return;
         }
@@ -185,7 +184,7 @@ impl Synchronisation {
 
 impl Learner {
     /// TRUNC: the leader has fewer txns than this server. A txn that is known to be committed is never removed (zab.md 12.2).
-    pub(super) fn truncate(&mut self, core: &mut Core, now: Now, zxid: Zxid, wake: &mut Vec<Waker>) -> Outcome {
+    pub(super) fn truncate(&mut self, core: &mut Core, now: Now, zxid: Zxid) -> Outcome {
         let LearnerPhase::AwaitingSync(epoch) = &mut self.phase else { return Ok(()) };
         if core.has_committed_after(zxid) {
             if epoch.history.is_some() {
@@ -207,20 +206,14 @@ impl Learner {
         if core.is_unapplied_after(zxid) {
             core.disk_work(Output::TruncateLog(zxid));
         } else {
-            core.unload_large_tree(wake);
+            core.unload_large_tree();
             core.disk_work(Output::Truncate(zxid));
         }
         Ok(())
     }
 
     /// The log was truncated, or that was not possible.
-    pub(in crate::replication::peer) fn truncated(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        is_truncated: bool,
-        wake: &mut Vec<Waker>,
-    ) -> Outcome {
+    pub(in crate::replication::peer) fn truncated(&mut self, core: &mut Core, now: Now, is_truncated: bool) -> Outcome {
         let LearnerPhase::Truncating(synchronisation) = &mut self.phase else { return Ok(()) };
         if !is_truncated {
             return self.ask_for_snapshot(
@@ -230,18 +223,12 @@ impl Learner {
             );
         }
         self.phase = LearnerPhase::Synchronising(std::mem::take(synchronisation));
-        self.handle_inbox(core, now, wake)
+        self.handle_inbox(core, now)
     }
 
     /// The leader's snapshot has arrived. It replaces this server's database, and is written to disk before anything is logged
     /// after it.
-    pub(super) fn take_database(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        load: DatabaseBuilder,
-        wake: &mut Vec<Waker>,
-    ) -> Outcome {
+    pub(super) fn take_database(&mut self, core: &mut Core, now: Now, load: DatabaseBuilder) -> Outcome {
         let LearnerPhase::Synchronising(synchronisation) = &mut self.phase else {
             return Err(Leave::because("the leader sent an unexpected snapshot"));
         };
@@ -256,13 +243,13 @@ impl Learner {
         core.set_damaged_files_aside();
         synchronisation.record_leader(core);
         synchronisation.snapshot = Some(load.last_zxid());
-        core.take_over(now, load, wake);
+        core.take_over(now, load);
         Event::SnapshotArrived { zxid: core.log.last }.report();
         Ok(())
     }
 
     /// Handles a packet between DIFF, TRUNC or SNAP and UPTODATE.
-    pub(super) fn synchronise(&mut self, core: &mut Core, now: Now, packet: Packet, wake: &mut Vec<Waker>) -> Outcome {
+    pub(super) fn synchronise(&mut self, core: &mut Core, now: Now, packet: Packet) -> Outcome {
         let LearnerPhase::Synchronising(synchronisation) = &mut self.phase else { return Ok(()) };
         match packet {
             Packet::Proposal { zxid, txn } => self.receive_txn(core, now, zxid, txn),
@@ -293,12 +280,12 @@ impl Learner {
                 synchronisation.take_members(core, config.as_deref())?;
                 synchronisation.committed_at_new_leader = synchronisation.committed;
                 synchronisation.step = SyncStep::Logging;
-                synchronisation.log_history(core, now, wake);
+                synchronisation.log_history(core, now);
                 Ok(())
             }
             Packet::UpToDate if synchronisation.has_joined() => {
                 let synchronisation = std::mem::take(synchronisation);
-                self.serve(core, now, synchronisation, wake)
+                self.serve(core, now, synchronisation)
             }
             // It is answered from UPTODATE on (zab.md 4.1).
             Packet::Ping(_) => Ok(()),
@@ -333,7 +320,7 @@ impl Learner {
     }
 
     /// UPTODATE: the history that the epoch began with is committed, and its members with it.
-    fn serve(&mut self, core: &mut Core, now: Now, synchronisation: Synchronisation, wake: &mut Vec<Waker>) -> Outcome {
+    fn serve(&mut self, core: &mut Core, now: Now, synchronisation: Synchronisation) -> Outcome {
         let epochs = synchronisation.epochs(core);
         let Synchronisation { epoch, received, committed, designated, leader_members, .. } = synchronisation;
         core.outbox.send_to_leader(&Packet::Ack(epoch.zxid()));
@@ -370,7 +357,7 @@ impl Learner {
         if core.quorum().observer_master_port.is_some() && !self.is_observer {
             serving.observers = Some(Observers::begin(core, now, epoch.zxid(), self.features));
         }
-        serving.begin_resumption(core, now, wake);
+        serving.begin_resumption(core, now);
         self.phase = LearnerPhase::Serving(Box::new(serving));
         match designated {
             Some(designated) => self.stay(core, designated),

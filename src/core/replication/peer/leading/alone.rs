@@ -1,7 +1,5 @@
 //! Leading without the other of two voters, while the oracle allows it.
 
-use std::task::Waker;
-
 use super::Leader;
 use crate::replication::peer::core::Core;
 use crate::replication::peer::leave::Outcome;
@@ -33,15 +31,10 @@ impl Leader {
     }
 
     /// The oracle has changed its answer: the quorum that this leader waits for may be complete, or its quorum may be lost.
-    pub(in crate::replication::peer) fn oracle_changed(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        wake: &mut Vec<Waker>,
-    ) -> Outcome {
+    pub(in crate::replication::peer) fn oracle_changed(&mut self, core: &mut Core, now: Now) -> Outcome {
         self.check_quorum_at(0);
         self.try_agree(core, now);
-        self.try_join(core, now, wake);
+        self.try_join(core, now);
         self.try_begin(core, now)
     }
 }

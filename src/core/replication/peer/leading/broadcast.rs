@@ -1,7 +1,5 @@
 //! Broadcast (zab.md 7): proposals go to all followers, and what a quorum has synced is committed.
 
-use std::task::Waker;
-
 use bytes::Bytes;
 
 use super::establishment::NewEpoch;
@@ -237,9 +235,9 @@ impl Leader {
     }
 
     /// Applies what is committed, and sends the responses to clients.
-    pub(in crate::replication::peer) fn apply(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+    pub(in crate::replication::peer) fn apply(&mut self, core: &mut Core, now: Now) {
         let LeaderPhase::Broadcast(broadcast) = &mut self.phase else { return };
-        broadcast.coordinator.apply(core, now, LATENCIES, wake);
+        broadcast.coordinator.apply(core, now, LATENCIES);
         if self.learners.values().any(|learner| matches!(learner.stage, LearnerStage::Unsynced(_))) {
             self.synchronise_waiting(core);
         }

@@ -3,7 +3,6 @@
 //! The leader's own disk works at the same time as those of its followers, and is part of a quorum only when it has finished.
 
 use std::collections::BTreeSet;
-use std::task::Waker;
 
 use super::broadcast::Broadcast;
 use super::{Leader, LeaderPhase};
@@ -157,14 +156,13 @@ impl Leader {
         core: &mut Core,
         now: Now,
         file: EpochFile,
-        wake: &mut Vec<Waker>,
     ) -> Outcome {
         let LeaderPhase::Establishment(establishment) = &mut self.phase else { return Ok(()) };
         establishment.extend(core, now);
         match (file, &mut establishment.step) {
             (EpochFile::Accepted, EstablishmentStep::Comparing { compared }) => {
                 compared.insert(core.me());
-                self.try_join(core, now, wake);
+                self.try_join(core, now);
                 Ok(())
             }
             (EpochFile::Accepted, EstablishmentStep::Synchronising { .. }) => Ok(()),
@@ -174,14 +172,7 @@ impl Leader {
 
     /// ACKEPOCH: a learner has accepted the epoch. It is part of the quorum if it has made this promise to this leader and to no
     /// other, and its history is not newer. Any other learner waits until there is a quorum without it.
-    pub(super) fn epoch_accepted(
-        &mut self,
-        core: &mut Core,
-        now: Now,
-        link: LinkId,
-        (zxid, epoch): (Zxid, Epoch),
-        wake: &mut Vec<Waker>,
-    ) {
+    pub(super) fn epoch_accepted(&mut self, core: &mut Core, now: Now, link: LinkId, (zxid, epoch): (Zxid, Epoch)) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         learner.stage = LearnerStage::Unsynced(zxid);
         learner.sid.into_iter().for_each(|sid| self.unleased.connected(sid));
@@ -195,7 +186,7 @@ impl Leader {
         if history.is_valid() && history <= *own {
             compared.extend(learner.follower());
         }
-        self.try_join(core, now, wake);
+        self.try_join(core, now);
     }
 
     /// Whether a learner cannot be part of the quorum that this leader waits for, although it has responded.
@@ -209,7 +200,7 @@ impl Leader {
     }
 
     /// Once a quorum has accepted the epoch, begins to join it and to synchronise the learners.
-    pub(super) fn try_join(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) {
+    pub(super) fn try_join(&mut self, core: &mut Core, now: Now) {
         let LeaderPhase::Establishment(establishment) = &mut self.phase else { return };
         if let EstablishmentStep::Comparing { compared } = &establishment.step
             && core.quorums().is_quorum(|sid| compared.contains(&sid))
@@ -218,7 +209,7 @@ impl Leader {
             establishment.epoch.joined_ms = now.steady_ms;
             establishment.extend(core, now);
             let (history, number) = (establishment.epoch.history.clone(), establishment.epoch.number);
-            core.apply_log(now, wake);
+            core.apply_log(now);
             self.inherit_unleased(core, now);
             core.write_record(history, core.membership().configurations().cloned().collect());
             core.disk_work(Output::WriteEpoch(EpochFile::Current, number));

@@ -6,8 +6,6 @@
 //!      └── it takes too long, and this server does not stop ──► the writes that have waited are ordered
 //! ```
 
-use std::task::Waker;
-
 use super::{Leader, LeaderPhase};
 use crate::events::Event;
 use crate::replication::peer::core::Core;
@@ -159,7 +157,7 @@ impl Leader {
     }
 
     /// Gives up a hand-over that takes too long or has lost its successor, and orders the requests that have waited.
-    pub(super) fn end_overdue_pause(&mut self, core: &mut Core, now: Now, wake: &mut Vec<Waker>) -> Outcome {
+    pub(super) fn end_overdue_pause(&mut self, core: &mut Core, now: Now) -> Outcome {
         if self.pause_mut().is_none_or(|pause| now.steady_ms < pause.until_ms) {
             return Ok(());
         }
@@ -177,12 +175,12 @@ impl Leader {
         }
         let writes = std::mem::take(&mut core.clients.held.unsent);
         if !writes.is_empty() {
-            self.writes(core, now, writes, wake)?;
+            self.writes(core, now, writes)?;
         }
         for (link, packet) in pause.deferred {
             // A learner that has connected again relies on its earlier connection being void (C3).
             if self.learners.contains_key(&link) {
-                self.request(core, now, link, packet, wake)?;
+                self.request(core, now, link, packet)?;
             }
         }
         Ok(())

@@ -9,7 +9,7 @@ use tokio::task::yield_now;
 
 use crate::client::api::sessions::{SessionIdText, SessionRow};
 use crate::database::auth::{AuthConfig, Identity};
-use crate::database::pipeline::{ClientConnection, ConnectionPhase, Database};
+use crate::database::pipeline::{ClientConnection, Database};
 use crate::database::tree::{ZnodeOwner, ZnodeRef};
 use crate::net::is_own_connection;
 use crate::server::admin::view::ServerView;
@@ -33,7 +33,7 @@ pub(in super::super) type ConnectedSession = (SessionId, Arc<ClientConnection>);
 /// The sessions whose clients are connected to this member, the oldest connection first.
 pub(in super::super) fn connected_here(view: &ServerView) -> Vec<ConnectedSession> {
     let with_session = |connection: Arc<ClientConnection>| {
-        let session = Some(connection.lock()).filter(|state| state.phase() == ConnectionPhase::Open)?.session();
+        let session = Some(connection.lock()).filter(|state| state.is_open())?.session();
         Some((session, connection))
     };
     let clients = view.connections.all().into_iter().filter(|connection| !is_own_connection(connection));

@@ -1,0 +1,128 @@
+//! What the requests of all connections wait for, so that none takes the memory or the time of the others (docs/overload.md).
+
+mod pool;
+mod rate_limits;
+mod write_window;
+
+use std::sync::Arc;
+
+pub(super) use self::pool::{Overdraft, Pool, PoolShare};
+use self::rate_limits::RateLimits;
+use self::write_window::WriteWindow;
+use crate::config::{Config, MemoryBudget, ServerRole};
+
+/// The smallest write window, in units of [`AdmissionControl::small_bytes`]. It has room for two writes of 512 KiB, so that one is
+/// received while the other is flushed.
+const WINDOW_MIN: usize = 80;
+
+/// The limits on connections and on their requests, which a reload replaces.
+#[derive(Debug)]
+pub struct ClientLimits {
+    /// The settings in effect.
+    pub settings: Arc<Config>,
+    /// This server's share of `globalOutstandingLimit`, which more than two voters divide among them (CF-35).
+    pub(super) outstanding_max: i64,
+    pub(super) rates: RateLimits,
+}
+
+impl ClientLimits {
+    /// No client has used any of its rate yet.
+    #[must_use]
+    pub fn new(settings: &Arc<Config>) -> Self {
+        let voters = i64::try_from(settings.members.count(ServerRole::Participant)).unwrap_or(i64::MAX);
+        let outstanding_max = (settings.outstanding_max / (voters - 1).max(1)).max(1);
+        Self { settings: Arc::clone(settings), outstanding_max, rates: RateLimits::new(settings) }
+    }
+
+    /// Whether the number of requests in flight is limited (`request_throttle_max_requests`).
+    pub(super) fn throttles(&self) -> bool {
+        self.settings.throttle.requests_max > 0
+    }
+}
+
+/// The pools that all connections of a server share.
+#[derive(Debug)]
+pub struct AdmissionControl {
+    /// A connection may have this many bytes in flight without a turn, and as many in its backlog. Other sizes derive from it.
+    pub(super) small_bytes: usize,
+    /// Bytes of the large writes that are being received, or wait for their turn.
+    pub(super) write_memory: Pool,
+    /// Bytes of the other large requests that are being received.
+    pub(super) read_memory: Pool,
+    /// Bytes of the requests behind those that wait.
+    pub(super) backlogs: Pool,
+    /// Bytes of the writes in flight.
+    pub(super) writes: Pool,
+    /// Requests in flight, with `request_throttle_max_requests`.
+    pub(super) outstanding: Pool,
+    /// One long read is prepared at a time, and one long catch-up of persistent watches.
+    pub(super) long_reads: Pool,
+    pub(super) catch_ups: Pool,
+}
+
+impl AdmissionControl {
+    /// Nothing is in flight.
+    #[must_use]
+    pub fn new(budget: &MemoryBudget, settings: &Config) -> Self {
+        Self::scaled(16 << 10, (budget.requests, budget.writes), settings)
+    }
+
+    /// With another idea of a small request, and with these bytes for requests and for writes in flight.
+    #[must_use]
+    pub fn scaled(small_bytes: usize, (requests, writes): (usize, usize), settings: &Config) -> Self {
+        let window_min = WINDOW_MIN * small_bytes;
+        let admission = Self {
+            small_bytes,
+            write_memory: Pool::new(requests - requests / 4, None),
+            read_memory: Pool::new(requests / 4, None),
+            backlogs: Pool::new(requests, None),
+            writes: Pool::new(window_min, Some(WriteWindow::new(window_min, writes))),
+            outstanding: Pool::new(0, None),
+            long_reads: Pool::new(1, None),
+            catch_ups: Pool::new(1, None),
+        };
+        admission.configure(settings);
+        admission
+    }
+
+    /// Applies reloaded settings.
+    pub fn configure(&self, settings: &Config) {
+        let max = usize::try_from(settings.throttle.requests_max).ok().filter(|max| *max > 0);
+        self.outstanding.resize(max.unwrap_or(usize::MAX));
+    }
+
+    /// The most bytes that are read at once. A longer frame needs memory from a pool.
+    #[must_use]
+    pub const fn large_bytes(&self) -> usize {
+        4 * self.small_bytes
+    }
+
+    pub(super) const fn window_bytes_min(&self) -> usize {
+        WINDOW_MIN * self.small_bytes
+    }
+
+    /// Whether any connection holds something that others may have to wait for.
+    #[must_use]
+    pub fn is_in_use(&self) -> bool {
+        let pools =
+            [&self.write_memory, &self.read_memory, &self.writes, &self.outstanding, &self.long_reads, &self.catch_ups];
+        pools.iter().any(|pool| pool.used() > 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn voters_share_the_limit_of_outstanding_requests() {
+        let limit = |members: &str| {
+            let text = format!("dataDir=/d\nglobalOutstandingLimit=100\ninitLimit=5\nsyncLimit=2\n{members}");
+            ClientLimits::new(&Config::parse("zoo.cfg", &text, &[]).expect("good").into()).outstanding_max
+        };
+        let voters = |count| (1..=count).map(|id| format!("server.{id}=a:1:2\n")).collect::<String>();
+        assert_eq!([limit(""), limit(&voters(2)), limit(&voters(3)), limit(&voters(5))], [100, 100, 50, 25]);
+        let observed = voters(3) + "server.4=b:1:2:observer\nserver.5=c:1:2:observer";
+        assert_eq!(limit(&observed), 50, "observers do not reduce the share");
+    }
+}

@@ -1,0 +1,361 @@
+//! Takes a connection's requests from the bytes that its client has sent, or lets them wait (`waiting`).
+//!
+//! The I/O layer gives an [`Intake`] what it has read, and is told how much to read next and when to call again.
+
+mod backlog;
+mod waiting;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Waker;
+
+use bytes::{Buf, BytesMut};
+use parking_lot::MutexGuard;
+
+use self::waiting::{NextRequest, Waiting};
+pub use self::waiting::{Wait, WaitReason};
+use super::admission::PoolShare;
+use super::client_connection::{ReceiveTurn, keep_alive, receive_too_long};
+use super::{
+    AdmissionControl, ClientConnection, ClientLimits, ConnectionPhase, ConnectionState, Database, FrameArrival,
+    Received, WriteRequest,
+};
+use crate::wire::ids::Now;
+use crate::wire::proto::{OpCode, RequestHeader};
+
+/// A connection takes no more requests while this many wait for a write to be applied, or this many bytes of them.
+const WAITING_MAX: usize = 1000;
+const WAITING_BYTES_MAX: usize = 16 << 20;
+/// The same for bytes of unsent responses.
+const UNSENT_BYTES_MAX: usize = 1 << 20;
+/// Reading the clock costs a tenth of a get. So this many quick requests in a row share one reading.
+const UNTIMED_MAX: usize = 16;
+/// The longest request that can be quick, bytes.
+const QUICK_BYTES_MAX: usize = 4096;
+/// So much of a request that is too long is read before it is refused, to log its path, bytes.
+const TOO_LONG_START_BYTES: usize = 1024;
+
+/// The requests of one connection that have arrived and are not handled yet.
+#[derive(Debug, Default)]
+pub struct Intake {
+    /// The first part of an incomplete frame, or frames that have to wait.
+    input: BytesMut,
+    waiting: Option<Box<Waiting>>,
+}
+
+/// What the I/O layer knows of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct IntakeContext<'a> {
+    /// The connection.
+    pub connection: &'a Arc<ClientConnection>,
+    /// What it shares with the others.
+    pub admission: &'a AdmissionControl,
+    /// The limits in effect.
+    pub limits: &'a ClientLimits,
+    /// Woken when it is the connection's turn in a queue.
+    pub waker: &'a Waker,
+    /// Bytes of output that were taken from the connection and are not sent yet.
+    pub unsent: usize,
+    /// Whether the connection is to be closed between two requests.
+    pub is_dismissed: bool,
+    /// Gives an empty buffer for many responses.
+    pub spare_output: fn() -> Vec<u8>,
+}
+
+/// What the socket has brought since the last turn.
+#[derive(Clone, Copy, Debug)]
+pub enum SocketInput<'a> {
+    /// Nothing was read.
+    Nothing,
+    /// These bytes.
+    Bytes(&'a [u8]),
+    /// Bytes that were appended to [`Intake::buffer`].
+    InBuffer,
+}
+
+/// What the I/O layer has to do after a turn.
+#[derive(Debug, Default)]
+pub struct IntakeOutcome {
+    /// The first frame of the connection, for [`receive_connect_request`](super::receive_connect_request).
+    pub connect_request: Option<Vec<u8>>,
+    /// For the event loop.
+    pub writes: Vec<WriteRequest>,
+    /// How many frames were handled in their order.
+    pub frames: u64,
+    /// How many pings were answered ahead of requests that wait.
+    pub overtaking_pings: u64,
+    /// Whether anything was handled, or the connection was closed.
+    pub has_progressed: bool,
+    /// How many bytes may be read now.
+    pub readable: usize,
+    /// When the next turn is due at the latest, ms. If that is now, other connections go first.
+    pub due_ms: Option<u64>,
+    /// What the connection waits for.
+    pub wait: Option<Wait>,
+}
+
+/// One turn of a connection, during which it and the database are locked.
+#[derive(Debug)]
+pub struct IntakeTurn<'a> {
+    context: IntakeContext<'a>,
+    database: &'a Database,
+    intake: &'a mut Intake,
+    state: MutexGuard<'a, ConnectionState>,
+    /// New bytes while `intake.input` is empty. They are copied only if they have to wait.
+    arrived: &'a [u8],
+    has_heard: bool,
+    first_phase: ConnectionPhase,
+    /// Whether every request has to be checked against the limits, and not only large ones.
+    checks_all: bool,
+    receiver: ReceiveTurn<'a>,
+    /// One part of the write window covers all writes that have arrived together. With it, the bytes of those so far.
+    write_turn: Option<(PoolShare, usize)>,
+    outcome: IntakeOutcome,
+}
+
+impl IntakeContext<'_> {
+    const fn has_slow_reader(&self, unsent: usize) -> bool {
+        self.unsent + unsent >= UNSENT_BYTES_MAX
+    }
+
+    /// Why the connection begins no further request. `globalOutstandingLimit` applies only to the first one of a turn.
+    #[inline]
+    fn pause(&self, state: &ConnectionState, is_first: bool) -> Option<WaitReason> {
+        let is_server_busy = || self.connection.statistics().outstanding.load(Relaxed) >= self.limits.outstanding_max;
+        if self.has_slow_reader(state.unsent()) {
+            return Some(WaitReason::OwnOutput);
+        }
+        let is_full =
+            state.waiting() >= WAITING_MAX || state.waiting_bytes() >= WAITING_BYTES_MAX || state.expects_much();
+        (is_full || self.is_dismissed || is_first && state.waiting() > 0 && is_server_busy())
+            .then_some(WaitReason::OwnWrites)
+    }
+}
+
+impl Intake {
+    /// Whether the connection only waits for its client, so that the socket can be read without a turn.
+    #[must_use]
+    #[inline]
+    pub fn is_idle(&self, context: &IntakeContext<'_>) -> bool {
+        let state = context.connection.lock();
+        self.input.is_empty() && self.waiting.is_none() && takes_frames(&state) && context.pause(&state, true).is_none()
+    }
+
+    /// The bytes that are not handled yet, if new ones may be appended to them. A large frame has its capacity here.
+    pub fn buffer(&mut self) -> Option<&mut BytesMut> {
+        self.waiting.as_ref().is_none_or(|waiting| waiting.backlog.is_none()).then_some(&mut self.input)
+    }
+
+    /// Begins a turn. Call [`IntakeTurn::advance`] for as long as the connection may use its thread.
+    pub fn turn<'a>(
+        &'a mut self,
+        context: IntakeContext<'a>,
+        database: &'a Database,
+        input: SocketInput<'a>,
+    ) -> IntakeTurn<'a> {
+        let mut arrived = if let SocketInput::Bytes(bytes) = input { bytes } else { &[] };
+        if let Some(backlog) = self.waiting.as_mut().and_then(|waiting| waiting.backlog.as_mut()) {
+            backlog.add(std::mem::take(&mut arrived));
+        } else if !self.input.is_empty() {
+            self.input.extend_from_slice(std::mem::take(&mut arrived));
+        }
+        let IntakeContext { connection, limits, .. } = context;
+        let state = connection.lock();
+        IntakeTurn {
+            context,
+            database,
+            intake: self,
+            first_phase: state.phase(),
+            state,
+            arrived,
+            has_heard: !matches!(input, SocketInput::Nothing),
+            checks_all: !limits.rates.is_empty() || limits.throttles() || connection.statistics().unread.is_tight(),
+            receiver: ReceiveTurn::new(connection),
+            write_turn: None,
+            outcome: IntakeOutcome::default(),
+        }
+    }
+}
+
+impl IntakeTurn<'_> {
+    /// Works for at most a few milliseconds. Returns whether there is more to do.
+    pub fn advance(&mut self, now: Now) -> bool {
+        self.serve_backlog(now.steady_ms);
+        let has_more = if self.is_long_read_due() {
+            self.advance_long_read(now.steady_ms)
+        } else if self.intake.input.is_empty() {
+            let (done, has_more) = self.take_frames(self.arrived, now);
+            self.arrived = &self.arrived[done..];
+            has_more
+        } else {
+            let mut input = std::mem::take(&mut self.intake.input);
+            let (done, has_more) = self.take_frames(&input, now);
+            input.advance(done);
+            self.intake.input = if input.is_empty() { BytesMut::new() } else { input };
+            has_more
+        };
+        let has_more = self.outcome.wait.is_none() && (has_more || self.is_long_read_due() || self.refill());
+        self.outcome.due_ms = has_more.then_some(now.steady_ms);
+        has_more
+    }
+
+    /// Ends the turn, and unlocks the connection.
+    #[must_use]
+    pub fn end(mut self, now_ms: u64) -> IntakeOutcome {
+        if let Some((mut turn, bytes)) = self.write_turn.take().filter(|(_, bytes)| *bytes > 0) {
+            turn.shrink_to(bytes);
+            self.state.last_write().into_iter().zip([turn]).for_each(|(write, turn)| write.turn = Some((turn, now_ms)));
+        }
+        self.intake.input.extend_from_slice(self.arrived);
+        if self.has_heard && self.outcome.frames == 0 {
+            self.keep_alive(now_ms);
+        }
+        self.outcome.readable = self.plan_next_turn(now_ms);
+        self.intake.waiting.take_if(|waiting| waiting.is_idle());
+        if !takes_frames(&self.state) {
+            self.outcome.readable = 0;
+        }
+        if matches!(self.state.phase(), ConnectionPhase::Closing | ConnectionPhase::Held { closes: true }) {
+            *self.intake = Intake::default();
+        }
+        self.outcome.has_progressed |= self.outcome.frames + self.outcome.overtaking_pings > 0;
+        self.outcome.has_progressed |= self.state.phase() != self.first_phase;
+        self.outcome
+    }
+
+    /// Handles frames that can share one reading of the clock. Returns the number of bytes used, and whether more may follow.
+    fn take_frames(&mut self, input: &[u8], now: Now) -> (usize, bool) {
+        let mut done = self.skip(input, 0);
+        for _ in 0..UNTIMED_MAX {
+            let Some(next) = self.next_request(&input[done..], now.steady_ms) else { return (done, false) };
+            self.outcome.frames += 1;
+            if next.start.len() < next.length {
+                let (arrival, start) = (self.arrival(now), (next.start, next.length));
+                receive_too_long(self.database, self.context.connection, &mut self.state, start, arrival);
+                return (done + self.skip(&input[done..], 4 + next.length), true);
+            }
+            done += 4 + next.length;
+            if self.state.phase() == ConnectionPhase::New {
+                (self.outcome.connect_request, self.intake.waiting) = (Some(next.start.to_vec()), None);
+                return (done, false);
+            }
+            self.handle(&next, now);
+            if done == input.len() || !is_quick(next.start) {
+                break;
+            }
+        }
+        (done, done < input.len() || self.intake.waiting.is_some())
+    }
+
+    /// The request that `input` begins with, if it is to be handled now. It is incomplete only if it exceeds `jute.maxbuffer`.
+    #[inline]
+    fn next_request<'i>(&mut self, input: &'i [u8], now_ms: u64) -> Option<NextRequest<'i>> {
+        if !takes_frames(&self.state) {
+            return None;
+        }
+        // A request that has begun to wait goes on, so that a paused connection holds nothing.
+        let has_begun = self.intake.waiting.as_ref().is_some_and(|waiting| waiting.has_begun());
+        if !has_begun && let Some(reason) = self.context.pause(&self.state, self.outcome.frames == 0) {
+            self.outcome.wait = Some(Wait { reason, deadline_ms: None });
+            return None;
+        }
+        let (announced, max) = (frame_length(input)?, self.context.limits.settings.frame_bytes_max);
+        let Some(length) = usize::try_from(announced).ok().filter(|length| *length <= max || self.state.is_open())
+        else {
+            debug!(
+                client = %self.context.connection.address(), length = announced, max,
+                "closing a client connection: a request is longer than jute.maxbuffer allows, or its length is negative"
+            );
+            self.state.cut();
+            return None;
+        };
+        if length > max {
+            return Some(NextRequest {
+                start: input.get(4..4 + (length - 1).min(TOO_LONG_START_BYTES))?,
+                length,
+                arrived: 0,
+            });
+        }
+        let next = NextRequest { start: &input[4..input.len().min(4 + length)], length, arrived: input.len() };
+        let (is_complete, large) = (next.start.len() == length, self.context.admission.large_bytes());
+        // A client that announces a large frame and sends little of it costs no memory.
+        let is_checked = if is_complete {
+            let is_small = length + self.state.waiting_bytes() <= self.context.admission.small_bytes;
+            self.checks_all || has_begun || !is_small && self.write_turn.is_none()
+        } else {
+            has_begun || length > large && input.len() >= large / 2
+        };
+        self.outcome.wait = if is_checked { self.admit(&next, now_ms).err() } else { None };
+        (is_complete && self.outcome.wait.is_none()).then_some(next)
+    }
+
+    #[inline]
+    fn handle(&mut self, next: &NextRequest<'_>, now: Now) {
+        let arrival = self.arrival(now);
+        let ticket = self.intake.waiting.as_mut().and_then(|waiting| waiting.end_wait(&self.state, now.steady_ms));
+        if self.checks_all && self.drops_stale_request(next.start, arrival.waited_ms) {
+            return;
+        }
+        match self.receiver.receive(self.database, &mut self.state, next.start, arrival) {
+            Received::Write(request) => {
+                self.outcome.writes.push(request);
+                self.write_turn.iter_mut().for_each(|(_, bytes)| *bytes += next.length);
+                if self.checks_all {
+                    self.count_outstanding(ticket);
+                }
+            }
+            Received::Done if self.outcome.frames == 1 && next.arrived > 4 + next.length && is_quick(next.start) => {
+                // The other responses are probably as long. A buffer that grew with them would be copied several times.
+                let expected = self.state.unsent().saturating_mul(next.arrived / (4 + next.length) - 1);
+                if expected >= 8 << 10 {
+                    self.state.reserve_out(expected.min(64 << 10), self.context.spare_output);
+                }
+            }
+            Received::Done => {}
+        }
+    }
+
+    #[inline]
+    fn arrival(&self, Now { steady_ms: now_ms, wall_ms }: Now) -> FrameArrival {
+        let waiting = self.intake.waiting.as_deref();
+        let waited_ms = waiting.and_then(|waiting| waiting.throttled_ms).map_or(0, |since_ms| now_ms - since_ms);
+        let backlog = waiting.and_then(|waiting| waiting.backlog.as_ref());
+        let renews_session = backlog.is_none_or(|backlog| backlog.is_overdue(&self.state, now_ms));
+        FrameArrival { now_ms, wall_ms, waited_ms, renews_session }
+    }
+
+    /// Discards what `input` has of a request that is too long, with `more` bytes of a new one. Returns the number of bytes.
+    #[inline]
+    fn skip(&mut self, input: &[u8], more: usize) -> usize {
+        if more == 0 && self.intake.waiting.is_none() {
+            return 0;
+        }
+        let rest = &mut self.intake.waiting.get_or_insert_default().skip;
+        let skipped = input.len().min(*rest + more);
+        *rest = *rest + more - skipped;
+        skipped
+    }
+
+    /// Renews the session for bytes that are not handled yet.
+    fn keep_alive(&mut self, now_ms: u64) {
+        if self.state.is_open() {
+            keep_alive(self.database, self.context.connection, &mut self.state, now_ms);
+        }
+    }
+}
+
+fn takes_frames(state: &ConnectionState) -> bool {
+    state.is_open() || state.phase() == ConnectionPhase::New
+}
+
+/// Whether a request concerns one znode and lists nothing, so that it takes microseconds on this thread.
+fn is_quick(frame: &[u8]) -> bool {
+    const QUICK: [OpCode; 6] =
+        [OpCode::GET_DATA, OpCode::EXISTS, OpCode::SET_DATA, OpCode::CREATE, OpCode::CREATE2, OpCode::DELETE];
+    frame.len() <= QUICK_BYTES_MAX && RequestHeader::decode(frame).is_ok_and(|(_, header)| QUICK.contains(&header.op))
+}
+
+/// The length that a frame begins with, if it has arrived.
+fn frame_length(input: &[u8]) -> Option<i32> {
+    input.first_chunk().map(|length| i32::from_be_bytes(*length))
+}

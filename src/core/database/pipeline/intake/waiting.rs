@@ -1,0 +1,392 @@
+//! How a request waits (docs/overload.md). It passes, in this order and as far as they apply: its rate limit, the memory to receive
+//! it, `request_throttle_max_requests`, and a turn among the writers or the memory for its response.
+//!
+//! 1. Every wait has a deadline. Then the request goes ahead; memory is overdrawn only by a little.
+//! 2. The client's pings are answered meanwhile (`backlog`).
+//! 3. A client that waits for its rate limit or for itself holds nothing. A write in a queue keeps the memory for its own bytes,
+//!    which only writes behind it wait for.
+
+use super::backlog::RequestBacklog;
+use super::{IntakeTurn, frame_length};
+use crate::database::pipeline::admission::{Overdraft, Pool, PoolShare};
+use crate::database::pipeline::read::unshared_response_bytes;
+use crate::database::pipeline::{ConnectionState, LongRead, path_of_request};
+use crate::metrics::{AdvancedSummary, ClientLimit, Counter};
+use crate::wire::proto::{OpCode, OpKind, RequestHeader};
+
+/// How often a request asks again for memory that has no queue, or that it is overdue for, ms.
+const RETRY_MS: u64 = 20;
+/// While others wait for the memory, a client may pause for this long in the middle of a large request, ms.
+const SENDER_PAUSE_MS: u64 = 3000;
+/// ClickHouse ends its session if a request takes `operation_timeout_ms`, by default 10 s.
+const CLICKHOUSE_DELAY_MS: u64 = 3000;
+/// The longest wait for the changes that persistent watches have missed, ms.
+const CATCH_UP_MS: u64 = 1000;
+/// This many requests are released to get to a ping that the server cannot see. Large ones fill the buffers of a socket, and
+/// small ones add little to a rate.
+const RELEASED_REQUESTS: u32 = 32;
+
+/// Why a connection handles no request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WaitReason {
+    /// It has too many requests in flight. As with Apache, its pings wait too, so that it leaves a server that is stuck.
+    OwnWrites,
+    /// Its client does not read the responses.
+    OwnOutput,
+    /// `rateLimit`.
+    Rate,
+    /// `request_throttle_max_requests`.
+    Throttle,
+    /// Memory for a large request or response, or for preparing a long read.
+    Memory,
+    /// Other connections go first.
+    Turn,
+}
+
+/// What a connection waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Wait {
+    /// The cause.
+    pub reason: WaitReason,
+    /// When the next turn is due, ms. `None` if the connection waits for itself.
+    pub deadline_ms: Option<u64>,
+}
+
+/// The next request of a connection.
+pub(super) struct NextRequest<'a> {
+    /// As much of it as has arrived.
+    pub(super) start: &'a [u8],
+    pub(super) length: usize,
+    /// The bytes that have arrived of it and of later ones.
+    pub(super) arrived: usize,
+}
+
+/// The state of a connection whose requests are not simply read and handled. Most connections have none.
+#[derive(Debug, Default)]
+pub(super) struct Waiting {
+    ticket: Option<RequestTicket>,
+    long_read: Option<LongReadTicket>,
+    pub(super) backlog: Option<RequestBacklog>,
+    /// Since when the connection has waited without a response, ms.
+    pub(super) blocked_ms: Option<u64>,
+    /// Since when a ping may be in the socket behind a full backlog, ms, and how many requests were released to get to it.
+    pub(super) deaf: Option<(u64, u32)>,
+    /// Since when its requests have waited for `request_throttle_max_requests`, ms.
+    pub(super) throttled_ms: Option<u64>,
+    /// How many more bytes belong to a request that is too long.
+    pub(super) skip: usize,
+}
+
+/// What one request has passed, and what it holds.
+#[derive(Debug, Default)]
+pub(super) struct RequestTicket {
+    /// When its rate limit lets it go, ms.
+    not_before_ms: u64,
+    /// When it has passed its rate limit, ms.
+    queued_ms: Option<u64>,
+    memory: Option<PoolShare>,
+    /// While it is being received into `memory`: when that began, and when bytes have last arrived, ms.
+    receiving_ms: Option<(u64, u64)>,
+    /// Its place among the outstanding requests. It is given up while the request waits for something else.
+    slot: Option<PoolShare>,
+    has_passed_throttle: bool,
+    turn: Option<PoolShare>,
+}
+
+/// The same for a deferred read.
+#[derive(Debug)]
+struct LongReadTicket {
+    queued_ms: u64,
+    turn: Option<PoolShare>,
+    progress: Option<LongRead>,
+}
+
+/// The deadline of a request in the queues.
+#[derive(Clone, Copy)]
+struct Deadline {
+    at_ms: u64,
+    now_ms: u64,
+}
+
+impl Deadline {
+    const fn is_over(self) -> bool {
+        self.now_ms >= self.at_ms
+    }
+
+    /// Whether a share is granted. An overdue request takes a turn in any case, but memory only one at a time.
+    fn grants(self, share: &mut PoolShare, reason: WaitReason) -> Result<(), Wait> {
+        let overdraft = if reason == WaitReason::Memory { Overdraft::Single } else { Overdraft::Allowed };
+        let is_granted = share.is_granted(if self.is_over() { overdraft } else { Overdraft::Refused });
+        let deadline_ms = Some(if self.is_over() { self.now_ms + RETRY_MS } else { self.at_ms });
+        if is_granted { Ok(()) } else { Err(Wait { reason, deadline_ms }) }
+    }
+
+    const fn retry(self) -> Wait {
+        Wait { reason: WaitReason::Memory, deadline_ms: Some(self.now_ms + RETRY_MS) }
+    }
+}
+
+/// A fraction of the session timeout, ms.
+pub(super) fn timeout_part(state: &ConnectionState, divisor: u64) -> u64 {
+    u64::from(state.timeout_ms().unsigned_abs()) / divisor
+}
+
+/// The longest wait for a rate limit, and then for the queues. Clients give up a connection that is silent for two thirds of
+/// their session timeout.
+fn wait_max_ms(state: &ConnectionState) -> u64 {
+    timeout_part(state, 3).min(if state.is_clickhouse() { CLICKHOUSE_DELAY_MS } else { u64::MAX })
+}
+
+impl Waiting {
+    pub(super) const fn has_begun(&self) -> bool {
+        self.ticket.is_some()
+    }
+
+    /// Whether nothing has to be remembered.
+    pub(super) const fn is_idle(&self) -> bool {
+        self.ticket.is_none()
+            && self.long_read.is_none()
+            && self.backlog.is_none()
+            && self.blocked_ms.is_none()
+            && self.deaf.is_none()
+            && self.skip == 0
+    }
+
+    /// When the rate limit ends for a client that could otherwise lose its connection, ms. kazoo gives a ping a third of the
+    /// timeout. The C client and Rust's send none while they get responses, so they need them all in time for the next ping.
+    pub(super) fn release_ms(&self, state: &ConnectionState, now_ms: u64) -> u64 {
+        let (since_ms, heard_ms) =
+            self.backlog.as_ref().map_or((now_ms, now_ms), |backlog| (backlog.since_ms, backlog.heard_ms));
+        let for_clickhouse = if state.is_clickhouse() { since_ms + CLICKHOUSE_DELAY_MS } else { u64::MAX };
+        let for_unseen_ping = self.deaf.map_or(u64::MAX, |(since_ms, _)| since_ms + timeout_part(state, 5));
+        for_clickhouse.min(for_unseen_ping).min(heard_ms + timeout_part(state, 2))
+    }
+
+    /// The next request is handled.
+    pub(super) fn end_wait(&mut self, state: &ConnectionState, now_ms: u64) -> Option<RequestTicket> {
+        self.blocked_ms = None;
+        self.deaf.take_if(|(since_ms, released)| {
+            *released += u32::from(now_ms >= *since_ms + timeout_part(state, 5));
+            *released >= RELEASED_REQUESTS
+        });
+        self.ticket.take()
+    }
+}
+
+impl IntakeTurn<'_> {
+    /// Takes a request as far as it can go now. If it is incomplete, success means that it may be received.
+    #[inline(never)]
+    pub(super) fn admit(&mut self, next: &NextRequest<'_>, now_ms: u64) -> Result<(), Wait> {
+        let is_limited =
+            |op: OpCode| op.kind() != OpKind::Connection && ![OpCode::PING, OpCode::CLOSE_SESSION].contains(&op);
+        let request =
+            RequestHeader::decode(next.start).ok().filter(|(_, header)| self.state.is_open() && is_limited(header.op));
+        let is_write = request.is_some_and(|(_, header)| header.op.kind() == OpKind::Write);
+        let is_new = self.intake.waiting.as_ref().is_none_or(|waiting| !waiting.has_begun());
+        let delay_ms = if is_new && request.is_some() { self.charge_rate(next, is_write, now_ms) } else { 0 };
+        let (context, waiting) = (self.context, &mut **self.intake.waiting.get_or_insert_default());
+        let release_ms = waiting.release_ms(&self.state, now_ms);
+        let ticket = waiting
+            .ticket
+            .get_or_insert_with(|| RequestTicket { not_before_ms: now_ms + delay_ms, ..RequestTicket::default() });
+        let not_before_ms = ticket.not_before_ms.min(release_ms);
+        if ticket.queued_ms.is_none() && now_ms < not_before_ms {
+            return Err(Wait { reason: WaitReason::Rate, deadline_ms: Some(not_before_ms) });
+        }
+        let deadline = Deadline { at_ms: *ticket.queued_ms.get_or_insert(now_ms) + wait_max_ms(&self.state), now_ms };
+        let wait_in = |pool: &Pool, share: &mut Option<PoolShare>, amount, reason| {
+            deadline.grants(share.get_or_insert_with(|| pool.ask(amount, context.waker)), reason)
+        };
+        let (admission, unread) = (context.admission, &context.connection.statistics().unread);
+        if next.start.len() < next.length {
+            let pool = if is_write { &admission.write_memory } else { &admission.read_memory };
+            wait_in(pool, &mut ticket.memory, next.length, WaitReason::Memory)?;
+            ticket.receiving_ms.get_or_insert((now_ms, now_ms));
+            return Ok(());
+        }
+        ticket.receiving_ms = None;
+        ticket.memory.take_if(|_| !is_write);
+        let Some((body, header)) = request else { return Ok(()) };
+        if context.limits.throttles() && !ticket.has_passed_throttle {
+            let (metrics, is_new) = (self.database.metrics(), ticket.slot.is_none());
+            wait_in(&admission.outstanding, &mut ticket.slot, 1, WaitReason::Throttle).inspect_err(|_| {
+                waiting.throttled_ms.get_or_insert(now_ms);
+                metrics.count(Counter::request_throttle_wait_count, is_new.into());
+            })?;
+            // Apache counts each of its sleeps.
+            let waited_ms = now_ms + wait_max_ms(&self.state) - deadline.at_ms;
+            metrics.count(Counter::request_throttle_wait_count, waited_ms / context.limits.settings.throttle.stall_ms);
+            ticket.has_passed_throttle = true;
+        }
+        let admitted = if !is_write {
+            let bytes = || unshared_response_bytes(self.database, unread, header.op, body);
+            let has_room = !unread.is_tight() || unread.find_room(bytes(), deadline.is_over());
+            if has_room { Ok(()) } else { Err(deadline.retry()) }
+        } else if self.write_turn.is_none() && next.length + self.state.waiting_bytes() > admission.small_bytes {
+            wait_in(
+                &admission.writes,
+                &mut ticket.turn,
+                next.arrived.min(admission.window_bytes_min()),
+                WaitReason::Turn,
+            )
+            .map(|()| self.write_turn = ticket.turn.take().map(|turn| (turn, 0)))
+        } else {
+            Ok(())
+        };
+        admitted.inspect_err(|_| ticket.slot = None)
+    }
+
+    /// Counts a request towards the rate limits. Returns how long it has to wait.
+    fn charge_rate(&self, next: &NextRequest<'_>, is_write: bool, now_ms: u64) -> u64 {
+        let (rates, client) = (&self.context.limits.rates, (&**self.database.auth(), self.state.identities()));
+        // What is not delayed runs up no debt, so the count ends as soon as the client slows down.
+        let times = (now_ms, if rates.only_reports { 1 } else { wait_max_ms(&self.state) });
+        let Some((delay_ms, rule)) = rates.charge(client, is_write.then_some(next.length), times) else { return 0 };
+        let delay_ms = if rates.only_reports { 0 } else { delay_ms };
+        if self.database.overload().reach(ClientLimit::Rate) {
+            warn!(
+                client = %self.context.connection.address(), session = %self.state.session(), path = path_of_request(next.start),
+                rule, delay_ms, "a client exceeds its rateLimit"
+            );
+        }
+        delay_ms
+    }
+
+    /// The write that was just received counts towards `request_throttle_max_requests` until it is answered.
+    pub(super) fn count_outstanding(&mut self, ticket: Option<RequestTicket>) {
+        if let Some(write) = self.context.limits.throttles().then(|| self.state.last_write()).flatten() {
+            let ask = || self.context.admission.outstanding.ask(1, self.context.waker);
+            write.slot.insert(ticket.and_then(|ticket| ticket.slot).unwrap_or_else(ask)).is_granted(Overdraft::Allowed);
+        }
+    }
+
+    /// Whether a throttled request is dropped, and its connection closed, because no client waits for the response any more.
+    /// closeSession is never dropped: the session has to end even if its client is gone.
+    pub(super) fn drops_stale_request(&mut self, frame: &[u8], waited_ms: u64) -> bool {
+        let (config, metrics) = (&self.context.limits.settings.throttle, self.database.metrics());
+        if self.context.limits.throttles() {
+            metrics.observe(AdvancedSummary::request_throttle_queue_time_ms, waited_ms);
+        }
+        let Some(waiting) = self.intake.waiting.as_ref().filter(|waiting| waiting.throttled_ms.is_some()) else {
+            return false;
+        };
+        let is_gone = config.stale_connection && waiting.backlog.as_ref().is_some_and(|backlog| backlog.has_ended);
+        let is_late = config.stale_latency && waited_ms > timeout_part(&self.state, 1);
+        if !(is_gone || is_late) || frame.get(4..8) == Some(&OpCode::CLOSE_SESSION.0.to_be_bytes()[..]) {
+            return false;
+        }
+        metrics.count(if config.drop_stale { Counter::stale_requests_dropped } else { Counter::stale_requests }, 1);
+        if config.drop_stale {
+            self.state.cut();
+        }
+        config.drop_stale
+    }
+
+    /// Whether a deferred read comes next. A request that has begun to wait is taken first, so that it holds nothing meanwhile.
+    #[inline]
+    pub(super) fn is_long_read_due(&mut self) -> bool {
+        let Some(waiting) = &mut self.intake.waiting else { return self.state.has_long_read() };
+        let is_due = self.state.has_long_read() && !waiting.has_begun();
+        waiting.long_read.take_if(|_| !is_due);
+        is_due
+    }
+
+    /// Works on the connection's deferred read, which passes the queues like a request. Returns whether it is answered.
+    #[cold]
+    pub(super) fn advance_long_read(&mut self, now_ms: u64) -> bool {
+        self.outcome.wait = self.try_long_read(now_ms).err();
+        if self.outcome.wait.is_none_or(|wait| wait.reason == WaitReason::OwnOutput) {
+            self.intake.waiting.iter_mut().for_each(|waiting| waiting.long_read = None);
+        }
+        self.outcome.has_progressed |= self.outcome.wait.is_none();
+        self.outcome.wait.is_none()
+    }
+
+    fn try_long_read(&mut self, now_ms: u64) -> Result<(), Wait> {
+        if self.context.has_slow_reader(self.state.unsent()) {
+            return Err(Wait { reason: WaitReason::OwnOutput, deadline_ms: None });
+        }
+        let (context, waiting) = (self.context, &mut **self.intake.waiting.get_or_insert_default());
+        let ticket = waiting.long_read.get_or_insert(LongReadTicket { queued_ms: now_ms, turn: None, progress: None });
+        let is_catch_up = self.state.has_catch_up();
+        let wait_ms = wait_max_ms(&self.state).min(if is_catch_up { CATCH_UP_MS } else { u64::MAX });
+        let deadline = Deadline { at_ms: ticket.queued_ms + wait_ms, now_ms };
+        if is_catch_up && waiting.backlog.as_ref().is_some_and(|backlog| backlog.has_ended) {
+            self.state.cut();
+            return Ok(());
+        }
+        if is_catch_up && deadline.is_over() {
+            LongRead::skip(self.database, context.connection, &mut self.state, now_ms);
+            return Ok(());
+        }
+        if let Some(read) = &mut ticket.progress {
+            if read.advance(self.database, context.connection, &mut self.state, now_ms) {
+                return Ok(());
+            }
+        } else {
+            let unread = &context.connection.statistics().unread;
+            if !unread.find_room(self.state.long_read_bytes(self.database, unread), deadline.is_over()) {
+                ticket.turn = None;
+                return Err(deadline.retry());
+            }
+            // Only the reads that are being prepared have memory that `unread` does not count.
+            let pool = if is_catch_up { &context.admission.catch_ups } else { &context.admission.long_reads };
+            deadline.grants(ticket.turn.get_or_insert_with(|| pool.ask(1, context.waker)), WaitReason::Memory)?;
+            ticket.progress = Some(LongRead::default());
+        }
+        // Other connections are served before each slice, and so between two long reads as well.
+        Err(Wait { reason: WaitReason::Turn, deadline_ms: Some(now_ms) })
+    }
+
+    /// Sets the time of the next turn. Returns how many bytes may be read until then.
+    #[inline]
+    pub(super) fn plan_next_turn(&mut self, now_ms: u64) -> usize {
+        if let Some(waiting) = &mut self.intake.waiting {
+            let reason = self.outcome.wait.map(|wait| wait.reason);
+            waiting.throttled_ms.take_if(|_| reason != Some(WaitReason::Throttle));
+            waiting.blocked_ms.take_if(|_| reason.is_none_or(|reason| reason == WaitReason::OwnWrites));
+        }
+        if let Some(wait) = self.outcome.wait {
+            self.outcome.due_ms = wait.deadline_ms;
+            return self.listen(wait.reason, now_ms);
+        }
+        if self.outcome.due_ms.is_some() {
+            0
+        } else {
+            self.receive_large_frame(now_ms).unwrap_or(self.context.admission.large_bytes())
+        }
+    }
+
+    /// Makes room for the rest of a frame that has its memory, and returns that number of bytes.
+    pub(super) fn reserve_large_frame(&mut self) -> Option<usize> {
+        self.intake.waiting.as_ref()?.ticket.as_ref()?.receiving_ms?;
+        let input = &mut self.intake.input;
+        let whole = 4 + usize::try_from(frame_length(input)?).ok()?;
+        if input.capacity() < whole {
+            let start = std::mem::replace(input, bytes::BytesMut::with_capacity(whole));
+            input.extend_from_slice(&start);
+        }
+        whole.checked_sub(input.len())
+    }
+
+    /// The same. A client that is too slow to send the frame is disconnected if others wait for the memory. With Apache, its
+    /// session would expire after one timeout.
+    fn receive_large_frame(&mut self, now_ms: u64) -> Option<usize> {
+        let missing = self.reserve_large_frame()?;
+        let ticket = self.intake.waiting.as_mut()?.ticket.as_mut()?;
+        let (began_ms, heard_ms) = ticket.receiving_ms.as_mut()?;
+        *heard_ms = if self.has_heard { now_ms } else { *heard_ms };
+        let until_ms = (*heard_ms + SENDER_PAUSE_MS).min(*began_ms + timeout_part(&self.state, 1).max(SENDER_PAUSE_MS));
+        self.outcome.due_ms = Some(if now_ms < until_ms { until_ms } else { now_ms + SENDER_PAUSE_MS / 3 });
+        if now_ms >= until_ms && ticket.memory.as_ref()?.is_wanted() {
+            warn!(
+                client = %self.context.connection.address(), path = self.intake.input.get(4..).and_then(path_of_request),
+                bytes = frame_length(&self.intake.input),
+                "closing a client's connection: it is too slow to send a large request, and others wait for that share of \
+                 memoryMaxBytes"
+            );
+            self.state.cut();
+        }
+        Some(missing)
+    }
+}
