@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use zkd::config::Config;
 use zkd::database::auth::AuthConfig;
 use zkd::database::pipeline::{
-    ClientConnection, Database, FrameArrival, Received, ServerStatistics, SessionRequest, SharedDatabase, receive,
+    ClientConnection, Database, FrameArrival, ServerStatistics, SessionRequest, SharedDatabase, receive,
 };
 use zkd::database::storage::Durable;
 use zkd::database::storage::epochs::Epochs;
@@ -95,7 +95,7 @@ fuzz_target!(|data: &[u8]| {
             let database = database.read();
             receive(&database, &connection, &mut connection.lock(), frame, FrameArrival::at(1))
         };
-        if let Received::Write(request) = received {
+        if let Some(request) = received {
             server.give(Input::Writes(vec![request]));
         }
         connection.lock().take_out();

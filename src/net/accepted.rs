@@ -17,7 +17,6 @@ use super::connection::ConnectionIo;
 use super::connection_group::ConnectionGroup;
 use super::own_connections::OwnRights;
 use super::word_thread::WordThread;
-use crate::config::Config;
 use crate::database::pipeline::{ClientConnection, ClientPortKind, logged_in};
 use crate::metrics::Counter;
 use crate::security::tls::{Stream, TlsMode, explain_for_client};
@@ -65,7 +64,8 @@ fn begin(context: &Arc<ClientContext>, group: &Arc<ConnectionGroup>, accepted: I
     let client = SocketAddr::new(client.ip().to_canonical(), client.port());
     let port = if matches!(tls_mode, TlsMode::Secure(_)) { ClientPortKind::Secure } else { ClientPortKind::Plain };
     let limits = context.limits.get();
-    let connection = admit(context, Some(&limits.settings), port, client)?;
+    let connection =
+        context.connections.admit(Some(&limits.settings), (port, client), context.clock.now(), &context.statistics)?;
     let (context, group) = (Arc::clone(context), Arc::clone(group));
     match set_up(socket, limits.settings.client_keep_alive) {
         Ok(stream) if matches!(tls_mode, TlsMode::Plain) => {
@@ -90,20 +90,11 @@ fn begin_own(
     let stream = Stream::Local(Box::new(UnixStream::from_std(socket).ok()?));
     let limits = context.limits.get();
     let limits = matches!(rights, OwnRights::Client(..)).then_some(&*limits.settings);
-    let connection = admit(context, limits, ClientPortKind::Plain, rights.address())?;
+    let from = (ClientPortKind::Plain, rights.address());
+    let connection = context.connections.admit(limits, from, context.clock.now(), &context.statistics)?;
     let identities = rights.identities(context.database.read().auth());
     connection.secure(identities);
     Some(ConnectionIo::new(Arc::clone(context), Arc::clone(group), connection, stream))
-}
-
-/// Adds a connection to the table, unless a limit is reached.
-fn admit(
-    context: &ClientContext,
-    limits: Option<&Config>,
-    port: ClientPortKind,
-    client: SocketAddr,
-) -> Option<Arc<ClientConnection>> {
-    context.connections.admit(limits, (port, client), context.clock.now(), &context.statistics)
 }
 
 /// Serves a plaintext connection, or one that may begin with a TLS handshake.

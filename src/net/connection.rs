@@ -23,7 +23,7 @@ use super::ClientContext;
 use super::connection_group::ConnectionGroup;
 use crate::config::CurrentValue;
 use crate::database::pipeline::{
-    ClientConnection, ClientLimits, ConnectionPhase, Intake, SocketInput, UNREAD_COUNTED_BYTES_MIN, disconnect,
+    ClientConnection, ClientLimits, ConnectionPhase, Intake, UNREAD_COUNTED_BYTES_MIN, disconnect,
 };
 use crate::metrics::Counter;
 use crate::security::tls::Stream;
@@ -133,36 +133,17 @@ impl ConnectionIo {
             let is_over = self.connection.lock().is_cut() || self.last_output_timed_out(cx);
             return if is_over { Poll::Ready(Ok(StepResult::Closed)) } else { Poll::Pending };
         }
-        let is_dismissed = self.context.connections.is_dismissed(self.connection.id);
-        if is_dismissed && self.close_if_answered() {
-            return Poll::Ready(Ok(StepResult::More));
-        }
         let readable = if !self.is_protocol_client {
             if self.connection.lock().phase() == ConnectionPhase::New { SHARED_BUFFER_BYTES } else { 0 }
         } else if self.is_idle(cx) {
             SHARED_BUFFER_BYTES
         } else {
-            match self.process(SocketInput::Nothing, cx) {
+            match self.process(None, cx) {
                 Some(readable) => readable,
                 None => return Poll::Ready(Ok(StepResult::More)),
             }
         };
         if readable == 0 { Poll::Pending } else { self.read(readable, cx) }
-    }
-
-    /// Closes a dismissed connection if no request is in flight. Returns whether it did.
-    #[cold]
-    fn close_if_answered(&self) -> bool {
-        let mut state = self.connection.lock();
-        if state.phase() != ConnectionPhase::Open || state.waiting() > 0 {
-            return false;
-        }
-        // The client has its whole session timeout to reconnect, however long ago its last ping was.
-        if let Some(heartbeat) = state.heartbeat() {
-            heartbeat.touch(self.context.clock.now().steady_ms);
-        }
-        let _this_task = state.close();
-        true
     }
 
     /// Sends the waiting output. Stops after [`WRITES_MAX`] writes, so that other connections are served.
@@ -281,7 +262,7 @@ impl ConnectionIo {
         if let Some(frame) = self.intake.buffer().filter(|_| readable > SHARED_BUFFER_BYTES && self.framing.is_none()) {
             let received = ready!(pin!(self.stream.read_buf(&mut frame.limit(readable))).poll(cx))?;
             if received > 0 {
-                self.process(SocketInput::InBuffer, cx);
+                self.process(Some(&[]), cx);
             }
             return Poll::Ready(Ok(received));
         }
@@ -292,9 +273,9 @@ impl ConnectionIo {
                 ([], _) => {}
                 (bytes, Some(framing)) => {
                     let translated = framing.requests(bytes).map_err(io::Error::other)?;
-                    self.process(SocketInput::Bytes(&translated), cx);
+                    self.process(Some(&translated), cx);
                 }
-                (bytes, None) if self.is_protocol_client => drop(self.process(SocketInput::Bytes(bytes), cx)),
+                (bytes, None) if self.is_protocol_client => drop(self.process(Some(bytes), cx)),
                 (bytes, None) => self.first_bytes(bytes, cx),
             }
             Poll::Ready(Ok(buffer.filled().len()))

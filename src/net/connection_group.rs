@@ -175,8 +175,26 @@ mod tests {
 
     type Trace = Arc<Mutex<Vec<&'static str>>>;
 
-    /// A group of `count` connections. Whenever `again` is notified, each sends two writes and adds a line to `trace`.
-    async fn running_group(count: usize, again: &Arc<Notify>, trace: &Trace) -> (Arc<ConnectionGroup>, Arc<Batches>) {
+    /// Waits for a round in which the connection may be served.
+    async fn allowed(group: &ConnectionGroup) {
+        poll_fn(|cx| {
+            if group.allow_poll() {
+                return Poll::Ready(());
+            }
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await;
+    }
+
+    /// A group of `count` connections. Whenever `again` is notified, each sends two writes and adds a line to `trace`,
+    /// which takes the time `work`.
+    async fn running_group(
+        count: usize,
+        again: &Arc<Notify>,
+        trace: &Trace,
+        work: Duration,
+    ) -> (Arc<ConnectionGroup>, Arc<Batches>) {
         let event_loop = Arc::new(Batches::default());
         let group = ConnectionGroup::new(event_loop.clone(), WordThread::start().expect("a thread"));
         let (accept, accepted) = mpsc::channel(count);
@@ -187,14 +205,9 @@ mod tests {
                 Some(async move {
                     loop {
                         again.notified().await;
-                        poll_fn(|cx| match group.allow_poll() {
-                            true => Poll::Ready(()),
-                            false => {
-                                cx.waker().wake_by_ref();
-                                Poll::Pending
-                            }
-                        })
-                        .await;
+                        allowed(&group).await;
+                        let end = Instant::now() + work;
+                        while Instant::now() < end {}
                         trace.lock().push("connection");
                         group.queue_writes(vec![write(), write()]);
                     }
@@ -217,7 +230,7 @@ mod tests {
     #[tokio::test]
     async fn writes_of_one_round_reach_the_event_loop_in_one_message() {
         let again = Arc::new(Notify::new());
-        let (group, event_loop) = running_group(3, &again, &Trace::default()).await;
+        let (group, event_loop) = running_group(3, &again, &Trace::default(), Duration::ZERO).await;
         again.notify_waiters();
         assert!(event_loop.0.lock().is_empty());
         tokio::task::yield_now().await;
@@ -266,34 +279,7 @@ mod tests {
         const EACH: Duration = Duration::from_millis(1);
         const COUNT: usize = 100;
         let (again, trace) = (Arc::new(Notify::new()), Trace::default());
-        let group = ConnectionGroup::new(Arc::new(Batches::default()), WordThread::start().expect("a thread"));
-        let (accept, accepted) = mpsc::channel(COUNT);
-        let (runner, all_again, all_trace) = (group.clone(), again.clone(), trace.clone());
-        tokio::spawn(async move {
-            let begin = |()| {
-                let (group, again, trace) = (runner.clone(), all_again.clone(), all_trace.clone());
-                Some(async move {
-                    again.notified().await;
-                    poll_fn(|cx| match group.allow_poll() {
-                        true => Poll::Ready(()),
-                        false => {
-                            cx.waker().wake_by_ref();
-                            Poll::Pending
-                        }
-                    })
-                    .await;
-                    // Simulates an expensive read.
-                    let end = Instant::now() + EACH;
-                    while Instant::now() < end {}
-                    trace.lock().push("connection");
-                })
-            };
-            runner.run(accepted, begin).await;
-        });
-        for _ in 0..COUNT {
-            accept.send(()).await.expect("the group runs");
-        }
-        tokio::task::yield_now().await;
+        let _group = running_group(COUNT, &again, &trace, EACH).await;
         again.notify_waiters();
         let other = trace.clone();
         tokio::spawn(async move { other.lock().push("other") }).await.expect("no panic");
@@ -305,7 +291,7 @@ mod tests {
     #[tokio::test]
     async fn many_ready_connections_do_not_starve_other_tasks_of_the_thread() {
         let (again, trace) = (Arc::new(Notify::new()), Trace::default());
-        let (_group, event_loop) = running_group(10 * POLLS_MAX, &again, &trace).await;
+        let (_group, event_loop) = running_group(10 * POLLS_MAX, &again, &trace, Duration::ZERO).await;
         again.notify_waiters();
         let other = trace.clone();
         tokio::spawn(async move { other.lock().push("other") }).await.expect("no panic");

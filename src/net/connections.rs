@@ -1,9 +1,9 @@
 //! The table of open client connections, and the limits on them (TH-01, TH-02).
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
@@ -12,7 +12,9 @@ use super::rebalance::Comebacks;
 use crate::config::Config;
 use crate::database::auth::SettingsZnode;
 use crate::database::auth::{Identities, Identity};
-use crate::database::pipeline::{ClientConnection, ClientPortKind, ConnectionPhase, Database, ServerStatistics};
+use crate::database::pipeline::{
+    ClientConnection, ClientPortKind, ConnectionPhase, ConnectionState, Database, ServerStatistics,
+};
 use crate::database::tree::Tree;
 use crate::wire::id_table::IdTable;
 use crate::wire::ids::{ConnectionId, SessionId, Zxid};
@@ -35,8 +37,6 @@ pub struct Connections {
     pub shared_settings: Mutex<Option<Zxid>>,
     table: Mutex<ConnectionTable>,
     next_id: AtomicU64,
-    /// Whether `ConnectionTable::dismissed` has entries. It saves every request a look into the table.
-    has_dismissed: AtomicBool,
     /// See [`Connections::num_clients`].
     pub(super) clients: AtomicU64,
     /// Opens connections of the server to itself.
@@ -68,8 +68,6 @@ struct ConnectionTable {
     /// Connections above the limits, with the time they were accepted, ms. They can only take the seat of another: see
     /// [`Connections::seat`].
     surplus: HashMap<ConnectionId, (u64, SeatLimits)>,
-    /// See [`Connections::dismiss`].
-    dismissed: HashSet<ConnectionId>,
 }
 
 /// The connections from one address to one port.
@@ -169,8 +167,7 @@ impl Connections {
         while !self.take_free_seat(new) {
             let Some((_, old)) = replaceable.pop() else { return false };
             tracing::debug!(client = %new.address(), old = %old.address(), %session, "a resumed session replaces a connection");
-            let waker = old.lock().cut();
-            waker.into_iter().for_each(std::task::Waker::wake);
+            old.interrupt(ConnectionState::cut);
             self.remove(old);
         }
         true
@@ -192,9 +189,6 @@ impl Connections {
         if table.connections.remove(connection.id).is_none() {
             return;
         }
-        if table.dismissed.remove(&connection.id) {
-            self.has_dismissed.store(!table.dismissed.is_empty(), Relaxed);
-        }
         let from = (connection.port_kind, connection.address().ip());
         let surplus = table.surplus.remove(&connection.id);
         if let Some(used) = table.per_address.get_mut(&from) {
@@ -205,25 +199,6 @@ impl Connections {
         }
         drop(table);
         surplus.into_iter().for_each(|(_, limits)| self.reject(connection.address(), limits));
-    }
-
-    /// Closes a connection between two requests: it takes no further ones, and ends when those in flight are answered. So every
-    /// request that was executed gets its response. The session stays.
-    pub fn dismiss(&self, connection: &ClientConnection) {
-        let mut table = self.table.lock();
-        if table.connections.contains(connection.id) {
-            table.dismissed.insert(connection.id);
-            self.has_dismissed.store(true, Relaxed);
-        }
-        drop(table);
-        let waker = connection.lock().take_waker();
-        waker.into_iter().for_each(std::task::Waker::wake);
-    }
-
-    /// Whether [`Connections::dismiss`] was called for a connection.
-    #[inline]
-    pub(super) fn is_dismissed(&self, connection: ConnectionId) -> bool {
-        self.has_dismissed.load(Relaxed) && self.table.lock().dismissed.contains(&connection)
     }
 
     /// Whether a drain has begun and was not ended.
@@ -280,33 +255,25 @@ impl Connections {
             overdue
         };
         for connection in overdue {
-            let mut state = connection.lock();
-            if state.phase() == ConnectionPhase::New {
-                self.sessionless_expired.fetch_add(1, Relaxed);
-                let waker = state.cut();
-                drop(state);
-                waker.into_iter().for_each(std::task::Waker::wake);
-            }
+            connection.interrupt(|state| {
+                let is_new = state.phase() == ConnectionPhase::New;
+                self.sessionless_expired.fetch_add(is_new.into(), Relaxed);
+                if is_new { state.cut() } else { None }
+            });
         }
     }
 
     /// Closes the connections with such identities at once.
     pub fn cut_if(&self, is_evicted: impl Fn(&[Identity]) -> bool) {
         for connection in self.all() {
-            let waker = Some(connection.lock())
-                .filter(|state| is_evicted(state.identities()))
-                .and_then(|mut state| state.cut());
-            waker.into_iter().for_each(std::task::Waker::wake);
+            connection.interrupt(|state| if is_evicted(state.identities()) { state.cut() } else { None });
         }
     }
 
     /// Closes all connections: the server stops.
     pub fn close_all(&self) {
         for connection in self.all() {
-            let mut state = connection.lock();
-            let waker = if state.is_held() { state.cut() } else { state.close() };
-            drop(state);
-            waker.into_iter().for_each(std::task::Waker::wake);
+            connection.interrupt(|state| if state.is_held() { state.cut() } else { state.close() });
         }
     }
 }

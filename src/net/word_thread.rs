@@ -56,13 +56,7 @@ impl WordThread {
 
 /// Sends the response to a four-letter word and closes the connection.
 pub(super) fn send_and_close(connection: &ClientConnection, text: &str) {
-    let waker = {
-        let mut state = connection.lock();
-        connection.statistics().received(1);
-        connection.statistics().sent();
-        state.send_text_and_close(text.as_bytes())
-    };
-    if let Some(waker) = waker {
-        waker.wake();
-    }
+    connection.statistics().received(1);
+    connection.statistics().sent();
+    connection.interrupt(|state| state.send_text_and_close(text.as_bytes()));
 }

@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use zkd_core::config::Config;
 use zkd_core::database::pipeline::{
     AdmissionControl, ClientConnection, ClientLimits, Intake, IntakeContext, ServerStatistics, SharedDatabase,
-    SocketInput, WaitReason, disconnect, receive_connect_request,
+    WaitReason, disconnect, receive_connect_request,
 };
 use zkd_core::replication::peer::Input;
 use zkd_core::wire::ids::{ConnectionId, Now};
@@ -121,7 +121,6 @@ impl ClientPort {
             limits: &self.limits,
             waker: &self.waker,
             unsent: 0,
-            is_dismissed: false,
             spare_output: Vec::new,
         };
         *is_idle = intake.is_idle(&context);
@@ -148,8 +147,7 @@ impl ClientPort {
             *due_ms = outcome.due_ms;
             (outcome.readable, outcome.has_progressed || outcome.due_ms == Some(now_ms))
         };
-        let (readable, goes_on) =
-            if *is_idle { (self.admission.large_bytes(), false) } else { give(intake, SocketInput::Nothing) };
+        let (readable, goes_on) = if *is_idle { (self.admission.large_bytes(), false) } else { give(intake, None) };
         if goes_on || readable == 0 {
             *is_idle = false;
             return goes_on;
@@ -159,7 +157,7 @@ impl ClientPort {
             return false;
         }
         let bytes = socket.split_to(readable.min(socket.len()));
-        give(intake, SocketInput::Bytes(&bytes));
+        give(intake, Some(&bytes));
         *is_idle = false;
         true
     }

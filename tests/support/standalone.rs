@@ -7,8 +7,8 @@ use bytes::Bytes;
 use zkd_core::config::Config;
 use zkd_core::database::auth::{AuthConfig, Confinement};
 use zkd_core::database::pipeline::{
-    ClientConnection, DatabaseLimits, FrameArrival, LongRead, PrepareConfig, Received, ServerStatistics,
-    SessionRequest, SharedDatabase, WriteRequest, receive,
+    ClientConnection, DatabaseLimits, FrameArrival, LongRead, PrepareConfig, ServerStatistics, SessionRequest,
+    SharedDatabase, WriteRequest, receive,
 };
 use zkd_core::database::storage::recovery::RecoveryOptions;
 use zkd_core::database::tree::TreeOptions;
@@ -222,10 +222,7 @@ impl Client {
     /// Handles a frame.
     pub(crate) fn receive(&self, server: &Server, frame: &[u8], arrival: FrameArrival) -> Option<WriteRequest> {
         let database = server.database.read();
-        match receive(&database, &self.connection, &mut self.connection.lock(), frame, arrival) {
-            Received::Done => None,
-            Received::Write(request) => Some(request),
-        }
+        receive(&database, &self.connection, &mut self.connection.lock(), frame, arrival)
     }
 
     /// Sends a write and gives it to the server. It is not flushed yet.

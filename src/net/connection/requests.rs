@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::{ConnectionIo, SPARE_OUTPUT};
-use crate::database::pipeline::{Intake, IntakeContext, SocketInput, receive_connect_request};
+use crate::database::pipeline::{Intake, IntakeContext, receive_connect_request};
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
 use crate::net::connections::is_own_connection;
 use crate::net::word_thread::send_and_close;
@@ -28,7 +28,6 @@ impl ConnectionIo {
             limits: &self.limits,
             waker,
             unsent: self.output.len() - self.sent,
-            is_dismissed: self.context.connections.is_dismissed(self.connection.id),
             spare_output: || SPARE_OUTPUT.take(),
         };
         (&mut self.intake, context, &self.context)
@@ -40,7 +39,7 @@ impl ConnectionIo {
     }
 
     /// Gives the connection a turn. Returns how many bytes it can take; `None` if it may have something to send first.
-    pub(super) fn process(&mut self, input: SocketInput<'_>, cx: &mut Context<'_>) -> Option<usize> {
+    pub(super) fn process(&mut self, input: Option<&[u8]>, cx: &mut Context<'_>) -> Option<usize> {
         let (intake, context, server) = self.intake(cx.waker());
         let database = server.database.read();
         let mut turn = intake.turn(context, &database, input);
@@ -138,7 +137,7 @@ impl ConnectionIo {
         };
         self.is_protocol_client = !matches!(handshake, KeeperHandshake::Incomplete);
         match handshake {
-            KeeperHandshake::Ordinary => drop(self.process(SocketInput::Bytes(&input), cx)),
+            KeeperHandshake::Ordinary => drop(self.process(Some(&input), cx)),
             KeeperHandshake::Incomplete => {
                 self.intake.buffer().into_iter().for_each(|buffer| buffer.extend_from_slice(&input))
             }
@@ -151,7 +150,7 @@ impl ConnectionIo {
             }
             KeeperHandshake::Accepted(request, framing) => {
                 self.framing = Some(Box::new(framing));
-                self.process(SocketInput::Bytes(&request), cx);
+                self.process(Some(&request), cx);
             }
         }
     }

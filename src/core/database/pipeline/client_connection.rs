@@ -25,8 +25,8 @@ pub use info::ConnectionInfo;
 pub use long_read::LongRead;
 pub(super) use pieces::OutputPiece;
 pub use pieces::UnsentMemory;
-pub use receive::{FrameArrival, Received, receive};
-pub(super) use receive::{ReceiveTurn, keep_alive, receive_too_long};
+pub use receive::{FrameArrival, receive};
+pub(super) use receive::{ReceiveTurn, keep_alive, receive_in, receive_too_long};
 
 use self::queue::{LargeRequest, QueuedRequest, RequestQueue, WaitingRead, WritePermit};
 
@@ -105,6 +105,8 @@ pub struct ConnectionState {
     phase: ConnectionPhase,
     /// Whether the connection is closed without sending the rest.
     is_cut: bool,
+    /// Whether it takes no more requests, and closes when those in flight are answered.
+    pub(super) is_dismissed: bool,
     /// Whether it is a TLS connection.
     secure: bool,
     /// Whether the client has asked for the features of ClickHouse Keeper.
@@ -127,7 +129,7 @@ pub struct ConnectionState {
 
 /// A request that the connection's own thread answers: it reads the database, or is refused.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ReadRequest<'a> {
+pub(crate) struct ReadRequest<'a> {
     pub(super) header: RequestHeader,
     pub(super) body: &'a [u8],
     pub(super) identities: &'a [Identity],
@@ -180,6 +182,7 @@ impl ClientConnection {
         let state = ConnectionState {
             phase: ConnectionPhase::New,
             is_cut: false,
+            is_dismissed: false,
             secure: false,
             is_clickhouse: false,
             session: SessionId::NONE,
@@ -218,6 +221,20 @@ impl ClientConnection {
     /// Locks the state.
     pub fn lock(&self) -> MutexGuard<'_, ConnectionState> {
         self.state.lock()
+    }
+
+    /// Changes the state from outside the connection's task, and wakes that.
+    pub fn interrupt(&self, change: impl FnOnce(&mut ConnectionState) -> Option<Waker>) {
+        let waker = change(&mut self.lock());
+        waker.into_iter().for_each(Waker::wake);
+    }
+
+    /// The state has more output. Unlocks it, since its unread bytes may close connections.
+    pub(super) fn has_more_output(self: &Arc<Self>, mut state: MutexGuard<'_, ConnectionState>, wake: &mut Vec<Waker>) {
+        wake.extend(state.take_waker());
+        let unsent = state.unsent_memory();
+        drop(state);
+        self.statistics.unread.raise(self, unsent, wake);
     }
 
     /// The statistics of the server.
@@ -425,6 +442,12 @@ impl ConnectionState {
         self.take_waker()
     }
 
+    /// Closes the connection between two requests, so that every request that was executed gets its response.
+    pub fn dismiss(&mut self) -> Option<Waker> {
+        self.is_dismissed = true;
+        self.take_waker()
+    }
+
     /// Closes the connection at once, without sending the rest.
     pub fn cut(&mut self) -> Option<Waker> {
         (self.out, self.is_cut) = (Vec::new(), true);
@@ -436,14 +459,12 @@ impl ConnectionState {
 
     /// Like [`ConnectionState::cut`], but the waker stays for the caller's next `take_waker`.
     pub(super) fn cut_unwoken(&mut self) {
-        let waker = self.cut();
-        self.waker = waker;
+        self.waker = self.cut();
     }
 
     /// Like [`ConnectionState::close`], but the waker stays for the caller's next `take_waker`.
     pub(super) fn close_unwoken(&mut self) {
-        let waker = self.close();
-        self.waker = waker;
+        self.waker = self.close();
     }
 
     #[inline]
@@ -539,18 +560,8 @@ pub fn disconnect(database: &Database, connection: &ClientConnection) {
     }
 }
 
-/// Answers the reads at the front of the queue, after the write before them was applied. Returns how many there were.
+/// Answers the reads at the front of the queue, and returns their number. `first` is for one that was deferred.
 pub(super) fn answer_waiting(
-    database: &Database,
-    connection: &Arc<ClientConnection>,
-    state: &mut ConnectionState,
-    now_ms: u64,
-) -> usize {
-    answer_waiting_with(database, connection, state, now_ms, None)
-}
-
-/// The same, for a first read that was deferred.
-fn answer_waiting_with(
     database: &Database,
     connection: &Arc<ClientConnection>,
     state: &mut ConnectionState,

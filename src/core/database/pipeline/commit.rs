@@ -430,24 +430,15 @@ fn answer_client(
         Origin::Connect { connection, session, timeout_ms, heartbeat, read_only, asked_ms } => {
             connection.statistics().count_operation(OpCode::CREATE_SESSION);
             let latency_ms = now.steady_ms.saturating_sub(*asked_ms);
-            connection.statistics().count_latency(AdvancedSummary::updatelatency, latency_ms);
-            wake.extend(connection.open(
-                database.auth(),
-                *session,
-                *timeout_ms,
-                Arc::clone(heartbeat),
-                *read_only,
-                false,
-            ));
+            connection.statistics().count_latencies(AdvancedSummary::updatelatency, latency_ms, 1);
+            let (auth, heartbeat) = (database.auth(), Arc::clone(heartbeat));
+            wake.extend(connection.open(auth, *session, *timeout_ms, heartbeat, *read_only, false));
         }
         Origin::Reconnected(connection) => {
             let mut state = connection.lock();
             if state.pop_write(now.steady_ms) {
-                let _reads = answer_waiting(database, connection, &mut state, now.steady_ms);
-                wake.extend(state.take_waker());
-                let unsent = state.unsent_memory();
-                drop(state);
-                connection.statistics().unread.raise(connection, unsent, wake);
+                let _reads = answer_waiting(database, connection, &mut state, now.steady_ms, None);
+                connection.has_more_output(state, wake);
             }
         }
         Origin::Request { request: WriteRequest { connection, xid, op, received_ms, .. }, .. } => {
@@ -473,12 +464,9 @@ fn answer_client(
                 wake.extend(state.close());
                 return;
             }
-            let reads = answer_waiting(database, connection, &mut state, now.steady_ms);
+            let reads = answer_waiting(database, connection, &mut state, now.steady_ms, None);
             connection.statistics().count_session_queue(queued, reads);
-            wake.extend(state.take_waker());
-            let unsent = state.unsent_memory();
-            drop(state);
-            connection.statistics().unread.raise(connection, unsent, wake);
+            connection.has_more_output(state, wake);
         }
     }
 }

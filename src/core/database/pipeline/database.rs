@@ -482,10 +482,7 @@ impl WatchTrigger<'_> {
                     self.tracer.notification(self.auth, (connection, &state), event, path);
                 }
                 notified += 1;
-                self.wake.extend(state.take_waker());
-                let unsent = state.unsent_memory();
-                drop(state);
-                connection.statistics().unread.raise(connection, unsent, self.wake);
+                connection.has_more_output(state, self.wake);
             }
         }
         if let Some(statistics) = statistics {

@@ -10,7 +10,7 @@ use crate::wire::proto::{ErrorCode, OpCode, Perms, Request};
 
 /// Why a request is refused early.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum RefusalReason {
+pub(crate) enum RefusalReason {
     /// It waited for too long because of throttling.
     Throttled,
     /// An ACL forbids it, or the ACL in the request is invalid.

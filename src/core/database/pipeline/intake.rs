@@ -15,10 +15,10 @@ use parking_lot::MutexGuard;
 use self::waiting::{NextRequest, Waiting};
 pub use self::waiting::{Wait, WaitReason};
 use super::admission::PoolShare;
-use super::client_connection::{ReceiveTurn, keep_alive, receive_too_long};
+use super::client_connection::{ReceiveTurn, keep_alive, receive_in, receive_too_long};
 use super::{
     AdmissionControl, ClientConnection, ClientLimits, ConnectionPhase, ConnectionState, Database, FrameArrival,
-    Received, WriteRequest,
+    WriteRequest,
 };
 use crate::wire::ids::Now;
 use crate::wire::proto::{OpCode, RequestHeader};
@@ -56,21 +56,8 @@ pub struct IntakeContext<'a> {
     pub waker: &'a Waker,
     /// Bytes of output that were taken from the connection and are not sent yet.
     pub unsent: usize,
-    /// Whether the connection is to be closed between two requests.
-    pub is_dismissed: bool,
     /// Gives an empty buffer for many responses.
     pub spare_output: fn() -> Vec<u8>,
-}
-
-/// What the socket has brought since the last turn.
-#[derive(Clone, Copy, Debug)]
-pub enum SocketInput<'a> {
-    /// Nothing was read.
-    Nothing,
-    /// These bytes.
-    Bytes(&'a [u8]),
-    /// Bytes that were appended to [`Intake::buffer`].
-    InBuffer,
 }
 
 /// What the I/O layer has to do after a turn.
@@ -127,7 +114,7 @@ impl IntakeContext<'_> {
         }
         let is_full =
             state.waiting() >= WAITING_MAX || state.waiting_bytes() >= WAITING_BYTES_MAX || state.expects_much();
-        (is_full || self.is_dismissed || is_first && state.waiting() > 0 && is_server_busy())
+        (is_full || state.is_dismissed || is_first && state.waiting() > 0 && is_server_busy())
             .then_some(WaitReason::OwnWrites)
     }
 }
@@ -146,14 +133,15 @@ impl Intake {
         self.waiting.as_ref().is_none_or(|waiting| waiting.backlog.is_none()).then_some(&mut self.input)
     }
 
-    /// Begins a turn. Call [`IntakeTurn::advance`] for as long as the connection may use its thread.
+    /// Begins a turn. Call [`IntakeTurn::advance`] for as long as the connection may use its thread. `input` is `None` if nothing
+    /// was read, and empty if the bytes were appended to [`Intake::buffer`].
     pub fn turn<'a>(
         &'a mut self,
         context: IntakeContext<'a>,
         database: &'a Database,
-        input: SocketInput<'a>,
+        input: Option<&'a [u8]>,
     ) -> IntakeTurn<'a> {
-        let mut arrived = if let SocketInput::Bytes(bytes) = input { bytes } else { &[] };
+        let mut arrived = input.unwrap_or_default();
         if let Some(backlog) = self.waiting.as_mut().and_then(|waiting| waiting.backlog.as_mut()) {
             backlog.add(std::mem::take(&mut arrived));
         } else if !self.input.is_empty() {
@@ -168,7 +156,7 @@ impl Intake {
             first_phase: state.phase(),
             state,
             arrived,
-            has_heard: !matches!(input, SocketInput::Nothing),
+            has_heard: input.is_some(),
             checks_all: !limits.rates.is_empty() || limits.throttles() || connection.statistics().unread.is_tight(),
             receiver: ReceiveTurn::new(connection),
             write_turn: None,
@@ -207,14 +195,16 @@ impl IntakeTurn<'_> {
             self.state.last_write().into_iter().zip([turn]).for_each(|(write, turn)| write.turn = Some((turn, now_ms)));
         }
         self.intake.input.extend_from_slice(self.arrived);
-        if self.has_heard && self.outcome.frames == 0 {
-            self.keep_alive(now_ms);
+        if self.has_heard && self.outcome.frames == 0 && self.state.is_open() {
+            keep_alive(self.database, self.context.connection, &mut self.state, now_ms);
         }
-        self.outcome.readable = self.plan_next_turn(now_ms);
+        if self.state.is_dismissed && self.state.phase() == ConnectionPhase::Open && self.state.waiting() == 0 {
+            // The client has its whole session timeout to reconnect, however long ago its last ping was.
+            self.state.heartbeat().iter().for_each(|heartbeat| heartbeat.touch(now_ms));
+            self.state.close_unwoken();
+        }
+        self.outcome.readable = if takes_frames(&self.state) { self.plan_next_turn(now_ms) } else { 0 };
         self.intake.waiting.take_if(|waiting| waiting.is_idle());
-        if !takes_frames(&self.state) {
-            self.outcome.readable = 0;
-        }
         if matches!(self.state.phase(), ConnectionPhase::Closing | ConnectionPhase::Held { closes: true }) {
             *self.intake = Intake::default();
         }
@@ -270,11 +260,8 @@ impl IntakeTurn<'_> {
             return None;
         };
         if length > max {
-            return Some(NextRequest {
-                start: input.get(4..4 + (length - 1).min(TOO_LONG_START_BYTES))?,
-                length,
-                arrived: 0,
-            });
+            let start = input.get(4..4 + (length - 1).min(TOO_LONG_START_BYTES))?;
+            return Some(NextRequest { start, length, arrived: 0 });
         }
         let next = NextRequest { start: &input[4..input.len().min(4 + length)], length, arrived: input.len() };
         let (is_complete, large) = (next.start.len() == length, self.context.admission.large_bytes());
@@ -296,22 +283,22 @@ impl IntakeTurn<'_> {
         if self.checks_all && self.drops_stale_request(next.start, arrival.waited_ms) {
             return;
         }
-        match self.receiver.receive(self.database, &mut self.state, next.start, arrival) {
-            Received::Write(request) => {
+        match receive_in(&mut self.receiver, self.database, &mut self.state, next.start, (arrival, None)) {
+            Some(request) => {
                 self.outcome.writes.push(request);
                 self.write_turn.iter_mut().for_each(|(_, bytes)| *bytes += next.length);
                 if self.checks_all {
                     self.count_outstanding(ticket);
                 }
             }
-            Received::Done if self.outcome.frames == 1 && next.arrived > 4 + next.length && is_quick(next.start) => {
+            None if self.outcome.frames == 1 && next.arrived > 4 + next.length && is_quick(next.start) => {
                 // The other responses are probably as long. A buffer that grew with them would be copied several times.
                 let expected = self.state.unsent().saturating_mul(next.arrived / (4 + next.length) - 1);
                 if expected >= 8 << 10 {
                     self.state.reserve_out(expected.min(64 << 10), self.context.spare_output);
                 }
             }
-            Received::Done => {}
+            None => {}
         }
     }
 
@@ -334,13 +321,6 @@ impl IntakeTurn<'_> {
         let skipped = input.len().min(*rest + more);
         *rest = *rest + more - skipped;
         skipped
-    }
-
-    /// Renews the session for bytes that are not handled yet.
-    fn keep_alive(&mut self, now_ms: u64) {
-        if self.state.is_open() {
-            keep_alive(self.database, self.context.connection, &mut self.state, now_ms);
-        }
     }
 }
 

@@ -50,13 +50,13 @@ pub use audit::{audit_action, audit_server, logged_in};
 pub use bulk_work::BulkPace;
 pub use client_connection::{
     ClientConnection, ClientPortKind, ConnectionInfo, ConnectionPhase, ConnectionState, FrameArrival, LongRead,
-    Received, UnsentMemory, WriteRequest, disconnect, receive,
+    UnsentMemory, WriteRequest, disconnect, receive,
 };
 pub use commit::{Applied, InFlight, InFlightItem, Origin, SyncBarrier, SyncRequest};
 pub use database::{Database, DatabaseLimits, DigestLog, DigestSample, SharedDatabase};
 pub use database_builder::DatabaseBuilder;
 pub use forwarded::{ForwardedRequests, SyncOutcome};
-pub use intake::{Intake, IntakeContext, IntakeOutcome, IntakeTurn, SocketInput, Wait, WaitReason};
+pub use intake::{Intake, IntakeContext, IntakeOutcome, IntakeTurn, Wait, WaitReason};
 pub use outstanding_changes::{ChangeCounts, OutstandingChanges};
 pub use prepare::{
     PrepareConfig, Prepared, Requester, SEQUENCE_WARNING, TxnPreparer, makes_ephemeral, multi_result_ops,

@@ -13,7 +13,6 @@ use self::clickhouse::{Children, is_plain, put_system_znode};
 pub(super) use self::multi::{EncodedResults, IfLong, SLICE_BYTES};
 pub(super) use self::set_watches::restores_much;
 pub(super) use self::shared::{expected_response_bytes, unshared_response_bytes};
-use self::watch_limits::OneShot;
 use super::activity::SLOW_MS;
 use super::answer::put_path_or_null;
 use super::client_connection::{ClientConnection, ConnectionState, ReadRequest};
@@ -23,14 +22,12 @@ use super::read_tally::ReadTally;
 use super::trace::TracedRequest;
 use crate::database::auth::{AuthConfig, Identity, PathAccess, redact};
 use crate::database::tree::ZnodeRef;
-use crate::database::watch::{WatchKind, WatchModes, WatchTable, WatcherId};
+use crate::database::watch::{WantedWatch, WatchTable, WatcherId};
 use crate::metrics::AdvancedSummary;
 use crate::wire::ids::Zxid;
 use crate::wire::jute::JuteWrite;
 use crate::wire::path::STORED_OWNER;
-use crate::wire::proto::{
-    AddWatchMode, ErrorCode, MultiHeader, OpCode, OpKind, Perms, ReplyHeader, Request, Stat, WatchableRead,
-};
+use crate::wire::proto::{ErrorCode, MultiHeader, OpCode, OpKind, Perms, ReplyHeader, Request, Stat, WatchableRead};
 
 /// The latency metric of these requests.
 const LATENCY: Option<AdvancedSummary> = Some(AdvancedSummary::readlatency);
@@ -73,7 +70,10 @@ pub(super) fn answer(
     }
     let is_clickhouse_check = op == OpCode::CHECK && state.is_clickhouse;
     if op.kind() == OpKind::Refused && !is_clickhouse_check {
-        refuse(connection, state, request, now_ms);
+        // Clients may not use this op code (client-protocol.md 5.2).
+        let header = ReplyHeader { xid: request.header.xid, zxid: Zxid(-1), error: ErrorCode::UNIMPLEMENTED };
+        state.push_reply(connection.statistics(), LATENCY, (op, request.received_ms, now_ms), header, |_| ());
+        state.close_unwoken();
         return true;
     }
     let reader = ReadContext { database, connection, identities: request.identities, sets_watches: true };
@@ -101,11 +101,15 @@ pub(super) fn answer(
         return true;
     }
     let is_deferred = match decoded {
-        Request::SetWatches(wanted) => !reader.set_watches(state, wanted, request.received_ms, &if_long),
-        read => matches!(if_long, IfLong::Defer) && reader.long_list(read).is_some(),
+        _ if !matches!(if_long, IfLong::Defer) => false,
+        Request::SetWatches(_) => restores_much(database, state, request),
+        read => reader.long_list(read).is_some(),
     };
     if is_deferred {
         return false;
+    }
+    if let Request::SetWatches(wanted) = decoded {
+        reader.set_watches(state, wanted, request.received_ms, matches!(if_long, IfLong::Skip));
     }
     let answer = reader.answer(state, decoded);
     if database.tracer().is_on() {
@@ -130,20 +134,7 @@ pub(super) fn answer(
     true
 }
 
-/// Refuses an op code that clients may not use, and closes the connection (client-protocol.md 5.2).
-fn refuse(connection: &ClientConnection, state: &mut ConnectionState, request: &ReadRequest<'_>, now_ms: u64) {
-    let header = ReplyHeader { xid: request.header.xid, zxid: Zxid(-1), error: ErrorCode::UNIMPLEMENTED };
-    state.push_reply(
-        connection.statistics(),
-        LATENCY,
-        (request.header.op, request.received_ms, now_ms),
-        header,
-        |_| (),
-    );
-    state.close_unwoken();
-}
-
-/// Appends a reply. Returns how many bytes of data or of children's names it contains.
+/// Appends a reply.
 fn reply(
     database: &Database,
     connection: &ClientConnection,
@@ -151,13 +142,12 @@ fn reply(
     request: &ReadRequest<'_>,
     now_ms: u64,
     answer: Result<ReadResponse<'_>, ErrorCode>,
-) -> usize {
-    let (counted_bytes, (bytes, latency_ms)) = uncounted_reply(database, state, request, now_ms, answer);
+) {
+    let (_, (bytes, latency_ms)) = uncounted_reply(database, state, request, now_ms, answer);
     connection.statistics().count_reply(bytes, LATENCY, latency_ms);
-    counted_bytes
 }
 
-/// The same without the server's statistics. Also returns the size and the latency that they need.
+/// The same without the server's statistics. Returns the bytes of data or names in it, and its size and latency.
 #[inline]
 fn uncounted_reply(
     database: &Database,
@@ -307,18 +297,18 @@ impl<'a> ReadContext<'a> {
                     return Ok(ReadResponse::SystemZnode { data, with_data: true });
                 }
                 let znode = self.readable(state, path)?;
-                self.try_watch(state, *watch, OneShot::Data, path)?;
+                self.try_watch(state, *watch, WantedWatch::Data, path)?;
                 Ok(ReadResponse::Data(znode))
             }
             Request::GetChildren(WatchableRead { path, watch }) => {
                 let znode = self.readable(state, path)?;
-                self.try_watch(state, *watch, OneShot::Child, path)?;
+                self.try_watch(state, *watch, WantedWatch::Child, path)?;
                 self.database.prepare_list(znode);
                 Ok(ReadResponse::Children(znode))
             }
             Request::GetChildren2(WatchableRead { path, watch }) => {
                 let znode = self.readable(state, path)?;
-                self.try_watch(state, *watch, OneShot::Child, path)?;
+                self.try_watch(state, *watch, WantedWatch::Child, path)?;
                 self.database.prepare_list(znode);
                 Ok(ReadResponse::ChildrenAndStat(znode))
             }
@@ -335,7 +325,7 @@ impl<'a> ReadContext<'a> {
             Request::AddWatch(path, mode) => {
                 self.check_path(state, path, PathAccess::Exists)?;
                 let is_absent = self.database.tree().find(path).is_none();
-                self.watch_within_limits(state, path, is_absent, |watches, id| add_lasting(watches, id, path, *mode))?;
+                self.try_watch(state, true, WantedWatch::Lasting { mode: *mode, is_absent }, path)?;
                 Ok(ReadResponse::Int(0))
             }
             Request::CheckWatches(path, kind) => {
@@ -372,7 +362,7 @@ impl<'a> ReadContext<'a> {
         if let Some(znode) = znode {
             self.check_read(znode)?;
         }
-        self.try_watch(state, watch, znode.map_or(OneShot::Creation, |_| OneShot::Data), path)?;
+        self.try_watch(state, watch, znode.map_or(WantedWatch::Creation, |_| WantedWatch::Data), path)?;
         znode.map(ReadResponse::Stat).ok_or(ErrorCode::NO_NODE)
     }
 
@@ -450,16 +440,6 @@ impl<'a> ReadContext<'a> {
         self.check_path(state, path, PathAccess::Exists)?;
         let found = self.database.with_watches_mut(|watches| act(watches, path, id));
         if found { Ok(ReadResponse::Nothing) } else { Err(ErrorCode::NO_WATCHER) }
-    }
-}
-
-fn add_lasting(watches: &mut WatchTable, id: WatcherId, path: &str, mode: AddWatchMode) {
-    match mode {
-        AddWatchMode::Persistent => {
-            watches.add(WatchKind::Data, path, id, WatchModes::PERSISTENT);
-            watches.add(WatchKind::Child, path, id, WatchModes::PERSISTENT);
-        }
-        AddWatchMode::PersistentRecursive => watches.add(WatchKind::Data, path, id, WatchModes::RECURSIVE),
     }
 }
 

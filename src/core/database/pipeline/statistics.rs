@@ -136,13 +136,9 @@ impl ServerStatistics {
         }
     }
 
-    /// Counts the time from a request to its reply. `kind` is the metric of reads or that of updates.
-    pub fn count_latency(&self, kind: AdvancedSummary, latency_ms: u64) {
-        self.count_latencies(kind, latency_ms, 1);
-    }
-
+    /// Counts the time from requests to their replies. `kind` is the metric of reads or that of updates.
     #[inline]
-    fn count_latencies(&self, kind: AdvancedSummary, latency_ms: u64, times: u64) {
+    pub(super) fn count_latencies(&self, kind: AdvancedSummary, latency_ms: u64, times: u64) {
         self.metrics.advanced(kind).add_times(latency_ms, times);
         if latency_ms < self.latency_min_ms.load(Relaxed) {
             self.latency_min_ms.fetch_min(latency_ms, Relaxed);

@@ -5,9 +5,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::database::tree::CatchUpWindow;
 use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::txn::{LogEntry, Txn};
 
+/// A client hears nothing for up to two thirds of its session timeout, and then has one timeout and a tick to reconnect.
+const MISSED_TIMEOUTS: i64 = 2;
 /// The txns of this many ms share a mark.
 const MARK_MS: i64 = 1000;
 /// On a busy server, they cover more than an hour.
@@ -63,16 +66,27 @@ impl TxnTimeline {
         self.is_interrupted = true;
     }
 
-    /// The txn that created a session, if it is known.
+    /// What a client with this timeout can have missed since the zxid that it names. `local_start` is that of a local session.
     #[must_use]
-    pub fn session_start(&self, session: SessionId) -> Option<Zxid> {
-        self.session_starts.get(&session).copied()
+    pub fn window(
+        &self,
+        seen: Zxid,
+        (session, local_start): (SessionId, Option<Zxid>),
+        timeout_ms: i32,
+        now_ms: u64,
+    ) -> CatchUpWindow {
+        let gap_ms = MISSED_TIMEOUTS * i64::from(timeout_ms);
+        let start = local_start.or_else(|| self.session_starts.get(&session).copied());
+        let known = self.last_before(now_ms, gap_ms);
+        CatchUpWindow {
+            since: seen.max(start.max(known).unwrap_or_default()),
+            gap_ms: known.is_none().then_some(gap_ms),
+        }
     }
 
     /// The last txn that is more than `gap_ms` old; `None` if the marks do not reach back that far. Timeouts begin again after
     /// each interruption, and so does the gap.
-    #[must_use]
-    pub fn last_before(&self, now_ms: u64, gap_ms: i64) -> Option<Zxid> {
+    fn last_before(&self, now_ms: u64, gap_ms: i64) -> Option<Zxid> {
         let mut end_ms = (!self.is_interrupted).then_some(now_ms.cast_signed());
         for mark in self.marks.iter().rev() {
             if end_ms.get_or_insert(mark.until_ms).saturating_sub(mark.until_ms) > gap_ms {

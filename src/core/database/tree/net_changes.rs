@@ -97,12 +97,12 @@ impl Tree {
 
     /// What the persistent watches of this request have missed, as far as the client `may_see` it.
     #[must_use]
-    pub fn net_changes(
-        &self,
+    pub fn net_changes<'a>(
+        &'a self,
         watches: &SetWatches<'_>,
         window: CatchUpWindow,
-        may_see: impl FnMut(&MissedEvent<'_>) -> bool,
-    ) -> NetChanges<'_> {
+        may_see: impl FnMut(&MissedEvent<'a>) -> bool,
+    ) -> NetChanges<'a> {
         let mut search = self.search(watches, window.since, STEPS_MAX);
         window.gap_ms.into_iter().for_each(|gap_ms| search.drop_old_writes(gap_ms));
         search.finish(may_see)
@@ -233,7 +233,7 @@ impl<'a> ChangeSearch<'a> {
         self.is_complete &= self.found.len() == before;
     }
 
-    fn finish(mut self, mut may_see: impl FnMut(&MissedEvent<'_>) -> bool) -> NetChanges<'a> {
+    fn finish(mut self, mut may_see: impl FnMut(&MissedEvent<'a>) -> bool) -> NetChanges<'a> {
         self.found.sort_unstable_by_key(|change| Reverse((change.last, change.znode, change.event as u8)));
         self.found.dedup_by_key(|change| (change.znode, change.event));
         let (mut events, mut bytes, mut hidden_bytes) = (Vec::new(), 0, 0);

@@ -8,7 +8,7 @@
 mod packed_map;
 mod table;
 
-pub use table::{WatchModes, WatchSummary, WatchTable};
+pub use table::{WantedWatch, WatchModes, WatchSummary, WatchTable};
 
 /// The number of a connection that has watches. After it closes, another connection can get the number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

@@ -2,12 +2,14 @@
 
 mod leaks;
 mod reports;
+mod requests;
 
 use std::hash::BuildHasher;
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashSet, HashTable};
 
+pub use self::requests::WantedWatch;
 use super::packed_map::PackedMap;
 use super::{WatchKind, WatcherId};
 use crate::wire::path;

@@ -167,7 +167,7 @@ impl Rebalancing<'_> {
             while clients.peek().is_some() && self.pace.wait(deadline).await {
                 let now_ms = call.view.clock.now().steady_ms;
                 if let Some(client) = clients.next().filter(|client| may_close(client, &spared, now_ms)) {
-                    call.view.connections.dismiss(&client.connection);
+                    client.connection.interrupt(|state| state.dismiss());
                     self.closed.add(client, now_ms);
                     self.pace.count();
                 }

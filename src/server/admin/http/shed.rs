@@ -64,8 +64,7 @@ fn parse_percentage(body: &[u8]) -> Result<i64, String> {
 fn shed_connections(view: &ServerView, percentage: i64) -> usize {
     let chosen: Vec<_> = view.connections.all().into_iter().filter(|_| fastrand::i64(0..100) < percentage).collect();
     for connection in &chosen {
-        let waker = connection.lock().close();
-        waker.into_iter().for_each(std::task::Waker::wake);
+        connection.interrupt(|state| state.close());
     }
     chosen.len()
 }

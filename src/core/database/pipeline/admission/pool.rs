@@ -10,7 +10,7 @@ use super::write_window::WriteWindow;
 
 /// Serves connections in the order of their arrival.
 #[derive(Clone, Debug)]
-pub(in crate::database::pipeline) struct Pool(Arc<Mutex<PoolUse>>);
+pub(crate) struct Pool(Arc<Mutex<PoolUse>>);
 
 #[derive(Debug, Default)]
 struct PoolUse {
@@ -25,16 +25,16 @@ struct PoolUse {
 
 /// A part of a pool, or a place in its queue. Dropping it gives either up.
 #[derive(Debug)]
-pub(in crate::database::pipeline) struct PoolShare {
+pub(crate) struct PoolShare {
     pool: Pool,
-    pub(in crate::database::pipeline) amount: usize,
+    pub(crate) amount: usize,
     /// The share is granted once the queue no longer has this place.
     place: Option<u64>,
 }
 
 /// What a share may take beyond the size of its pool.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::database::pipeline) enum Overdraft {
+pub(crate) enum Overdraft {
     Refused,
     /// Its amount, unless the pool is overdrawn already.
     Single,
@@ -68,7 +68,7 @@ impl Pool {
     }
 
     /// Takes `amount`, or a place in the queue. Then `waker` is woken when the share is granted.
-    pub(in crate::database::pipeline) fn ask(&self, amount: usize, waker: &Waker) -> PoolShare {
+    pub(crate) fn ask(&self, amount: usize, waker: &Waker) -> PoolShare {
         let mut state = self.0.lock();
         let amount = amount.min(state.size);
         if state.queue.is_empty() && state.fits(amount) {
@@ -88,7 +88,7 @@ impl Pool {
 }
 
 impl PoolShare {
-    pub(in crate::database::pipeline) fn is_granted(&mut self, overdraft: Overdraft) -> bool {
+    pub(crate) fn is_granted(&mut self, overdraft: Overdraft) -> bool {
         let Some(place) = self.place else { return true };
         let mut state = self.pool.0.lock();
         let overdraws = overdraft == Overdraft::Allowed || overdraft == Overdraft::Single && state.used <= state.size;
@@ -99,12 +99,12 @@ impl PoolShare {
     }
 
     /// Whether other connections wait for the pool.
-    pub(in crate::database::pipeline) fn is_wanted(&self) -> bool {
+    pub(crate) fn is_wanted(&self) -> bool {
         !self.pool.0.lock().queue.is_empty()
     }
 
     /// Adds to a granted share, if the pool then still has as much free as the share had before.
-    pub(in crate::database::pipeline) fn try_grow(&mut self, more: usize) -> bool {
+    pub(crate) fn try_grow(&mut self, more: usize) -> bool {
         let mut state = self.pool.0.lock();
         let has_room = state.used + more + self.amount <= state.size;
         if has_room {
@@ -114,14 +114,14 @@ impl PoolShare {
     }
 
     /// Returns what a granted share has beyond `amount`.
-    pub(in crate::database::pipeline) fn shrink_to(&mut self, amount: usize) {
+    pub(crate) fn shrink_to(&mut self, amount: usize) {
         let (mut state, returned) = (self.pool.0.lock(), self.amount.saturating_sub(amount));
         (state.used, self.amount) = (state.used - returned, self.amount - returned);
         state.grant();
     }
 
     /// The writes of this share, which were passed on at `began_ms`, are answered.
-    pub(in crate::database::pipeline) fn answered(self, began_ms: u64, now_ms: u64) {
+    pub(crate) fn answered(self, began_ms: u64, now_ms: u64) {
         let PoolUse { size, used, window, .. } = &mut *self.pool.0.lock();
         if let Some(window) = window {
             *size = window.next_size((*size, *used), self.amount, now_ms.saturating_sub(began_ms), now_ms);

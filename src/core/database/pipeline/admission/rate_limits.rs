@@ -13,9 +13,9 @@ const SECOND_NS: u64 = 1_000_000_000;
 const MS_NS: u64 = 1_000_000;
 
 #[derive(Debug)]
-pub(in crate::database::pipeline) struct RateLimits {
+pub(crate) struct RateLimits {
     rules: Vec<(String, RateLimitRule, Mutex<RateBuckets>)>,
-    pub(in crate::database::pipeline) only_reports: bool,
+    pub(crate) only_reports: bool,
 }
 
 /// The buckets of one rule.
@@ -34,13 +34,13 @@ impl RateLimits {
         Self { rules, only_reports: config.only_reports_rates }
     }
 
-    pub(in crate::database::pipeline) const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.rules.is_empty()
     }
 
     /// Counts a request, with its size if it is a write. If it exceeds a rate, returns how long it has to wait, ms, and the name of
     /// the rule. No request waits for longer than `wait_max_ms`, and no debt grows beyond that.
-    pub(in crate::database::pipeline) fn charge(
+    pub(crate) fn charge(
         &self,
         (auth, identities): (&AuthConfig, &[Identity]),
         write_bytes: Option<usize>,

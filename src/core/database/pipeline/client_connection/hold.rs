@@ -63,11 +63,8 @@ impl ClientConnection {
         let mut state = self.lock();
         let ConnectionPhase::Held { closes } = state.phase else { return };
         state.phase = if closes { ConnectionPhase::Closing } else { ConnectionPhase::Open };
-        let _reads = answer_waiting(database, self, &mut state, now_ms);
+        let _reads = answer_waiting(database, self, &mut state, now_ms, None);
         state.queue.take_if(|queue| queue.is_unused());
-        wake.extend(state.take_waker());
-        let unsent = state.unsent_memory();
-        drop(state);
-        self.statistics.unread.raise(self, unsent, wake);
+        self.has_more_output(state, wake);
     }
 }

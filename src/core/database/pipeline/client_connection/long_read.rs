@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{ClientConnection, ConnectionState, QueuedRequest, ReadRequest, WaitingRead, answer_waiting_with};
+use super::{ClientConnection, ConnectionState, QueuedRequest, ReadRequest, WaitingRead, answer_waiting};
 use crate::database::pipeline::read::{EncodedResults, IfLong, SLICE_BYTES, unshared_response_bytes};
 use crate::database::pipeline::{Database, UnreadResponses};
 use crate::wire::proto::OpCode;
@@ -25,19 +25,19 @@ impl LongRead {
         let request = ReadRequest { header, body: &body, identities: &identities, received_ms: now_ms, refusal: None };
         let is_done = self.0.encode_slice(database, connection, state, &request);
         if is_done {
-            let _reads = answer_waiting_with(database, connection, state, now_ms, Some(IfLong::Finish(&mut self.0)));
+            let _reads = answer_waiting(database, connection, state, now_ms, Some(IfLong::Finish(&mut self.0)));
         }
         is_done
     }
 
     /// Restores the watches of a deferred request without the changes that they have missed.
-    pub(in crate::database::pipeline) fn skip(
+    pub(crate) fn skip(
         database: &Database,
         connection: &Arc<ClientConnection>,
         state: &mut ConnectionState,
         now_ms: u64,
     ) {
-        let _reads = answer_waiting_with(database, connection, state, now_ms, Some(IfLong::Skip));
+        let _reads = answer_waiting(database, connection, state, now_ms, Some(IfLong::Skip));
     }
 }
 
@@ -59,16 +59,12 @@ impl ConnectionState {
     }
 
     /// Whether that read restores persistent watches.
-    pub(in crate::database::pipeline) fn has_catch_up(&self) -> bool {
+    pub(crate) fn has_catch_up(&self) -> bool {
         self.deferred_read().is_some_and(|read| read.header.op == OpCode::SET_WATCHES2)
     }
 
     /// The approximate memory that its response needs, bytes.
-    pub(in crate::database::pipeline) fn long_read_bytes(
-        &self,
-        database: &Database,
-        unread: &UnreadResponses,
-    ) -> usize {
+    pub(crate) fn long_read_bytes(&self, database: &Database, unread: &UnreadResponses) -> usize {
         let bytes = |read: &WaitingRead| unshared_response_bytes(database, unread, read.header.op, &read.body);
         if self.has_catch_up() { SLICE_BYTES / 2 } else { self.deferred_read().map_or(0, bytes) }
     }

@@ -12,7 +12,7 @@ use crate::database::auth::sasl::LoginExchange;
 use crate::database::pipeline::admission::PoolShare;
 use crate::database::pipeline::audit::AuditRecord;
 use crate::database::pipeline::early_refusal::RefusalReason;
-use crate::database::pipeline::read::{SLICE_BYTES, expected_response_bytes};
+use crate::database::pipeline::read::expected_response_bytes;
 use crate::database::pipeline::{Database, ServerStatistics};
 use crate::wire::proto::{OpCode, RequestHeader};
 
@@ -101,15 +101,9 @@ impl RequestQueue {
     }
 
     /// What a read that has to wait adds to the expected responses. It may read what a write before it writes.
-    pub(super) fn expect(&mut self, database: &Database, op: OpCode, body: &[u8], is_long_catch_up: bool) -> usize {
+    pub(super) fn expect(&mut self, database: &Database, op: OpCode, body: &[u8]) -> usize {
         self.reads += 1;
-        // A read can be deferred only if nothing follows it.
-        if is_long_catch_up {
-            SLICE_BYTES
-        } else if matches!(
-            op,
-            OpCode::MULTI_READ | OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 | OpCode::FILTERED_LIST
-        ) {
+        if matches!(op, OpCode::MULTI_READ | OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 | OpCode::FILTERED_LIST) {
             expected_response_bytes(database, op, body)
         } else if self.reads.is_multiple_of(SAMPLED_READS) {
             SAMPLED_READS * expected_response_bytes(database, op, body).max(self.largest_write)

@@ -41,18 +41,9 @@ impl FrameArrival {
     }
 }
 
-/// What the caller of [`receive`] has to do.
-#[derive(Debug)]
-pub enum Received {
-    /// Nothing: the request is answered, or waits in the queue.
-    Done,
-    /// Pass this write to the event loop.
-    Write(WriteRequest),
-}
-
 /// Handles the frames that have arrived on one connection together. The server's statistics have its reads once it is dropped.
 #[derive(Debug)]
-pub(in crate::database::pipeline) struct ReceiveTurn<'a> {
+pub(crate) struct ReceiveTurn<'a> {
     connection: &'a Arc<ClientConnection>,
     reads: ReadTally<'a>,
     /// Those of the last read. The next one saves two atomic operations if they are the same.
@@ -61,19 +52,8 @@ pub(in crate::database::pipeline) struct ReceiveTurn<'a> {
 
 impl<'a> ReceiveTurn<'a> {
     /// Begins a turn of `connection`.
-    pub(in crate::database::pipeline) fn new(connection: &'a Arc<ClientConnection>) -> Self {
+    pub(crate) fn new(connection: &'a Arc<ClientConnection>) -> Self {
         Self { connection, reads: ReadTally::new(&connection.statistics), identities: None }
-    }
-
-    /// Like [`receive`].
-    pub(in crate::database::pipeline) fn receive(
-        &mut self,
-        database: &Database,
-        state: &mut ConnectionState,
-        frame: &[u8],
-        arrival: FrameArrival,
-    ) -> Received {
-        receive_or_refuse(database, self, state, frame, (arrival, None))
     }
 }
 
@@ -84,13 +64,13 @@ pub fn receive(
     state: &mut ConnectionState,
     frame: &[u8],
     arrival: FrameArrival,
-) -> Received {
-    ReceiveTurn::new(connection).receive(database, state, frame, arrival)
+) -> Option<WriteRequest> {
+    receive_in(&mut ReceiveTurn::new(connection), database, state, frame, (arrival, None))
 }
 
 /// Handles a request of `length` bytes that exceeds `jute.maxbuffer`, of which `start` has arrived. It gets an error in its turn.
 /// The connection is closed instead if the client would not notice that error.
-pub(in crate::database::pipeline) fn receive_too_long(
+pub(crate) fn receive_too_long(
     database: &Database,
     connection: &Arc<ClientConnection>,
     state: &mut ConnectionState,
@@ -106,8 +86,7 @@ pub(in crate::database::pipeline) fn receive_too_long(
             warn!(%client, path, bytes = length, max, "refusing a request: it is longer than jute.maxbuffer allows");
         }
         let header = &start[..start.len() - body.len()];
-        let turn = &mut ReceiveTurn::new(connection);
-        receive_or_refuse(database, turn, state, header, (arrival, Some(RefusalReason::TooLong)));
+        receive_in(&mut ReceiveTurn::new(connection), database, state, header, (arrival, Some(RefusalReason::TooLong)));
         return;
     }
     if is_logged {
@@ -121,7 +100,7 @@ pub(in crate::database::pipeline) fn receive_too_long(
 
 /// Renews the session, because bytes of its client have arrived. If it may have expired, closes the connection and returns false.
 #[inline]
-pub(in crate::database::pipeline) fn keep_alive(
+pub(crate) fn keep_alive(
     database: &Database,
     connection: &ClientConnection,
     state: &mut ConnectionState,
@@ -137,26 +116,27 @@ pub(in crate::database::pipeline) fn keep_alive(
     true
 }
 
+/// Like [`receive`], within a turn. With a reason, the request is refused.
 #[inline]
-fn receive_or_refuse(
-    database: &Database,
+pub(crate) fn receive_in(
     turn: &mut ReceiveTurn<'_>,
+    database: &Database,
     state: &mut ConnectionState,
     frame: &[u8],
     (arrival, refusal): (FrameArrival, Option<RefusalReason>),
-) -> Received {
+) -> Option<WriteRequest> {
     let (connection, now_ms) = (turn.connection, arrival.now_ms);
     if !state.is_open() {
-        return Received::Done;
+        return None;
     }
     state.statistics.received += 1;
     let Some(size) = admit_size(connection, frame.len(), database.settings()) else {
         state.cut();
-        return Received::Done;
+        return None;
     };
     let Ok((body, header)) = RequestHeader::decode(frame) else {
         state.cut();
-        return Received::Done;
+        return None;
     };
     if is_sampled(state.statistics.received) {
         connection.statistics.activity.count(header.op, body, now_ms);
@@ -165,13 +145,13 @@ fn receive_or_refuse(
         let known = state.identities.len();
         authentication::authenticate(database, connection, state, header, body, arrival.wall_ms);
         logged_in(connection.address(), database.auth(), state.identities.get(known..).unwrap_or_default());
-        return Received::Done;
+        return None;
     }
     if !database.auth().admits(&state.identities) {
         let reply = authentication::connection_reply(header.xid, ErrorCode::SESSION_CLOSED_REQUIRE_AUTH);
         state.push_reply(&connection.statistics, None, (header.op, now_ms, now_ms), reply, |_| ());
         state.close();
-        return Received::Done;
+        return None;
     }
     let has_lease = if arrival.renews_session {
         keep_alive(database, connection, state, now_ms)
@@ -179,7 +159,7 @@ fn receive_or_refuse(
         check_lease(database, connection, state, now_ms)
     };
     if !has_lease {
-        return Received::Done;
+        return None;
     }
     let received_ms = now_ms.saturating_sub(arrival.waited_ms);
     let refusal = refusal.or_else(|| refuse_early(database, &state.identities, (header.op, body), arrival.waited_ms));
@@ -205,10 +185,10 @@ fn receive_or_refuse(
         }
         // A read that was deferred must not see this write.
         if state.has_long_read() {
-            let _reads = answer_waiting(database, connection, state, now_ms);
+            let _reads = answer_waiting(database, connection, state, now_ms, None);
         }
         connection.statistics.outstanding.fetch_add(1, Relaxed);
-        return Received::Write(WriteRequest {
+        return Some(WriteRequest {
             connection: Arc::clone(connection),
             session: state.session,
             xid: header.xid,
@@ -222,22 +202,20 @@ fn receive_or_refuse(
     let identities = &*turn.identities.get_or_insert_with(|| Arc::clone(&state.identities));
     // A ping overtakes a deferred read, but not a write: a client has to leave a server whose writes are stuck.
     let waits = state.is_held() || state.waiting() > 0 && !(header.op == OpCode::PING && state.has_long_read());
-    let is_long_catch_up =
-        header.op == OpCode::SET_WATCHES2 && waits && read::restores_much(database, state, body, received_ms);
-    let expected = match state.queue.as_mut().filter(|_| waits) {
-        Some(queue) => queue.expect(database, header.op, body, is_long_catch_up),
-        None => {
-            let request = ReadRequest { header, body, identities, received_ms, refusal };
-            if read::answer(database, connection, state, &request, (now_ms, &mut turn.reads), IfLong::Defer) {
-                return Received::Done;
-            }
-            SLICE_BYTES
-        }
+    let request = ReadRequest { header, body, identities, received_ms, refusal };
+    let expected = if waits {
+        // A read can be deferred only if nothing follows it.
+        let least = if read::restores_much(database, state, &request) { SLICE_BYTES } else { 0 };
+        state.queue.get_or_insert_default().expect(database, header.op, body).max(least)
+    } else if read::answer(database, connection, state, &request, (now_ms, &mut turn.reads), IfLong::Defer) {
+        return None;
+    } else {
+        SLICE_BYTES
     };
     let (body, identities) = (Bytes::copy_from_slice(body), Arc::clone(identities));
     let read = WaitingRead { header, body, identities, received_ms, refusal, expected_bytes: 0, _size: size };
     state.queue.get_or_insert_default().push_read(Box::new(read), expected);
-    Received::Done
+    None
 }
 
 /// Counts a request if it is large (TH-07). Returns `None` if too many bytes of large requests are in flight.

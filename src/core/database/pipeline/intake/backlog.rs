@@ -173,7 +173,7 @@ impl IntakeTurn<'_> {
             super::keep_alive(self.database, self.context.connection, &mut self.state, now_ms);
         }
         while backlog.pings > 0 && takes_pings(&self.state) {
-            self.receiver.receive(self.database, &mut self.state, &PING[4..], arrival);
+            super::receive_in(&mut self.receiver, self.database, &mut self.state, &PING[4..], (arrival, None));
             backlog.pings -= 1;
             self.outcome.overtaking_pings += 1;
             waiting.blocked_ms = None;

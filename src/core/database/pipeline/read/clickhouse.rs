@@ -7,12 +7,12 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-use super::watch_limits::OneShot;
 use super::{ReadContext, ReadResponse};
 use crate::database::auth::PathAccess;
 use crate::database::pipeline::client_connection::ConnectionState;
 use crate::database::pipeline::early_refusal::log_too_large;
 use crate::database::tree::{ListState, TtlEncoding, ZnodeOwner, ZnodeRef};
+use crate::database::watch::WantedWatch;
 use crate::wire::jute::JuteWrite;
 use crate::wire::proto::{
     API_VERSION, API_VERSION_PATH, Check, ChildFilter, ErrorCode, FEATURE_FLAGS_PATH, Feature, List, ListRecursive,
@@ -103,7 +103,7 @@ impl<'a> ReadContext<'a> {
         }
         let parent = self.readable(state, &list.path)?;
         if is_plain(list) && self.database.prepare_list(parent) == ListState::Ready {
-            self.try_watch(state, list.watch, OneShot::Child, &list.path)?;
+            self.try_watch(state, list.watch, WantedWatch::Child, &list.path)?;
             return Ok(ReadResponse::ChildrenAndStat(parent));
         }
         let znodes_max = if znodes_max == 0 { usize::MAX } else { znodes_max as usize };
@@ -150,7 +150,7 @@ impl<'a> ReadContext<'a> {
             log_too_large(self.database.overload(), &list.path, children.size().0, LIST_LIMIT);
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
-        self.try_watch(state, list.watch, OneShot::Child, &list.path)?;
+        self.try_watch(state, list.watch, WantedWatch::Child, &list.path)?;
         Ok(ReadResponse::List(children))
     }
 

@@ -8,13 +8,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::shared::{EncodedResult, expected_response_bytes, record_key};
-use super::watch_limits::OneShot;
 use super::{ReadContext, ReadResponse, clickhouse, reply};
 use crate::database::pipeline::client_connection::{ClientConnection, ConnectionState, OutputPiece, ReadRequest};
 use crate::database::pipeline::database::Database;
 use crate::database::pipeline::early_refusal::{CHECKS_LIMIT, are_too_many_checks, log_too_large};
 use crate::database::pipeline::trace::TracedRequest;
 use crate::database::tree::{ListState, ZnodeId};
+use crate::database::watch::WantedWatch;
 use crate::wire::jute::JuteWrite;
 use crate::wire::proto::{ErrorCode, List, MultiHeader, OpCode, ReplyHeader, Request, Stat};
 
@@ -142,7 +142,7 @@ pub(super) fn answer(
             let times = (OpCode::MULTI_READ, request.received_ms, now_ms);
             state.push_reply_in_pieces(connection.statistics(), times, header, pieces);
         }
-        Err(error) => drop(refuse(state, error)),
+        Err(error) => refuse(state, error),
     }
     true
 }
@@ -270,10 +270,10 @@ impl<'a> ReadContext<'a> {
         }
         let kind = match (read, result) {
             _ if !state.is_clickhouse => return Ok(()),
-            (Request::Exists(read), Err(ErrorCode::NO_NODE)) if read.watch => OneShot::Creation,
-            (Request::Exists(read) | Request::GetData(read), Ok(_)) if read.watch => OneShot::Data,
-            (Request::GetChildren(read) | Request::GetChildren2(read), Ok(_)) if read.watch => OneShot::Child,
-            (Request::List(List { watch: true, .. }), Ok(_)) => OneShot::Child,
+            (Request::Exists(read), Err(ErrorCode::NO_NODE)) if read.watch => WantedWatch::Creation,
+            (Request::Exists(read) | Request::GetData(read), Ok(_)) if read.watch => WantedWatch::Data,
+            (Request::GetChildren(read) | Request::GetChildren2(read), Ok(_)) if read.watch => WantedWatch::Child,
+            (Request::List(List { watch: true, .. }), Ok(_)) => WantedWatch::Child,
             (_, _) => return Ok(()),
         };
         ReadContext { sets_watches: true, ..*self }.try_watch(state, true, kind, path)

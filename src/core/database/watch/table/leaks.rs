@@ -4,6 +4,8 @@ use super::{PATH_BYTES, WatchTable, WatcherId};
 
 /// Watches on absent znodes are blamed for a shortage if they take at least this fraction of all.
 const BLAMED_DIVISOR: u64 = 8;
+/// A watcher whose watches on absent znodes take less is refused none, even if no other has more, bytes.
+const LEAK_BYTES_MIN: usize = 64 << 10;
 
 impl WatchTable {
     /// Notes whether the znode of a watched path does not exist.
@@ -34,14 +36,14 @@ impl WatchTable {
         (0..).map(WatcherId).zip(blamed).filter(|(_, bytes)| *bytes > 0).max_by_key(|(_, bytes)| *bytes)
     }
 
-    /// Whether one more watch on an absent znode looks like a leak: the watcher has at least `bytes_min` of those, and half as
+    /// Whether one more watch on an absent znode looks like a leak: the watcher has many of those, and half as
     /// much as the worst holder. It has also never held as much, so it is not setting a watch again that has fired.
     #[must_use]
-    pub fn is_leaking(&self, watcher: WatcherId, path: &str, bytes_min: usize) -> bool {
+    pub fn is_leaking(&self, watcher: WatcherId, path: &str) -> bool {
         let holding = self.holdings.get(watcher.0 as usize).copied().unwrap_or_default();
         let more = PATH_BYTES + path.len();
         holding.bytes + more > holding.peak_bytes
-            && holding.absent_bytes + more >= bytes_min
+            && holding.absent_bytes + more >= LEAK_BYTES_MIN
             && self.worst_holder().is_none_or(|(_, most)| holding.absent_bytes + more >= most / 2)
     }
 }

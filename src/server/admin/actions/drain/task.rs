@@ -66,7 +66,7 @@ fn clients_to_close(view: &ServerView) -> Vec<PresentClient> {
         });
     });
     // A client may have replaced its connection just before the old one was to be closed.
-    leaving.iter().for_each(|connection| view.connections.dismiss(connection));
+    leaving.iter().for_each(|connection| connection.interrupt(|state| state.dismiss()));
     clients
 }
 
@@ -83,7 +83,7 @@ fn close(view: &ServerView, client: &PresentClient) {
         };
         departures.insert(client.session, departure);
     });
-    view.connections.dismiss(&client.connection);
+    client.connection.interrupt(|state| state.dismiss());
 }
 
 /// Follows the other members, and the sessions that have left.
