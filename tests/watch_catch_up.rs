@@ -119,6 +119,9 @@ fn nothing_from_before_the_session_is_replayed() {
     let stranger = &mut connect(server);
     change(server, "+/vault/new");
     assert_eq!(replay(server, stranger, Zxid(1), "/").0, ["created /vault/new"]);
+    // A local session may have been upgraded long after it began.
+    server.reload(|settings| settings.quorum.local_sessions = true);
+    assert!(replay(server, stranger, Zxid(1), "/").0.contains(&"created /vault/key".to_owned()));
 }
 
 #[test]

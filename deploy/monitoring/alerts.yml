@@ -177,6 +177,27 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} would need a damaged file at its next start"
+      - alert: ZooKeeperProtectionNotEnforced
+        # Apache and zkd 0.2.0 have neither shared settings nor refused_by_app_rules.
+        expr: |
+          shared_protections_ignored > 0
+          or ((znode_count unless on (job, instance) refused_by_app_rules) and on (job) shared_protections > 0)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not enforce the ensemble's rules, revocations or password"
+      - alert: ZooKeeperSharedSettingsDamaged
+        expr: shared_settings_damaged == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has shared settings that something other than zkd config has changed"
+      - alert: ZooKeeperApplicationQuotaFull
+        expr: app_quotas_full > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: an application cannot write, because its quota is full"
       - alert: ZooKeeperShortOfInodes
         expr: disk_short_of_inodes == 1
         for: 1m

@@ -237,6 +237,37 @@ tests:
       - {eval_time: 18m, alertname: ZooKeeperFileDamageFound}
       - {eval_time: 18m, alertname: ZooKeeperFileDamageUnrepaired}
 
+  - name: only members that lack an existing protection raise alerts
+    interval: 15s
+    input_series:
+      - {series: 'shared_protections{job="zookeeper",instance="a"}', values: '2x80'}
+      - {series: 'shared_protections_ignored{job="zookeeper",instance="a"}', values: '1x80'}
+      - {series: 'shared_settings_damaged{job="zookeeper",instance="a"}', values: '1x80'}
+      - {series: 'app_quotas_full{job="zookeeper",instance="a"}', values: '1x80'}
+      - {series: 'znode_count{job="zookeeper",instance="apache"}', values: '9x80'}
+      - {series: 'znode_count{job="zookeeper",instance="b"}', values: '9x80'}
+      - {series: 'refused_by_app_rules{job="zookeeper",instance="b"}', values: '0x80'}
+      - {series: 'shared_protections{job="open",instance="c"}', values: '0x80'}
+      - {series: 'znode_count{job="open",instance="d"}', values: '9x80'}
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: ZooKeeperProtectionNotEnforced
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zookeeper, instance: a}
+            exp_annotations: {summary: "a does not enforce the ensemble's rules, revocations or password"}
+          - exp_labels: {severity: critical, job: zookeeper, instance: apache}
+            exp_annotations: {summary: "apache does not enforce the ensemble's rules, revocations or password"}
+      - eval_time: 18m
+        alertname: ZooKeeperSharedSettingsDamaged
+        exp_alerts:
+          - exp_labels: {severity: critical, job: zookeeper, instance: a}
+            exp_annotations: {summary: 'a has shared settings that something other than zkd config has changed'}
+      - eval_time: 18m
+        alertname: ZooKeeperApplicationQuotaFull
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zookeeper, instance: a}
+            exp_annotations: {summary: 'zookeeper: an application cannot write, because its quota is full'}
+
   - name: only the host with a saturated event loop, lost lines, no inodes and lost files raises alerts
     interval: 15s
     input_series:

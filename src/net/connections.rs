@@ -10,18 +10,18 @@ use parking_lot::Mutex;
 use super::drain::{Drain, DrainPhase};
 use super::rebalance::Comebacks;
 use crate::config::Config;
-use crate::database::auth::SettingsZnode;
 use crate::database::auth::{Identities, Identity};
 use crate::database::pipeline::{
     ClientConnection, ClientPortKind, ConnectionPhase, ConnectionState, Database, ServerStatistics,
 };
-use crate::database::tree::Tree;
 use crate::wire::id_table::IdTable;
-use crate::wire::ids::{ConnectionId, SessionId, Zxid};
+use crate::wire::ids::{ConnectionId, SessionId};
 use crate::wire::proto::ConnectRequest;
 
 /// A surplus connection has this long to resume a session, ms.
 const SURPLUS_MS: u64 = 1000;
+/// While there are fewer surplus connections in all, each address may have a few, so that an operator's command finds the admin port.
+const FEW_SURPLUS: (usize, usize) = (64, 4);
 
 /// Whether the server has opened this connection to itself. Such a connection has port 0, which no TCP client has. It does not
 /// count as a client, and neither a drain nor rebalancing refuses or closes it.
@@ -33,8 +33,6 @@ pub fn is_own_connection(connection: &ClientConnection) -> bool {
 /// All client connections of a server.
 #[derive(Debug, Default)]
 pub struct Connections {
-    /// With `sharedSettings`: the txn whose shared settings this server has applied.
-    pub shared_settings: Mutex<Option<Zxid>>,
     table: Mutex<ConnectionTable>,
     next_id: AtomicU64,
     /// See [`Connections::num_clients`].
@@ -94,12 +92,6 @@ impl ConnectionTable {
 }
 
 impl Connections {
-    /// Whether the tree has shared settings that are not in force yet, so that a retired password may still work.
-    #[must_use]
-    pub fn awaits_settings(&self, tree: &Tree) -> bool {
-        self.shared_settings.lock().is_some_and(|applied| SettingsZnode::find(tree).unwrap_or_default().zxid != applied)
-    }
-
     /// Adds a new connection. Above the `limits`, an address may have as many surplus connections as seated ones; then `None`.
     pub fn admit(
         &self,
@@ -113,9 +105,9 @@ impl Connections {
             limits.map(|it| SeatLimits { per_address: it.connections_per_address_max, total: it.connections_max });
         let (from, limits) = ((port, address.ip()), limits.unwrap_or_default());
         let has_seat = table.has_seat(from, limits);
-        if !has_seat
-            && (address.port() == 0 || table.per_address.get(&from).is_none_or(|used| used.surplus >= used.seated))
-        {
+        let (seated, surplus) = table.per_address.get(&from).map_or((0, 0), |used| (used.seated, used.surplus));
+        let may_wait = surplus < seated || table.surplus.len() < FEW_SURPLUS.0 && surplus < FEW_SURPLUS.1;
+        if !has_seat && (address.port() == 0 || !may_wait) {
             drop(table);
             self.reject(address, limits);
             return None;
@@ -293,7 +285,7 @@ mod tests {
         let admit = |port| connections.admit(Some(&limits), (port, LOCAL.into()), now, &statistics);
         let plain = admit(ClientPortKind::Plain).expect("room");
         let surplus = admit(ClientPortKind::Plain).expect("it may resume a session");
-        assert!(connections.is_surplus(surplus.id) && admit(ClientPortKind::Plain).is_none());
+        assert!(connections.is_surplus(surplus.id) && std::iter::from_fn(|| admit(ClientPortKind::Plain)).count() == 3);
         let secure = admit(ClientPortKind::Secure).expect("room");
         assert_eq!(connections.at(ClientPortKind::Secure).len(), 1);
         connections.remove(&plain);

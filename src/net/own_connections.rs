@@ -16,7 +16,7 @@ use crate::database::auth::{AuthConfig, Identity};
 pub enum OwnRights {
     /// What a client at this address may do, with the id of its certificate, before it authenticates.
     Client(IpAddr, Option<String>),
-    /// Everything, for an action that is already authorised. Connection limits do not apply.
+    /// Everything, for an action that is already authorised. No limit for clients applies.
     Super {
         /// Who has asked for the action, for the audit log.
         user: String,
@@ -31,14 +31,10 @@ impl OwnRights {
 
     /// The identities that the connection has in addition to its address.
     pub(super) fn identities(&self, auth: &AuthConfig) -> Vec<Identity> {
-        let user = match self {
-            Self::Client(_, id) => return id.iter().flat_map(|id| auth.certificate_identities(id)).collect(),
-            Self::Super { user } => user,
-        };
-        // The name in a digest id ends at the first colon. Without a hash, the id matches no password.
-        let name = Identity::new("digest", &format!("{}:", user.replace(':', "_")));
-        let required = auth.enforced_schemes.iter().map(|scheme| Identity::new(scheme, ""));
-        [Identity::new("super", ""), name].into_iter().chain(required).collect()
+        match self {
+            Self::Client(_, id) => id.iter().flat_map(|id| auth.certificate_identities(id)).collect(),
+            Self::Super { user } => auth.action_identities(user),
+        }
     }
 }
 

@@ -179,6 +179,7 @@ impl ConnectArgs {
         let has_https = targets.servers.iter().flat_map(|server| &server.routes).any(is_https);
         connector.guards_password = (security.has_tls() || has_https) && !allows_http;
         connector.login = logins.last().cloned();
+        connector.is_host_user = logins.is_empty() && client.tls.key_store.location.is_none();
         connector.timeout = match self.timeout {
             None => timeout_of_environment()?,
             given => given,

@@ -107,7 +107,7 @@ impl Remote {
         let advice = if has_password {
             "Check the name and the password"
         } else {
-            "Log in, for example with --auth digest:super:PASSWORD"
+            "Log in, for example with --auth digest:super:PASSWORD, or run the command as root on its host"
         };
         let json = result.map_err(|error| match &error {
             AdminError::Refused { status: StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, why } => {

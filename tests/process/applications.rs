@@ -128,3 +128,58 @@ fn an_existing_login_is_first_reported_and_then_confined() {
     run(&format!("config set sessionSecret={:032},none", 1));
     assert!(![run("app list"), run("config list"), server.log()].concat().contains(&id[4..24]));
 }
+
+#[test]
+fn a_command_changes_only_what_it_names_and_report_covers_the_limits() {
+    let server = Server::standalone(&format!("{ADMIN_SERVER}sharedSettings=true\nenforceQuota=true\n"));
+    let run = |line: &str| {
+        said(&zkd(&format!("{line} --server {} --timeout 20s", server.client_address()).split(' ').collect::<Vec<_>>()))
+    };
+    let after = |line: &str| {
+        let text = run(line);
+        text.lines().find_map(|line| line.strip_prefix("After:  digest:etl; ")).expect(&text).to_owned()
+    };
+    let mut client = server.connect();
+    client.auth("digest", "etl:secret").unwrap();
+    client.create("/etl", &"x".repeat(2000)).unwrap();
+    let add =
+        format!("app add etl --path /etl --read-path /r --identity digest:{} --max-bytes 1K", digest_id(b"etl:secret"));
+    assert!(run(&add).contains("already has 2000 bytes"));
+    assert_eq!(
+        after(&format!("{add} --rate 1 --report")),
+        "/etl (quota: 1K); /r (read-only); 1 requests/s; mode report"
+    );
+    assert!((0..100).all(|_| client.set("/etl", &"x".repeat(2001)).is_ok()));
+    assert!(run("app show etl").contains("exceeds the quota of /etl"));
+    assert_eq!(
+        after("app add etl --path /etl --path /jobs --rate 0"),
+        "/etl (quota: 1K); /jobs (quota: 1K); /r (read-only); no rate limit; mode report"
+    );
+    assert!(run("app add etl --enforce").contains("already has 2001 bytes"));
+    assert_eq!(
+        after("app add etl --enforce --no-read-paths --max-bytes 4K"),
+        "/etl (quota: 4K); /jobs (quota: 4K); no rate limit; mode enforce"
+    );
+
+    let login = "--auth digest:etl:secret";
+    let file = server.config_file().with_file_name("etl.jsonl");
+    fs::write(
+        &file,
+        run(&format!("export /etl {login}"))
+            .lines()
+            .filter(|line| line.starts_with('{'))
+            .collect::<Vec<_>>()
+            .join("\n")
+            + "\n",
+    )
+    .unwrap();
+    client.delete("/etl").unwrap();
+    let imported = run(&format!("import {} {login}", file.display()));
+    assert_eq!(client.get("/etl").expect(&imported).0.len(), 2001);
+
+    assert_eq!(client.create("/jobs/large", &"x".repeat(5000)), Err(ErrorCode::QUOTA_EXCEEDED));
+    eventually("status names it", || run("status --json").contains("whose quota").then_some(()));
+    assert!(run("app list").contains("etl cannot write below /jobs"));
+    run("config unset appRule.etl");
+    client.create("/jobs/large", &"x".repeat(5000)).unwrap();
+}

@@ -141,7 +141,8 @@ fn logins_have_both_syntaxes_and_the_earlier_variable_of_backup() {
     succeed(&["cli", "-server", &address, "setAcl", "/", &format!("digest:{}:cdrwa", digest_id(b"ann:secret"))]);
     let (backups, file) = (beside(&server, "backups"), beside(&server, "login"));
     let backup = format!("backup {backups} --server {admin}");
-    refused(&run(&backup, &[]), "Not authorized");
+    refused(&run(&format!("{backup} --auth ip"), &[]), "Not authorized");
+    printed(run(&backup, &[]));
     refused(&run(&format!("bench --server {address} {SHORT_LOAD}"), &[]), "NoAuth");
     for login in ["digest ann:secret", "digest:ann:secret"] {
         fs::write(&file, format!("{login}\n")).expect("written");

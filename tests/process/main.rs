@@ -44,6 +44,7 @@ mod operation_counts;
 mod operator_rights;
 mod other_programs;
 mod overload;
+mod protection;
 mod releases;
 mod reload;
 mod restore;

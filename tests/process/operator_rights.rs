@@ -37,7 +37,7 @@ fn only_operators_see_the_names_below_a_protected_znode() {
     succeed(&["cli", "-server", &address, "setAcl", "/vault", "world:anyone:a"]);
     let top = ["top", "--json", "--timeout", "20s", "--server", &address, "--auth", "digest:super:two words"];
     eventually("the superuser sees the name", || succeed(&top).contains("/vault/merger").then_some(()));
-    let shown = succeed(&top[..6]);
+    let shown = succeed(&[&top[..7], &["ip"]].concat());
     assert!(shown.contains("/vault/…") && !shown.contains("merger"), "{shown}");
 }
 

@@ -2,12 +2,19 @@
 
 use std::fs;
 
-use zkd::database::auth::{SettingsZnode, digest_id};
-use zkd::wire::ids::Sid;
-use zkd::wire::proto::{AclBytes, ErrorCode, READ_ACL};
+use zkd::database::auth::digest_id;
+use zkd::database::pipeline::Database;
+use zkd::database::tree::{SettingsZnode, Tree, TreeOptions};
+use zkd::disk::{Directories, RealDisk};
+use zkd::tools::offline::write_new_database;
+use zkd::wire::ids::{SessionId, Sid, Zxid};
+use zkd::wire::proto::{AclBytes, ErrorCode, OPEN_ACL, OpCode, READ_ACL};
+use zkd::wire::txn::{CreateKind, CreateTxn, SetAclTxn, Txn, TxnHeader};
 
 use crate::support::site::said;
-use crate::support::{ADMIN_SERVER, Ensemble, PERSISTENT, Server, admin_address, ask_admin, command, eventually, zkd};
+use crate::support::{
+    ADMIN_SERVER, Client, Ensemble, PERSISTENT, Server, admin_address, ask_admin, command, eventually, zkd,
+};
 
 fn lines() -> String {
     format!("{ADMIN_SERVER}sharedSettings=true\nDigestAuthenticationProvider.superDigest={}\n", digest_id(b"super:old"))
@@ -19,6 +26,50 @@ fn run(server: &Server, password: &str, line: &str) -> Result<String, String> {
     let output = command(&line.split(' ').collect::<Vec<_>>()).output().expect("zkd runs");
     let text = said(&output).split_whitespace().collect::<Vec<_>>().join(" ");
     if output.status.success() { Ok(text) } else { Err(text) }
+}
+
+/// The same as the server's own user, without a login.
+fn run_on_host(server: &Server, line: &str) -> Result<String, String> {
+    let output =
+        zkd(&format!("{line} --server {} --timeout 20s", server.client_address()).split(' ').collect::<Vec<_>>());
+    if output.status.success() { Ok(said(&output)) } else { Err(said(&output)) }
+}
+
+/// Starts a server on data in which 0.3.0 has stored these settings, and perhaps let the superuser open their ACL.
+fn with_stored(text: &str, is_opened: bool) -> Server {
+    let (mut tree, seal) = (Tree::new(TreeOptions::default()), AclBytes::encode_list(&[SettingsZnode::ACL]));
+    let mut apply = |op, txn| {
+        tree.apply(
+            &TxnHeader { session: SessionId(7), cxid: 1, zxid: Zxid(1), time_ms: 1, op },
+            &txn,
+            &mut (),
+            &mut Vec::new(),
+        );
+    };
+    for (path, text) in [(SettingsZnode::PARENT, ""), (SettingsZnode::PATH, text)] {
+        let (data, acl) = (Some(text.as_bytes()), AclBytes::from_valid_bytes(&seal));
+        apply(
+            OpCode::CREATE,
+            Txn::Create(CreateTxn { path: path.into(), data, acl, kind: CreateKind::Persistent, parent_cversion: 1 }),
+        );
+    }
+    if is_opened {
+        apply(OpCode::SET_ACL, Txn::SetAcl(SetAclTxn { path: SettingsZnode::PATH.into(), acl: OPEN_ACL, version: 1 }));
+    }
+    let (mut server, mut database) =
+        (Server::new(&lines()), Database::new(tree, [].into(), Zxid(1), Default::default()));
+    let directories = Directories { data_dir: server.data_dir(), data_log_dir: server.data_dir(), autocreate: true };
+    write_new_database(
+        &RealDisk::open(&directories).unwrap(),
+        &mut database,
+        Zxid::new(1, 0),
+        Default::default(),
+        &mut |_| Ok(()),
+    )
+    .unwrap();
+    server.launch();
+    eventually("it answers", || server.mode());
+    server
 }
 
 fn reload_with(server: &Server, more: &str) -> String {
@@ -89,7 +140,12 @@ fn applications_can_neither_plant_nor_read_nor_remove_settings() {
     assert_eq!(client.get(SettingsZnode::PATH).map(drop), Err(ErrorCode::NO_AUTH));
     assert_eq!(client.set(SettingsZnode::PATH, &planted).map(drop), Err(ErrorCode::NO_AUTH));
     assert_eq!(client.delete(SettingsZnode::PATH), Err(ErrorCode::NO_AUTH));
-    assert_eq!(client.delete(SettingsZnode::PARENT), Err(ErrorCode::NOT_EMPTY));
+    assert_eq!(client.children("/zookeeper").unwrap(), ["config", "quota"]);
+    client.auth("digest", "super:old").expect("the superuser");
+    assert_eq!(client.get(SettingsZnode::PATH).unwrap().0, "maxCnxns=77\n");
+    assert_eq!(client.children("/zookeeper").unwrap(), ["config", "quota"]);
+    assert_eq!(client.set(SettingsZnode::PATH, &planted).map(drop), Err(ErrorCode::NO_AUTH));
+    assert_eq!(client.delete(SettingsZnode::PATH), Err(ErrorCode::NO_AUTH));
 }
 
 #[test]
@@ -117,6 +173,43 @@ fn an_operator_who_is_locked_out_overrides_the_password_on_the_host() {
     }
     server.stop();
     assert!(!server.log().contains(password));
+}
+
+#[test]
+fn damaged_settings_admit_nobody_until_the_host_repairs_them() {
+    let rule = "appRule.a=path=/a enforce for sasl:a\n";
+    for (text, is_opened) in [(rule, true), ("overwritten", false)] {
+        let server = with_stored(text, is_opened);
+        let is_confined = || {
+            Client::connect(server.client_address()).ok().map(|mut client| client.get("/a") == Err(ErrorCode::NO_AUTH))
+        };
+        assert!(run_on_host(&server, "status --json").unwrap_err().contains("Repair them with `zkd config password`"));
+        assert_eq!(is_confined(), is_opened.then_some(true));
+        assert_eq!(ask_admin(admin_address(&server), "GET", "config_list", "", b"").status, 403);
+        run(&server, "old", "config list").unwrap_err();
+        assert!(run_on_host(&server, "config set maxCnxns=9").unwrap_err().contains("damaged"));
+        assert!(run_on_host(&server, "config password").unwrap().contains("repaired"));
+        assert_eq!(is_confined(), Some(is_opened));
+        run(&server, "old", "config list").unwrap_err();
+    }
+}
+
+#[test]
+fn no_limit_for_clients_applies_to_an_action() {
+    let limits = "dataMaxBytes=65536\nrateLimit.all=requests=1 for ip:*\nconnection_throttle_tokens=1\nconnection_throttle_fill_time=3600000\n";
+    let server = with_stored(&format!("{limits}superUser={}\n", "x".repeat(256 << 10)), false);
+    assert!(run_on_host(&server, "config set maxCnxns=9").unwrap_err().contains("bytes in all"));
+    let revocation = [
+        "config",
+        "set",
+        "revokedClient.a",
+        "2026-01-01T00:00:00Z for x509:CN=a",
+        "--server",
+        &server.client_address().to_string(),
+    ];
+    let output = zkd(&revocation);
+    assert!(output.status.success(), "{}", said(&output));
+    run_on_host(&server, "config set dataMaxBytes=100M").unwrap();
 }
 
 #[test]
@@ -206,11 +299,7 @@ fn an_application_whose_rule_is_refused_today_can_be_locked_out() {
 
 #[test]
 fn the_check_before_an_upgrade_names_shared_values_that_cannot_work() {
-    let mut server = Server::standalone(&lines());
-    run(&server, "old", "config set maxCnxns=77").unwrap();
-    let mut client = server.connect();
-    client.auth("digest", "super:old").expect("the superuser");
-    client.set(SettingsZnode::PATH, "4lw.commands.whitelist=mnrt\n").expect("as 0.3.0 stores it");
+    let mut server = with_stored("4lw.commands.whitelist=mnrt\n", false);
     eventually("a warning", || server.log().contains("did you mean mntr?").then_some(()));
     server.stop();
     let check = zkd(&["migrate", "check", "--config", server.config_file().to_str().expect("text")]);

@@ -18,11 +18,12 @@ use crate::config::{
     Config, DataLimit, HIDDEN, JavaProperties, Key, MatchBy, NoteLevel, ServerRole, SettingEffect, SharedSettings,
     has_secret, key_value,
 };
-use crate::database::auth::{AuthConfig, SettingsZnode};
+use crate::database::auth::AuthConfig;
 use crate::database::storage::epochs::{EpochFile, open_epochs, read_epoch};
 use crate::database::storage::log_files::list_logs;
 use crate::database::storage::recovery::{DatabaseOrigin, recover};
 use crate::database::storage::snapshot_files::list_snapshots;
+use crate::database::tree::SettingsZnode;
 use crate::database::tree::TreeOptions;
 use crate::disk::{OpenError, ReadOnlyDisk};
 use crate::platform::read_kernel_file;

@@ -3,16 +3,20 @@
 mod credentials;
 mod url;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Empty};
+use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
+use hyper::http::request::Builder;
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
+use tokio::io::AsyncReadExt;
+use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 pub use credentials::{Credentials, DIGEST_IN_BASE64};
@@ -20,7 +24,7 @@ pub use url::{ADMIN_PORT, AdminUrl};
 
 use super::overview::{Endpoint, NoResponse, addresses_of, open};
 use crate::config::{TlsConfig, TlsSettings, is_loopback};
-use crate::security::{ClientTls, TlsError};
+use crate::security::{ClientTls, Stream, TlsError};
 
 /// The response of an admin server that answers only probes so far.
 pub(crate) const LOADING: &str = "the server is loading its data\n";
@@ -44,6 +48,8 @@ pub struct Connector {
     pub guards_password: bool,
     /// The login at admin servers. Without one, the caller's address and certificate identify it.
     pub login: Option<Credentials>,
+    /// Whether the user has given no credentials, and so is whoever the operating system says, to a server on this host.
+    pub is_host_user: bool,
     /// How long a server may be silent. `None`: a default that suits the request.
     pub timeout: Option<Duration>,
 }
@@ -105,7 +111,7 @@ impl Connector {
     /// The same, with another login.
     #[must_use]
     pub fn with_login(&self, login: Credentials) -> Self {
-        Self { login: Some(login), ..self.clone() }
+        Self { login: Some(login), is_host_user: false, ..self.clone() }
     }
 
     /// How long an admin server may be silent.
@@ -128,7 +134,7 @@ impl Connector {
     /// # Errors
     /// If there is no response.
     pub async fn page(&self, url: &AdminUrl, path: &str) -> Result<(StatusCode, String), AdminError> {
-        self.read_all(url, exchange(self, url, Request::get(path), self.admin_timeout()).await?).await
+        self.read_all(url, exchange(self, url, (Request::get(path), String::new()), self.admin_timeout()).await?).await
     }
 
     async fn read_all(&self, url: &AdminUrl, response: Response<Incoming>) -> Result<(StatusCode, String), AdminError> {
@@ -175,6 +181,16 @@ impl Connector {
         headers: HeaderMap,
         time_limit: Duration,
     ) -> Result<Response<Incoming>, AdminError> {
+        exchange(self, url, (self.request(method, url, command, headers)?, String::new()), time_limit).await
+    }
+
+    fn request(
+        &self,
+        method: Method,
+        url: &AdminUrl,
+        command: &str,
+        headers: HeaderMap,
+    ) -> Result<Builder, AdminError> {
         if self.withholds_password(url) {
             let why = "this admin server has no HTTPS, so the password was not sent; set admin.forceHttps=true there, or \
                        allow plain text with --server http://HOST:PORT";
@@ -188,7 +204,7 @@ impl Connector {
         if let Some(all) = request.headers_mut() {
             all.extend(headers);
         }
-        exchange(self, url, request.header(AUTHORIZATION, login), time_limit).await
+        Ok(request.header(AUTHORIZATION, login))
     }
 
     /// Runs an action, passes on what it reports meanwhile, and returns its result. If `member` is given, any other server at
@@ -204,8 +220,15 @@ impl Connector {
         mut on_event: impl FnMut(ActionEvent),
     ) -> Result<Value, AdminError> {
         let limit = self.admin_timeout().max(ACTION_SILENCE);
-        let command = with_query(action, parameters, member);
-        let response = self.send(Method::POST, url, &command, HeaderMap::new(), limit).await?;
+        // Parameters can be secrets, and proxies log URLs.
+        let mut form = String::new();
+        form_urlencoded::Serializer::new(&mut form)
+            .extend_pairs(parameters)
+            .extend_pairs(member.map(|id| ("myid", id.to_string())));
+        let request = self
+            .request(Method::POST, url, action, HeaderMap::new())?
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let response = exchange(self, url, (request, form), limit).await?;
         let status = response.status();
         let (mut body, mut text) = (response.into_body(), BytesMut::new());
         // Everything but progress and items belongs to the result. Other servers' errors have several lines.
@@ -226,12 +249,6 @@ impl Connector {
         rest.unsplit(text);
         result(url, action, status, &rest)
     }
-}
-
-fn with_query(action: &str, parameters: &[(String, String)], member: Option<u8>) -> String {
-    let mut query = form_urlencoded::Serializer::new(String::new());
-    query.extend_pairs(parameters).extend_pairs(member.map(|id| ("myid", id.to_string())));
-    format!("{action}?{}", query.finish())
 }
 
 fn event(line: &[u8]) -> Option<ActionEvent> {
@@ -271,23 +288,18 @@ fn failure(url: &AdminUrl, why: &str) -> AdminError {
 async fn exchange(
     connector: &Connector,
     url: &AdminUrl,
-    request: hyper::http::request::Builder,
+    (request, body): (Builder, String),
     time_limit: Duration,
 ) -> Result<Response<Incoming>, AdminError> {
     let other = |error: &dyn std::fmt::Display| NoResponse::Other(error.to_string());
-    let request = request.header(HOST, url.address()).body(Empty::<Bytes>::new());
+    let request = request.header(HOST, url.address()).body(Full::new(Bytes::from(body)));
     let failed = |why| AdminError::Connection { url: url.clone(), why };
     let addresses = addresses_of(&url.host, url.port).await.map_err(failed)?;
     let exchange = async {
         let request = request.map_err(|error| other(&error))?;
-        let tls = match (url.secure, &connector.admin_tls) {
-            (false, _) => None,
-            (true, Some(tls)) => Some(Arc::clone(tls)),
-            (true, None) => Some(Arc::new(ClientTls::new(&TlsSettings::default()).map_err(|_| NoResponse::NeedsTls)?)),
-        };
-        let endpoint = Endpoint { host: url.host.clone(), port: url.port, tls };
         let limit = time_limit.min(connector.admin_timeout());
-        let stream = timeout(limit, open(&endpoint, &addresses)).await.unwrap_or(Err(NoResponse::Late(limit)))?;
+        let stream =
+            timeout(limit, connect(connector, url, &addresses)).await.unwrap_or(Err(NoResponse::Late(limit)))?;
         // After Ctrl-C, the server must end an action at once.
         if request.method() == Method::POST {
             let _noticed_later = stream.reset_at_end();
@@ -299,6 +311,28 @@ async fn exchange(
     };
     let response = timeout(time_limit, exchange).await.unwrap_or(Err(NoResponse::Late(time_limit)));
     response.map_err(failed)
+}
+
+async fn connect(connector: &Connector, url: &AdminUrl, addresses: &[SocketAddr]) -> Result<Stream, NoResponse> {
+    if let Some(name) = url.host_socket.as_ref().filter(|_| connector.is_host_user)
+        && let Ok(socket) = connect_on_host(name).await
+    {
+        return Ok(Stream::Local(Box::new(socket)));
+    }
+    let tls = match (url.secure, &connector.admin_tls) {
+        (false, _) => None,
+        (true, Some(tls)) => Some(Arc::clone(tls)),
+        (true, None) => Some(Arc::new(ClientTls::new(&TlsSettings::default()).map_err(|_| NoResponse::NeedsTls)?)),
+    };
+    open(&Endpoint { host: url.host.clone(), port: url.port, tls }, addresses).await
+}
+
+/// Fails if the server is on another host, or does not admit this user.
+async fn connect_on_host(name: &str) -> std::io::Result<UnixStream> {
+    let address = crate::platform::abstract_address(format!("zkd/admin/{name}").as_bytes())?;
+    let mut socket = UnixStream::connect_addr(&address.into()).await?;
+    socket.read_u8().await?;
+    Ok(socket)
 }
 
 /// Appends the next bytes of a response. Returns `false` at its end.

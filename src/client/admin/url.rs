@@ -22,13 +22,15 @@ pub struct AdminUrl {
     pub secure: bool,
     /// `admin.commandURL`, without a slash at its end.
     pub commands: String,
+    /// The name of its socket for root and the server's own user, if that is known.
+    pub host_socket: Option<String>,
 }
 
 impl AdminUrl {
     /// The URL of a server whose commands are at the default path.
     #[must_use]
     pub fn new(host: &str, port: u16, secure: bool) -> Self {
-        Self { host: host.to_owned(), port, secure, commands: COMMANDS.to_owned() }
+        Self { host: host.to_owned(), port, secure, commands: COMMANDS.to_owned(), host_socket: None }
     }
 
     /// Parses `http[s]://HOST[:PORT][/PATH]`. The address of a page of the console is accepted as well.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use self::parameters::{ClientFilter, Parameter, Parameters, UpTo, ZnodePath, read};
 use self::sessions::{LIMIT_MAX, SessionIdText, SessionList, SessionOrder, ShownSession};
-use crate::config::{ConfigChanges, SettingOrigin};
+use crate::config::{ConfigChanges, SettingOrigin, exact_size};
 use crate::database::pipeline::TraceKind;
 use crate::wire::ids::{SessionId, Sid, Zxid};
 
@@ -153,7 +153,9 @@ responses! {
         name: String, identity: String, mode: String, subtrees: Vec<AppSubtree>, read_paths: Vec<String>, sessions: u64,
         /// On the busiest member, because each member has the whole rate.
         requests_per_second: u64,
-        max_rate: Option<u64>, violations: u64, recent_violation: Option<String>
+        max_rate: Option<u64>, violations: u64, recent_violation: Option<String>,
+        /// Its subtrees whose quotas refuse writes. Only the leader knows them.
+        full_paths: Vec<String>
     }
     AppSubtree { path: String, znodes: u64, bytes: u64, is_partial: bool, max_znodes: Option<u64>, max_bytes: Option<u64> }
     Resumed { message: String, was_draining: bool }
@@ -204,6 +206,25 @@ pub(crate) struct ListedSetting {
     pub(crate) origin: SettingOrigin,
 }
 
+impl ListedApp {
+    /// What the operator has set, in one line.
+    pub(crate) fn record(&self) -> String {
+        let subtree = |AppSubtree { path, max_znodes, max_bytes, .. }: &AppSubtree| {
+            let limits = max_znodes.map(|count| format!("{count} znodes")).into_iter().chain(max_bytes.map(exact_size));
+            format!("{path} (quota: {})", limits.reduce(|one, other| one + ", " + &other).as_deref().unwrap_or("none"))
+        };
+        let paths =
+            self.subtrees.iter().map(subtree).chain(self.read_paths.iter().map(|path| format!("{path} (read-only)")));
+        let rate = self.max_rate.map_or_else(|| "no rate limit".to_owned(), |rate| format!("{rate} requests/s"));
+        [self.identity.clone()]
+            .into_iter()
+            .chain(paths)
+            .chain([rate, format!("mode {}", self.mode)])
+            .collect::<Vec<_>>()
+            .join("; ")
+    }
+}
+
 impl AppList {
     /// Combines the lists of several members.
     pub(crate) fn merge(lists: impl IntoIterator<Item = Self>) -> Self {
@@ -214,6 +235,7 @@ impl AppList {
             sum.sessions = sum.sessions.saturating_add(app.sessions);
             sum.violations = sum.violations.saturating_add(app.violations);
             sum.requests_per_second = sum.requests_per_second.max(app.requests_per_second);
+            sum.full_paths = std::mem::take(&mut sum.full_paths).max(app.full_paths);
             sum.recent_violation = sum.recent_violation.take().or(app.recent_violation);
         }
         Self { applications: all.into_values().collect() }

@@ -283,6 +283,12 @@ async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> M
     };
     let client = client.or_else(|| all.iter().find_map(usable));
     let stated = all.iter().find(|route| matches!(route, Route::Client { .. })).map(Route::to_string);
+    let announced = all.iter().find_map(admin_url);
+    // A caller who names a proxy means it.
+    let admin = admin.or_else(|| announced.clone()).map(|url| {
+        let is_direct = announced.is_some_and(|announced| announced.port == url.port);
+        AdminUrl { host_socket: info.as_ref().filter(|_| is_direct).and_then(|info| info.host_socket.clone()), ..url }
+    });
     Member {
         id,
         address: client.as_ref().map(Endpoint::to_string).or(stated).unwrap_or(asked_at),
@@ -295,7 +301,7 @@ async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> M
         absence,
         named,
         client,
-        admin: admin.or_else(|| all.iter().find_map(admin_url)),
+        admin,
         behind: None,
         info,
     }

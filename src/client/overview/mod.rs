@@ -5,6 +5,7 @@ mod ask;
 mod collect;
 mod differences;
 mod endpoint;
+mod enforcement;
 mod targets;
 mod verdict;
 
@@ -79,6 +80,16 @@ impl Overview {
             observing: observers().collect(),
             states: infos().map(|(sid, info)| (sid, info.state())).collect(),
         }
+    }
+
+    /// A sentence for each member that does not enforce the shared settings.
+    #[must_use]
+    pub fn gaps_in_enforcement(&self) -> Vec<String> {
+        let of_member = |member: &Member| -> Vec<_> {
+            let warnings = member.info.iter().flat_map(|info| &info.unenforced);
+            warnings.map(|text| format!("{} {text}.", member.name())).collect()
+        };
+        self.members.iter().flat_map(of_member).chain(enforcement::silent_gaps(&self.members)).collect()
     }
 
     /// Removes the names of znodes from the warnings.
@@ -170,6 +181,18 @@ pub struct MemberInfo {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(skip))]
     pub shared_settings: Option<SharingState>,
+    /// The names of the protections among the shared settings. Apache's servers and releases up to 0.3.0 do not report them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(skip))]
+    pub protections: Option<BTreeSet<String>>,
+    /// Those of its `warnings` that concern the shared settings.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(skip))]
+    pub unenforced: Vec<String>,
+    /// The name of the socket at which root and the server's own user reach its admin server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(skip))]
+    pub host_socket: Option<String>,
     /// As in `srvr`.
     #[cfg_attr(test, ts(as = "String"))]
     pub role: Mode,

@@ -120,6 +120,7 @@ impl Targets {
             port: admin.port,
             secure: admin.has_tls(),
             commands: admin.command_url.clone(),
+            host_socket: None,
         });
         let routes = [
             client(&config.client_host, config.client_port, false),

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::enforcement::silent_gaps;
 use super::{Absence, KnownMember, Member, MemberInfo, differing_settings};
 use crate::config::{ServerRole, ServerSpec};
 use crate::operations::health::failures_tolerated;
@@ -50,7 +51,8 @@ pub struct Verdict {
 /// `is_complete`: whether a server or a configuration file has listed the members. Apache's servers do not.
 fn judge(members: &[Member], is_complete: bool) -> Verdict {
     let leader = leader(members).and_then(|member| member.info.as_ref());
-    let problems: Vec<_> = members.iter().flat_map(|member| problems(member, leader)).collect();
+    let problems: Vec<_> =
+        members.iter().flat_map(|member| problems(member, leader)).chain(silent_gaps(members)).collect();
     if let Some((one, other)) = rival_leaders(members) {
         let text = format!(
             "Split brain: {one} and {other} are both leaders, of different databases. Stop the clients' writes, and decide which \

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::client_name::identity;
 use super::values::{Expected, ValueResult, ValueText, expected, znode_path};
-use super::{Secret, Setting, SettingSource, ValueContext};
+use super::{ApplicationConfig, Secret, Setting, SettingSource, ValueContext};
 use crate::wire::path;
 
 const RULE_SYNTAX: &str = "subtrees and who may use them, for example `path=/kafka read=/shared for x509:CN=kafka`";
@@ -23,6 +23,12 @@ pub enum AppMode {
 }
 
 impl AppMode {
+    /// The mode with this name.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Enforce, Self::Report, Self::Removed].into_iter().find(|mode| mode.name() == name)
+    }
+
     /// As a rule spells it.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -67,9 +73,7 @@ impl AppRule {
         value.means(format_args!("{words} for {scheme}:{id}"));
         let mut rule = Self { scheme, id, ..Self::default() };
         for word in words.split_ascii_whitespace() {
-            let mode =
-                [AppMode::Enforce, AppMode::Report, AppMode::Removed].into_iter().find(|mode| mode.name() == word);
-            match (word.split_once('='), mode) {
+            match (word.split_once('='), AppMode::named(word)) {
                 (Some(("path", path)), _) => rule.paths.push(subtree(value, path)?),
                 (Some(("read", path)), _) => rule.read_paths.push(subtree(value, path)?),
                 (_, Some(mode)) => rule.mode = mode,
@@ -111,6 +115,20 @@ impl fmt::Display for AppRule {
             paths.iter().try_for_each(|path| write!(f, "{word}={} ", path.replace('%', "%25").replace(' ', "%20")))?;
         }
         write!(f, "{} for {}:{}", self.mode.name(), self.scheme, self.id)
+    }
+}
+
+impl ApplicationConfig {
+    /// The name of an application's `rateLimit`.
+    #[must_use]
+    pub fn rate_name(application: &str) -> String {
+        format!("app.{application}")
+    }
+
+    /// Whether the `rateLimit` with this name belongs to an application that is only reported.
+    #[must_use]
+    pub fn reports_rate(&self, name: &str) -> bool {
+        name.strip_prefix("app.").and_then(|name| self.rules.get(name)).is_some_and(|rule| rule.mode == AppMode::Report)
     }
 }
 

@@ -25,6 +25,7 @@ mod name_rules;
 mod overrides;
 mod prometheus;
 mod properties;
+mod protections;
 mod quorum;
 mod rate_limit;
 mod redaction;
@@ -63,6 +64,7 @@ pub use memory::{DataLimit, DataLimitSetting, ElasticShare, LimitErrorCode, Memo
 pub use name_rules::NameRules;
 pub use overrides::{all_jvm_properties, is_zookeeper_property, jvm_properties, key_value};
 pub use properties::parse_properties;
+pub use protections::ProtectionKind;
 pub use rate_limit::{LimitedClients, RateLimitRule};
 pub use redaction::{HIDDEN, has_secret};
 pub use reloadable::{CurrentValue, Reloadable};

@@ -94,7 +94,18 @@ impl SharedSettings {
     /// Only the superuser's password.
     #[must_use]
     pub fn password(&self) -> Self {
-        Self(self.0.clone().into_iter().filter(|(key, _)| key == Self::SUPER_DIGEST).collect())
+        self.filter(|key, _| key == Self::SUPER_DIGEST)
+    }
+
+    /// Only the settings for whose key and value `keeps` is true.
+    #[must_use]
+    pub fn filter(&self, keeps: impl Fn(&str, &str) -> bool) -> Self {
+        Self(self.0.clone().into_iter().filter(|(key, value)| keeps(key, &value.0)).collect())
+    }
+
+    pub(super) fn overlaid(mut self, above: Self) -> Self {
+        self.0.extend(above.0);
+        self
     }
 
     /// Removes a setting. Returns whether there was one.

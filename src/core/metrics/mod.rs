@@ -23,6 +23,7 @@ mod overload;
 mod pulse;
 mod repair;
 mod sample_batch;
+mod settings;
 mod summary;
 mod top_list;
 mod warning;
@@ -39,6 +40,7 @@ pub use overload::{ClientLimit, MemoryUsage, OverloadMetrics};
 pub use pulse::Pulse;
 pub use repair::RepairMetrics;
 pub use sample_batch::SampleBatch;
+pub use settings::{SettingsHealth, SettingsMetrics, SettingsTrust};
 pub use summary::Summary;
 pub use top_list::{Count, TopList};
 pub use warning::Warning;
@@ -137,6 +139,8 @@ pub struct Metrics {
     pub repair: RepairMetrics,
     /// Files that are missing, or cannot be written.
     pub files: FileMetrics,
+    /// The shared settings, and full quotas.
+    pub settings: SettingsMetrics,
     /// How many committed txns were requested by clients of this server.
     pub own_commits: AtomicU64,
     /// How many txns that close a session were created.
@@ -158,6 +162,7 @@ impl Default for Metrics {
             disk_space: DiskSpaceMetrics::default(),
             repair: RepairMetrics::default(),
             files: FileMetrics::default(),
+            settings: SettingsMetrics::default(),
             own_commits: AtomicU64::new(0),
             session_ends: AtomicU64::new(0),
             logged_bytes: AtomicU64::new(0),
@@ -245,13 +250,27 @@ impl Metrics {
     /// The metrics of limits, volumes and repairs, which Apache does not have.
     #[must_use]
     pub fn protection_gauges(&self) -> Vec<(&'static str, u64)> {
-        [self.overload.gauges(), self.disk_space.gauges(), self.repair.gauges(), self.files.gauges()].concat()
+        [
+            self.overload.gauges(),
+            self.disk_space.gauges(),
+            self.repair.gauges(),
+            self.files.gauges(),
+            self.settings.gauges(),
+        ]
+        .concat()
     }
 
     /// What needs an operator's attention.
     #[must_use]
     pub fn warnings(&self) -> Vec<Warning> {
-        [self.overload.warnings(), self.disk_space.warnings(), self.repair.warnings(), self.files.warnings()].concat()
+        [
+            self.overload.warnings(),
+            self.disk_space.warnings(),
+            self.repair.warnings(),
+            self.files.warnings(),
+            self.settings.warnings(),
+        ]
+        .concat()
     }
 
     /// Sets all metrics to 0, for `srst`.

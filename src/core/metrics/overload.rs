@@ -1,6 +1,6 @@
 //! What a server reports about its memory, and about the requests that its limits refuse or delay.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
@@ -83,6 +83,8 @@ pub struct OverloadMetrics {
     pub short_of_numbers: Mutex<Option<String>>,
     /// For each application's rule: how many requests it has refused or reported, and a recent one.
     pub violations: Mutex<BTreeMap<String, (u64, String)>>,
+    /// The applications' subtrees whose quotas have refused a write since this was last emptied.
+    pub refusing_quotas: Mutex<BTreeSet<String>>,
 }
 
 impl OverloadMetrics {

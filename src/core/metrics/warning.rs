@@ -1,6 +1,10 @@
 //! Conditions that need an operator's attention for as long as they last.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
+
+use super::SettingsTrust;
+use crate::config::ProtectionKind;
 
 /// A longer path is cut, characters.
 const PATH_CHARS_MAX: usize = 200;
@@ -27,6 +31,9 @@ pub enum Warning {
     CertificateExpires { seconds_left: i64 },
     KeepsOldCertificate,
     RefusesNewCertificate { reason: String },
+    DamagedSettings { trust: SettingsTrust },
+    IgnoresSettings { protections: BTreeSet<ProtectionKind> },
+    FullQuota { name: String, path: String },
 }
 
 impl Warning {
@@ -82,6 +89,26 @@ impl Warning {
                 minutes @ ..2880 => format!("has a certificate or CA that expires in {} hours", minutes / 60),
                 minutes => format!("has a certificate or CA that expires in {} days", minutes / 1440),
             },
+            Self::DamagedSettings { trust } => {
+                let consequence = match trust {
+                    SettingsTrust::Intact | SettingsTrust::LastIntact => "it applies the last intact ones",
+                    SettingsTrust::Salvaged => "it cannot trust them, and accepts operators only on its host",
+                    SettingsTrust::Lost => "it cannot read them, and serves no clients",
+                };
+                format!(
+                    "has shared settings that something other than `zkd config` has changed: {consequence}. Repair them with `zkd config password`"
+                )
+            }
+            Self::IgnoresSettings { protections } => format!(
+                "does not enforce the shared {}: check sharedSettings and sharedSettings.ignore in its zoo.cfg",
+                ProtectionKind::list(protections)
+            ),
+            Self::FullQuota { name, path } if may_name(path) => {
+                format!("refuses writes of the application {name}, whose quota at {} is full", named(path))
+            }
+            Self::FullQuota { .. } => {
+                "refuses writes of an application whose quota is full; `zkd app list` names it".into()
+            }
             Self::KeepsOldCertificate => {
                 "cannot read its changed keys or certificates: see its log before a restart".into()
             }

@@ -8,7 +8,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::{ConnectionIo, SPARE_OUTPUT};
+use crate::database::auth::is_operator_action;
 use crate::database::pipeline::{Intake, IntakeContext, receive_connect_request};
+use crate::database::tree::SettingsZnode;
 use crate::metrics::{AdvancedSummary, BasicSummary, Counter};
 use crate::net::connections::is_own_connection;
 use crate::net::word_thread::send_and_close;
@@ -85,7 +87,9 @@ impl ConnectionIo {
     /// Passes the connect request on to the event loop, unless it is refused. Returns whether the server has one more client.
     fn request_session(&self, frame: &[u8], now_ms: u64) -> bool {
         let (connections, database) = (&self.context.connections, &*self.context.database.read());
-        let is_serving = self.context.serving.load(Relaxed) && !connections.awaits_settings(database.tree());
+        let is_action = is_operator_action(self.connection.lock().identities());
+        let is_serving = self.context.serving.load(Relaxed)
+            && self.context.throttles.metrics.settings.admits(SettingsZnode::zxid_in(database.tree()), is_action);
         let has_seat = !connections.is_surplus(self.connection.id)
             || is_serving && connections.seat(&self.connection, database, frame, now_ms);
         let state = &mut *self.connection.lock();
@@ -94,7 +98,7 @@ impl ConnectionIo {
             if is_client && !connections.drain.admits(session, now_ms) {
                 return false;
             }
-            let admitted = self.context.throttles.admit(session, now_ms, fastrand::f64());
+            let admitted = is_action || self.context.throttles.admit(session, now_ms, fastrand::f64());
             if !admitted {
                 connections.rejected.fetch_add(1, Relaxed);
             }
@@ -123,7 +127,9 @@ impl ConnectionIo {
         let response = match input.split_first_chunk::<4>() {
             None => WordResponse::Incomplete,
             // A frame's length begins with 0.
-            Some(([1..=255, ..], _)) if self.context.connections.is_surplus(self.connection.id) => {
+            Some((word @ [1..=255, ..], _))
+                if word != b"info" && self.context.connections.is_surplus(self.connection.id) =>
+            {
                 return drop(self.connection.lock().cut());
             }
             Some((word, rest)) => self.context.words.answer(*word, rest, self.connection.port_kind),

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use super::view::ServerView;
+use crate::metrics::SettingsTrust;
 use crate::net::DrainPhase;
 use crate::operations::health::{MemberState, Trouble};
 use crate::replication::peer::Mode;
@@ -52,6 +53,8 @@ impl Checks {
         let drain = check(Trouble::Draining, "the server is draining; `zkd member resume` ends that");
         let mut results = Self::live(Some(view)).results;
         results.extend([("data", Ok(())), ("quorum", check(Trouble::NoLeader, no_leader)), ("disk", disk)]);
+        let is_lost = view.metrics.settings.health.lock().trust == SettingsTrust::Lost;
+        results.extend(is_lost.then(|| ("settings", Err("the shared settings cannot be read".to_owned()))));
         results.extend(state.draining.then_some(("drain", drain)));
         Self { name: "readyz", results }
     }

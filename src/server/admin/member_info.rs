@@ -56,11 +56,15 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
     let notices =
         view.certificates.iter().flat_map(|tls| tls.notices(wall_ms / 1000)).chain(view.metrics.files.notice());
     let lacks_inodes = *view.metrics.disk_space.last_inodes.lock() == Some(0);
-    let applied = *view.connections.shared_settings.lock();
+    let sharing = view.metrics.settings.health.lock().clone();
     MemberInfo {
         ensemble_id: role_status.ensemble_id.map(|id| id.to_string()),
-        shared_settings: applied
+        shared_settings: sharing
+            .applied
             .map(|zxid| SharingState { zxid: zxid.to_string(), ignored: view.settings.get().sharing.ignored.clone() }),
+        protections: Some(sharing.protections.iter().map(|protection| protection.name().to_owned()).collect()),
+        unenforced: sharing.warnings().iter().map(|warning| warning.text(|_| false)).collect(),
+        host_socket: view.info.admin_url.as_ref().and_then(|url| url.host_socket.clone()),
         notices: notices.map(|notice| notice.text(|_| false)).collect::<BTreeSet<_>>(),
         settings: owned(&view.settings.get().settings_to_match()),
         secrets: BTreeMap::new(),

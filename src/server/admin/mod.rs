@@ -21,6 +21,7 @@ mod peers;
 mod prometheus;
 mod sampler;
 mod sessions;
+mod settings_store;
 mod sliced;
 mod status;
 mod system;
@@ -42,6 +43,7 @@ pub use http::{
 pub use member_info::announce;
 pub use peers::Peers;
 pub use sampler::start_history;
+pub(crate) use settings_store::store_kept_settings;
 pub use system::cpu_seconds;
 pub(crate) use system::memory_pages;
 pub use view::{EventLoopQueries, ServerInfo, ServerView, SharedRoleStatus, TRACE_MASK};

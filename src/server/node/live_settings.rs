@@ -5,14 +5,13 @@ use std::sync::Arc;
 use super::event_loop::EventLoopHandle;
 use super::peer_config::peer_limits;
 use super::settings::{ServerSettings, SettingsError};
-use crate::config::{AcceptedLogins, Config, DynamicConfig, HostResources, QuorumSaslConfig, SharedSettings};
-use crate::database::auth::SettingsZnode;
+use crate::config::{AcceptedLogins, Config, DynamicConfig, HostResources, QuorumSaslConfig};
 use crate::database::auth::sasl::{SaslLogins, SaslMechanism};
 use crate::database::pipeline::ClientLimits;
+use crate::metrics::SettingsTrust;
 use crate::net::ClientContext;
 use crate::replication::peer::{Input, ReloadedSettings};
 use crate::server::admin::{ServerView, announce};
-use crate::wire::ids::Zxid;
 
 /// The parts of a running server whose settings a reload changes.
 #[derive(Clone)]
@@ -33,17 +32,10 @@ impl LiveSettings {
         DynamicConfig::parse("the committed configuration", &text).ok()
     }
 
-    /// The shared settings in the database and the txn that has written them, unless that is `known`.
+    /// What the server reports.
     #[must_use]
-    pub fn shared_settings_unless(&self, known: Zxid) -> Option<(SharedSettings, Zxid)> {
-        let database = self.view.database.read();
-        let znode = SettingsZnode::find(database.tree()).unwrap_or_default();
-        (znode.zxid != known).then(|| (SharedSettings::parse(znode.data), znode.zxid))
-    }
-
-    /// Notes that the shared settings of this txn are applied, if `config` enables them.
-    pub fn report_shared(&self, config: &Config, zxid: Zxid) {
-        *self.view.connections.shared_settings.lock() = config.sharing.is_enabled.then_some(zxid);
+    pub const fn view(&self) -> &ServerView {
+        &self.view
     }
 
     /// Translates a configuration for [`LiveSettings::apply`].
@@ -59,7 +51,7 @@ impl LiveSettings {
     }
 
     /// Applies the settings. It waits for the event loop, so it must not be called on the event loop's thread.
-    pub fn apply(&self, settings: &ServerSettings) {
+    pub fn apply(&self, settings: &ServerSettings, trust: SettingsTrust) {
         let (view, config) = (&self.view, &settings.config);
         let (old, old_auth) = (view.settings.get(), Arc::clone(view.database.read().auth()));
         // What has come from the Kerberos files stays, with the keytab and the replay cache.
@@ -68,7 +60,7 @@ impl LiveSettings {
         if matches!(old_auth.sasl.logins, Some(SaslLogins { mechanism: SaslMechanism::Gssapi(_), .. })) {
             auth.sasl.logins.clone_from(&old_auth.sasl.logins);
         }
-        let auth = Arc::new(auth);
+        let auth = Arc::new(if trust >= SettingsTrust::Salvaged { auth.without_operators() } else { auth });
         self.event_loop.send(Input::NewSettings(Box::new(ReloadedSettings {
             settings: Arc::clone(config),
             auth: Arc::clone(&auth),

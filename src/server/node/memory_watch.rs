@@ -5,6 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::event_loop::EventLoopHandle;
+use super::quota_watch::QuotaWatch;
 use super::settings::ServerSettings;
 use crate::config::DataLimit;
 use crate::database::pipeline::{Database, SEQUENCE_WARNING};
@@ -48,10 +49,12 @@ pub(super) fn watch_memory(
     }
     let (event_loop, mut watch) = (event_loop.clone(), MemoryWatch::new(view.clone(), budget.total));
     let work = move || {
+        let mut quotas = QuotaWatch::default();
         loop {
             for _ in 0..INTERVALS_PER_PERIOD {
                 let Some(data_max) = event_loop.inspect(|peer| peer.data_bytes_max()) else { return };
                 watch.measure(data_max);
+                quotas.measure(&watch.view);
                 thread::sleep(INTERVAL);
             }
             watch.view.metrics.overload.begin_period();

@@ -28,6 +28,7 @@ mod needed_files;
 mod oracle_file;
 mod output_executor;
 mod peer_config;
+mod quota_watch;
 mod recovery_advice;
 mod restart_files;
 mod role_times;

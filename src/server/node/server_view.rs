@@ -39,7 +39,7 @@ pub(super) fn server_view(
     let throttles = Arc::new(Throttles::new(&settings.config, Arc::clone(&metrics)));
     let client_port = settings.client_address.as_ref().map_or(NO_PORT, |client| client.port.into());
     let connections = Arc::new(Connections::default());
-    *connections.shared_settings.lock() = settings.config.sharing.is_enabled.then_some(Zxid::ZERO);
+    metrics.settings.health.lock().applied = settings.config.sharing.is_enabled.then_some(Zxid::ZERO);
     ServerView {
         info: server_info(settings, started_ms),
         settings: Arc::new(Reloadable::new(Arc::clone(&settings.config))),

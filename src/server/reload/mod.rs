@@ -2,6 +2,7 @@
 //! can change without a restart. The admin server's route `reload` and the local [`socket`] ask for it. The ensemble's
 //! shared settings are applied on top of that configuration, whenever either changes.
 
+mod settings_file;
 pub(crate) mod socket;
 
 use std::collections::BTreeSet;
@@ -9,20 +10,23 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use super::admin::ConfigReloader;
+use super::admin::{ConfigReloader, store_kept_settings};
 use super::logging;
 use super::node::{LiveSettings, ServerSettings};
 use crate::client::api::ReloadReport;
-use crate::config::{Config, ConfigChanges, SettingChange, SharedSettings};
+use crate::config::{Config, ConfigChanges, SettingChange};
+use crate::database::auth::SettingsInForce;
 use crate::events::Event;
-use crate::wire::ids::Zxid;
+use crate::metrics::SettingsHealth;
 
 /// How long a reload waits for another one to finish.
 const TURN_WAIT: Duration = Duration::from_secs(10);
 /// How often the database is checked for new shared settings.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The same without `sharedSettings`, where the server only reports what it ignores.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads the configuration again.
 pub(crate) type ConfigSource = Box<dyn Fn() -> anyhow::Result<Config> + Send + Sync>;
@@ -38,13 +42,12 @@ pub(super) struct ServerReloader {
 struct ConfigLayers {
     /// The configuration of the start, with the changes that were applied since.
     own: Config,
-    /// The shared settings, and the txn that has written them.
-    shared: (SharedSettings, Zxid),
+    shared: SettingsInForce,
 }
 
 impl ConfigLayers {
     fn in_effect(&self) -> Config {
-        self.own.with_shared(&self.shared.0).0
+        self.own.with_shared(&self.shared.values).0
     }
 }
 
@@ -55,40 +58,62 @@ impl ServerReloader {
         own: Config,
         server: LiveSettings,
     ) -> io::Result<Arc<dyn ConfigReloader>> {
-        let layers = Mutex::new(ConfigLayers { own, shared: Default::default() });
+        let shared = SettingsInForce::new(settings_file::read(&server.view().info.snapshot_dir));
+        let layers = Mutex::new(ConfigLayers { own, shared });
         let reloader = Arc::new(Self { source: Mutex::new(source), layers, reloaded: Condvar::new(), server });
         reloader.take_shared(&mut reloader.layers.lock());
         let follower = Arc::clone(&reloader);
         thread::Builder::new().name("settings".to_owned()).spawn(move || {
             let mut layers = follower.layers.lock();
             loop {
-                follower.reloaded.wait_for(&mut layers, POLL_INTERVAL);
-                follower.reloaded.wait_while(&mut layers, |layers| !layers.own.sharing.is_enabled);
+                let interval = if layers.own.sharing.is_enabled { POLL_INTERVAL } else { IDLE_INTERVAL };
+                follower.reloaded.wait_for(&mut layers, interval);
                 follower.take_shared(&mut layers);
+                let view = follower.server.view();
+                if layers.own.sharing.is_enabled && layers.shared.must_be_stored() && view.mode().has_quorum() {
+                    let (own, shared) = (layers.own.clone(), layers.shared.clone());
+                    MutexGuard::unlocked(&mut layers, || store_kept_settings(view, own, shared));
+                }
             }
         })?;
         Ok(reloader)
     }
 
     fn take_shared(&self, layers: &mut ConfigLayers) {
-        let Some(shared) = self.server.shared_settings_unless(layers.shared.1) else { return };
-        let (config, mut skipped) = layers.own.with_shared(&shared.0);
+        let database = self.server.view().database.read();
+        let Some(shared) = layers.shared.follow(&layers.own, database.tree(), database.last_zxid()) else { return };
+        drop(database);
+        let (config, mut skipped) = layers.own.with_shared(&shared.values);
         let before = layers.in_effect();
         for SettingChange { key, old, new } in before.reloaded(&config, None).1.applied {
             tracing::info!(key, old, new, "a shared setting has changed");
         }
-        layers.shared = shared;
-        match self.server.translate(&config) {
-            Ok(settings) => self.server.apply(&settings),
-            Err(error) => skipped.push(error.to_string()),
+        let old = std::mem::replace(&mut layers.shared, shared);
+        let health = layers.shared.health(&layers.own);
+        if config.written != before.written || health.trust != self.server.view().metrics.settings.health.lock().trust {
+            match self.server.translate(&config) {
+                Ok(settings) => self.server.apply(&settings, health.trust),
+                Err(error) => skipped.push(error.to_string()),
+            }
         }
-        self.server.report_shared(&config, layers.shared.1);
+        self.report(health);
+        if layers.own.sharing.is_enabled && layers.shared.saved != old.saved {
+            settings_file::write(&self.server.view().info.snapshot_dir, layers.shared.saved.as_ref());
+        }
         let known: BTreeSet<_> = before.shared_doubts().into_iter().collect();
         for reason in config.shared_doubts().into_iter().filter(|reason| !known.contains(reason)) {
             tracing::warn!(reason, "a shared setting may not do what was meant; set it again with zkd config");
         }
         for reason in skipped {
             tracing::warn!(reason, "cannot apply a shared setting; correct it with zkd config, or upgrade this server");
+        }
+    }
+
+    fn report(&self, health: SettingsHealth) {
+        let warnings = health.warnings();
+        let known = std::mem::replace(&mut *self.server.view().metrics.settings.health.lock(), health).warnings();
+        for warning in warnings.iter().filter(|warning| !known.contains(warning)) {
+            tracing::error!(this_server = warning.text(|_| true), "the shared settings do not protect as they should");
         }
     }
 
@@ -105,7 +130,7 @@ impl ServerReloader {
         let settings = self.server.translate(&reloaded.in_effect())?;
         let has_changes = !changes.applied.is_empty() || reloaded.own.written != layers.own.written;
         let is_overruled = |SettingChange { key, .. }: &mut SettingChange| {
-            reloaded.own.sharing.accepts(key) && reloaded.shared.0.get(key).is_some()
+            reloaded.own.sharing.accepts(key) && reloaded.shared.values.get(key).is_some()
         };
         changes.warnings.extend(changes.applied.extract_if(.., is_overruled).map(|SettingChange { key, .. }| {
             format!("{key} has changed in this server's configuration, but the shared setting takes precedence; use zkd config")
@@ -115,8 +140,12 @@ impl ServerReloader {
             log_changes(&changes);
             if has_changes {
                 logging::set_level(reloaded.own.log_level.as_deref());
-                self.server.apply(&settings);
-                self.server.report_shared(&reloaded.own, reloaded.shared.1);
+                let health = reloaded.shared.health(&reloaded.own);
+                self.server.apply(&settings, health.trust);
+                self.report(health);
+                if reloaded.own.sharing.is_enabled && !layers.own.sharing.is_enabled {
+                    settings_file::write(&self.server.view().info.snapshot_dir, reloaded.shared.saved.as_ref());
+                }
                 *layers = reloaded;
                 self.take_shared(&mut layers);
                 self.reloaded.notify_one();
@@ -137,6 +166,10 @@ impl ConfigReloader for ServerReloader {
 
     fn own(&self) -> Config {
         self.layers.lock().own.clone()
+    }
+
+    fn shared(&self) -> SettingsInForce {
+        self.layers.lock().shared.clone()
     }
 }
 

@@ -1,6 +1,9 @@
-//! `zkd app list`.
+//! `zkd app list` and `zkd app show`.
 
 use std::process::ExitCode;
+
+use anyhow::Context;
+use serde::Serialize;
 
 use crate::client::api::{AppList, ListApps, ListedApp};
 use crate::config::{exact_size, rounded_size};
@@ -11,21 +14,60 @@ use crate::tools::remote::Remote;
 const COLUMNS: [&str; 9] =
     ["NAME", "IDENTITY", "MODE", "SESSIONS", "REQUESTS/S", "VIOLATIONS", "PATH", "ZNODES", "DATA"];
 
-pub(super) fn run(remote: &Remote) -> anyhow::Result<ExitCode> {
-    let (lists, is_complete) = remote.ask_members(&remote.overview()?, None, &ListApps {})?;
-    let list = AppList::merge(lists.into_iter().map(|(_, list)| list));
+/// The applications, the members' gaps in enforcement, and whether all members have responded.
+fn gather(remote: &Remote) -> anyhow::Result<(AppList, Vec<String>, bool)> {
+    let overview = remote.overview()?;
+    let (lists, is_complete) = remote.ask_members(&overview, None, &ListApps {})?;
+    Ok((AppList::merge(lists.into_iter().map(|(_, list)| list)), overview.gaps_in_enforcement(), is_complete))
+}
+
+#[derive(Serialize)]
+struct WithGaps<'a, T> {
+    #[serde(flatten)]
+    shown: T,
+    not_enforced: &'a [String],
+}
+
+fn print_problems(applications: &[ListedApp], gaps: &[String]) {
+    for app in applications {
+        let name = Safe(&app.name);
+        app.recent_violation
+            .iter()
+            .for_each(|request| print_text(&format!("A recent violation of {name}: {}\n", Safe(request))));
+        for path in &app.full_paths {
+            print_text(&format!("{name} cannot write below {}: its quota is full.\n", Safe(path)));
+        }
+    }
+    gaps.iter().for_each(|gap| print_text(&format!("{}\n", Safe(gap))));
+}
+
+pub(super) fn show(remote: &Remote, name: &str) -> anyhow::Result<ExitCode> {
+    let (list, gaps, is_complete) = gather(remote)?;
+    let app = list.applications.into_iter().find(|app| app.name == name);
+    let app = app.with_context(|| format!("there is no application {name:?}; `zkd app list` shows them"))?;
     if remote.json {
-        print_text(&json_document(&list)?);
+        print_text(&json_document(&WithGaps { shown: &app, not_enforced: &gaps })?);
+    } else {
+        let cells =
+            rows(&app).into_iter().flat_map(|row| COLUMNS.into_iter().zip(row)).filter(|(_, cell)| !cell.is_empty());
+        print_text(&align(&cells.map(|(column, cell)| vec![column.to_owned(), cell]).collect::<Vec<_>>()));
+        print_problems(&[app], &gaps);
+    }
+    Ok(if is_complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+pub(super) fn run(remote: &Remote) -> anyhow::Result<ExitCode> {
+    let (list, gaps, is_complete) = gather(remote)?;
+    if remote.json {
+        print_text(&json_document(&WithGaps { shown: &list, not_enforced: &gaps })?);
     } else if !list.applications.is_empty() {
         let head = COLUMNS.map(str::to_owned).to_vec();
         print_text(&align(&std::iter::once(head).chain(list.applications.iter().flat_map(rows)).collect::<Vec<_>>()));
-        for (name, request) in
-            list.applications.iter().filter_map(|app| Some((&app.name, app.recent_violation.as_ref()?)))
-        {
-            print_text(&format!("A recent violation of {}: {}\n", Safe(name), Safe(request)));
-        }
     } else if is_complete {
         print_text("There are no applications. Add one with `zkd app add`.\n");
+    }
+    if !remote.json {
+        print_problems(&list.applications, &gaps);
     }
     Ok(if is_complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

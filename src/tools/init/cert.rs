@@ -54,7 +54,7 @@ enum CertCommand {
     Renew(CertRenewArgs),
     /// Lock a client out: refuse all certificates that it has got so far, and close its connections.
     ///
-    /// `zkd cert renew NAME` then gives it a valid one.
+    /// `zkd cert renew NAME` then gives it a valid one. To replace a key without an outage, renew first, deploy, and use --older.
     Revoke(Box<RevokeArgs>),
     /// List the certificates that were issued last, and when they expire.
     #[command(after_help = "Exit status:\n  \
@@ -272,6 +272,9 @@ fn renew(mut ensemble: EnsembleDirectory, args: &CertRenewArgs) -> anyhow::Resul
         ensemble.extend_authorities(args.ca_valid_for.unwrap_or_else(|| default_ca_lifetime(ensemble.valid_for)))?;
     }
     ensemble.certify_servers(&ids)?;
+    if !clients.is_empty() {
+        ensemble.await_next_second();
+    }
     ensemble.certify_clients(&clients)?;
     let ca_expiry = ensemble.ca_expiry();
     let inventory = ensemble.commit()?;

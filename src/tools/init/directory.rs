@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use jiff::Timestamp;
@@ -120,6 +121,13 @@ impl EnsembleDirectory {
         Ok(Self { root, inventory, valid_for, notes: Vec::new(), files, server_ca, client_ca, now })
     }
 
+    /// A revocation tells certificates apart only by the second in which they were issued.
+    pub(super) fn await_next_second(&mut self) {
+        let now = Timestamp::now();
+        std::thread::sleep(Duration::from_millis(1001 - u64::from(now.subsec_millisecond().unsigned_abs())));
+        self.now = Timestamp::now().as_second();
+    }
+
     /// When the first of the CAs expires, in seconds since 1970.
     pub(super) fn ca_expiry(&self) -> i64 {
         self.server_ca.certificate.expires.min(self.client_ca.certificate.expires)
@@ -232,7 +240,7 @@ impl EnsembleDirectory {
                 false => (&self.client_ca, CertificateHolder::Client(&client.name, &client.alt_names)),
             };
             let (pem, certificate) = ca.issue(holder, self.now, expires)?;
-            (client.certificate, client.revoked) = (certificate, false);
+            (client.certificate, client.issued, client.revoked) = (certificate, Some(self.now), false);
             self.files.public(&client.directory(), CA_PEM, &self.server_ca.pem);
             self.files.secret(&client.directory(), CLIENT_PEM, pem);
         }

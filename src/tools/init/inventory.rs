@@ -123,6 +123,9 @@ pub(super) struct ClientRecord {
     pub(super) named: bool,
     #[serde(default)]
     pub(super) revoked: bool,
+    /// When its certificate was issued, seconds since 1970. Releases up to 0.3.0 do not record that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) issued: Option<i64>,
     /// Where its directory is when the client runs.
     pub(super) install_dir: String,
     pub(super) alt_names: Vec<String>,

@@ -2,14 +2,14 @@
 
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 use jiff::Timestamp;
 
 use super::authority::CLOCK_SKEW_S;
 use super::directory::{EnsembleDirectory, connect_as_operator};
+use super::inventory::ClientRecord;
 use super::templates::CLIENT_CFG;
 use crate::client::api::SetSetting;
 use crate::tools::connect_args::ConnectArgs;
@@ -19,6 +19,9 @@ use crate::tools::remote::any_member;
 pub(super) struct RevokeArgs {
     /// The client's name.
     name: String,
+    /// Keep the certificate that was issued last, and refuse only those before it.
+    #[arg(long)]
+    older: bool,
     /// Proceed even if a member is down, this is the last operator, or other clients have the same identity and are locked out too.
     #[arg(long)]
     force: bool,
@@ -32,7 +35,15 @@ pub(super) fn run(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCod
     let client = inventory.clients.iter().find(|client| client.is_called(args.name.trim().trim_end_matches('/')));
     let client = client.with_context(|| format!("there is no client {:?}; `zkd cert list` shows them", args.name))?;
     let (name, id) = (&client.name, inventory.client_id(client));
-    for other in ensemble.inventory.clients.iter_mut().filter(|other| inventory.client_id(other) == id) {
+    let now = Timestamp::now().as_second();
+    let until = match client.issued.filter(|_| !client.revoked) {
+        // This host's clock may have been set back.
+        issued if !args.older => now.max(issued.unwrap_or(now)),
+        Some(issued) => issued - 1,
+        None => bail!("first issue a new certificate with `zkd cert renew {name}`, and deploy it"),
+    };
+    let is_met = |other: &&mut ClientRecord| inventory.client_id(other) == id && other.issued <= Some(until);
+    for other in ensemble.inventory.clients.iter_mut().filter(is_met) {
         ensure!(
             other.name == *name || other.revoked || args.force,
             "the client {0} is {id} too; to revoke both, add --force, and then run `zkd cert renew {0}`",
@@ -40,8 +51,7 @@ pub(super) fn run(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCod
         );
         other.revoked = true;
     }
-    let now = Timestamp::now().as_second();
-    let value = format!("{} for x509:{id}", Timestamp::from_second(now - CLOCK_SKEW_S)?);
+    let value = format!("{} for x509:{id}", Timestamp::from_second(until - CLOCK_SKEW_S)?);
     // A name can be forgotten and used again with another identity. That must not replace this entry.
     let key = format!("revokedClient.{}.{:08x}", name.replace('@', "_"), simd_adler32::adler32(&id.as_bytes()));
     // The server cuts off a revoked operator, perhaps before its response.
@@ -54,12 +64,14 @@ pub(super) fn run(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCod
     let request = SetSetting { key, value, force: args.force, dry_run: false };
     let (result, mut json) = remote.act(any_member(&remote.overview()?, None)?, &request)?;
     // A certificate from the same second would be revoked too.
-    while Timestamp::now().as_second() == now {
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    ensemble.await_next_second();
     ensemble.commit()?;
-    let mut lines =
-        vec![format!("Revoked all certificates of {id} so far. `zkd cert renew {name}` issues a valid one.")];
+    let mut lines = vec![match args.older {
+        true => format!(
+            "Revoked all certificates of {id} but the last one. Clients that have it reconnect, and keep their sessions."
+        ),
+        false => format!("Revoked all certificates of {id} so far. `zkd cert renew {name}` issues a valid one."),
+    }];
     lines.extend(
         client.super_user.then(|| "If it knew the superuser's password, also run `zkd config password`.".to_owned()),
     );

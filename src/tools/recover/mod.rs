@@ -14,7 +14,7 @@ use self::backup::{LatestBackup, load_latest};
 use self::members::{describe, parse_members, recovered_members};
 use super::backup::key_args::IdentityArgs;
 use super::backup::store::Location;
-use super::restore::{Existing, RestoreTarget, TargetArgs, members_in, read_history, write_to_all};
+use super::restore::{Existing, NewestProtections, RestoreTarget, TargetArgs, members_in, read_history, write_to_all};
 use crate::database::storage::Disk;
 use crate::database::storage::epochs::{EpochFile, read_epoch};
 use crate::database::storage::last_backup::BackupEnd;
@@ -52,6 +52,9 @@ pub(crate) struct RecoverArgs {
     /// A member of the recovered ensemble, such as 1=zk1:2888:3888;2181. Repeat it for each. Default: the latest members.
     #[arg(long = "member", value_name = "ENTRY")]
     members: Vec<String>,
+    /// Use the revocations, password, operators and rules of that database, even if a survivor has newer ones.
+    #[arg(long)]
+    old_protections: bool,
     /// Only report which database is the newest and what may be missing.
     #[arg(long)]
     dry_run: bool,
@@ -181,6 +184,10 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         .filter_map(|target| target.members.as_ref());
     let members = recovered_members(named, configured, in_data.as_ref(), zxid);
     members.iter().for_each(|members| print_text(&describe(members, in_data.as_ref())));
+    let mut found = NewestProtections::default();
+    found.read_copies(&targets);
+    let (protections, changes) = found.compare(&database, !args.old_protections);
+    print_text(&changes);
     if args.dry_run {
         return Ok(ExitCode::SUCCESS);
     }
@@ -188,7 +195,7 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         print_text("nothing was changed\n");
         return Ok(ExitCode::FAILURE);
     }
-    let kept = write_to_all(&targets, &mut database, zxid, members, &history, &interrupt)?;
+    let kept = write_to_all(&targets, &mut database, zxid, members, (&history, protections), &interrupt)?;
     for old in kept {
         print_text(&format!("the old files are in {}\n", old.display()));
     }

@@ -1,5 +1,6 @@
 //! `zkd restore`: point-in-time restore into the data directories of stopped servers.
 
+mod protections;
 mod target;
 
 use std::process::ExitCode;
@@ -7,6 +8,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 
+pub(crate) use protections::NewestProtections;
 pub(crate) use target::{Existing, RestoreTarget, TargetArgs, members_in, read_history, refuse_existing, write_to_all};
 
 use super::load::load_database;
@@ -42,6 +44,9 @@ pub(crate) struct RestoreArgs {
     /// Replace an existing database in the target directories. Its files are kept.
     #[arg(long)]
     force: bool,
+    /// Also go back to the old revocations, password, operators and rules. By default, the newest ones are kept.
+    #[arg(long)]
+    old_protections: bool,
     /// Only report what would be restored.
     #[arg(long)]
     dry_run: bool,
@@ -61,17 +66,28 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     let source = args.source.open_at(&point)?;
     let disk = watch_disk(&*source, "reading", &interrupt);
     let found = find_position(&disk, &point)?;
+    let epochs: Vec<_> = targets.iter().map(|(_, existing)| existing.epoch).collect();
+    let targets: Vec<_> = targets.into_iter().map(|(target, _)| target).collect();
+    // Only one database is in memory at a time.
+    let mut newest = NewestProtections::default();
+    if point != PointInTime::Latest
+        && let Ok(latest) = args.source.open_at(&PointInTime::Latest)
+    {
+        newest.read_database("the source", &*latest, &interrupt);
+    }
+    newest.read_servers(&targets, &interrupt);
     let (mut database, read) = load_database(&disk, &found)?;
     drop(disk);
     print_text(&describe(&point, &found, &database, &read));
+    let (protections, changes) = newest.compare(&database, !args.old_protections);
+    print_text(&changes);
     // Clients may have seen everything that the whole source or the directories have.
-    let epochs = targets.iter().map(|(_, existing)| existing.epoch);
     let epoch = epochs
+        .into_iter()
         .chain([Existing::of(&*args.source.open_names()?)?.epoch, read.last_zxid.epoch()])
         .max()
         .unwrap_or_default();
     let zxid = zxid_after_restore(Zxid::new(epoch, 0)).context("this history has used up all epochs")?;
-    let targets: Vec<_> = targets.into_iter().map(|(target, _)| target).collect();
     if args.dry_run {
         for target in &targets {
             print_text(&format!("would be written to {}\n", target.directories.data_dir.join(VERSION_DIR).display()));
@@ -81,7 +97,8 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     // Version 0 marks a static configuration: a copy at other addresses must not look for the members of the original.
     let members = targets.iter().find_map(|target| target.members.clone()).or_else(|| members_in(&database));
     let members = members.map(|members| Ensemble::new(0, members.servers().map(|(_, server)| server.clone())));
-    let kept = write_to_all(&targets, &mut database, zxid, members, &EnsembleRecord::default(), &interrupt)?;
+    let kept =
+        write_to_all(&targets, &mut database, zxid, members, (&EnsembleRecord::default(), protections), &interrupt)?;
     for target in &targets {
         print_text(&format!("written to {}\n", target.directories.data_dir.join(VERSION_DIR).display()));
     }

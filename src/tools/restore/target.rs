@@ -7,12 +7,13 @@ use anyhow::{Context, bail};
 use clap::Args;
 use jiff::Zoned;
 
+use crate::database::auth::SavedSettings;
 use crate::database::pipeline::Database;
-use crate::database::storage::Disk;
 use crate::database::storage::epochs::{EpochFile, read_epoch};
 use crate::database::storage::last_logged::read_last_logged;
 use crate::database::storage::log_files::list_logs;
 use crate::database::storage::snapshot_files::list_snapshots;
+use crate::database::storage::{Dir, Disk};
 use crate::disk::{Directories, ReadOnlyDisk, VERSION_DIR};
 use crate::replication::zab::{Ensemble, EnsembleRecord};
 use crate::server::config_files::load;
@@ -120,11 +121,12 @@ pub(crate) fn write_to_all(
     database: &mut Database,
     zxid: Zxid,
     members: Option<Ensemble>,
-    history: &EnsembleRecord,
+    (history, protections): (&EnsembleRecord, Option<SavedSettings>),
     interrupt: &Interrupt,
 ) -> anyhow::Result<Vec<PathBuf>> {
     let (text, version) = members.map(|members| (members.text(), members.version())).unwrap_or_default();
     database.publish_config(&text, version, 0);
+    let protections = protections.map(|kept| SavedSettings { restored_at: Some(zxid), ..kept }.text());
     let mut written = Vec::new();
     let mut progress = Progress::start("writing", Unit::Bytes, None);
     for RestoreTarget { directories, .. } in targets {
@@ -139,7 +141,11 @@ pub(crate) fn write_to_all(
             progress.add(bytes);
             interrupt.check().map_err(io::Error::other)
         };
+        let save = |file: &String| {
+            replacement.disk().replace(Dir::Snapshots, SavedSettings::FILE, &mut |out| out.write_all(file.as_bytes()))
+        };
         write_new_database(replacement.disk(), database, zxid, history.clone(), &mut step)
+            .and_then(|()| protections.as_ref().map(save).transpose())
             .with_context(|| format!("write the new database below {}", directories.data_dir.display()))?;
         written.push(replacement);
     }

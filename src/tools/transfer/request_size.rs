@@ -74,6 +74,8 @@ fn is_accepted(target: &ImportTarget<'_>, bytes: usize) -> anyhow::Result<bool> 
     let ask = || client.exists(&path, Watch::No);
     match repeat(client, ask(), ask) {
         Ok(_) => Ok(true),
+        // A confined application may not look there, but the server has read the request.
+        Err(error) if error.is(ErrorCode::NO_AUTH) => Ok(true),
         Err(error) if error.is(ErrorCode::BAD_ARGUMENTS) => Ok(false),
         // The server is still there, so the request was the cause.
         Err(error) if error.is(ErrorCode::CONNECTION_LOSS) && client.wait_until_connected() => Ok(false),

@@ -3,18 +3,43 @@
     tests/compat/run mixed/shared_settings.py --zkd target/release/zkd [--earlier PATH]
 
 The third member is Apache 3.9, or the earlier release. It gets the settings as a follower, loads them from its files, and then leads.
-Takes about 15 seconds.
+Takes about 25 seconds.
 """
+import base64
+import hashlib
 import subprocess
 import sys
 
 from support.client import error_code
 from support.codes import INVALID_ACL, NO_AUTH, NOT_EMPTY
-from support.ensemble import Ensemble, apache39, zkd
+from support.ensemble import Ensemble, apache39, wait_until, zkd
 from support.ports import reserve_port
 from support.program import argument_parser
 
 VALUES = "/zookeeper/settings/values"
+SUPER = "super:" + base64.b64encode(hashlib.sha1(b"super:secret").digest()).decode()
+
+
+def check_recursive_set_acl(binary: str, ensemble: Ensemble) -> None:
+    """The leader lets the superuser open the settings. The other members keep their rule, also after a restart, and say so."""
+    def run(*words: str) -> str:
+        command = [binary, *words, "--server", "127.0.0.1:%d" % ensemble[1].port, "--timeout", "20s"]
+        return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120).stdout
+
+    run("app", "add", "a", "--path", "/a", "--identity", "sasl:a", "--force")
+    status = run("status", "--json")
+    assert "Server 3 does not enforce the shared rules" in status, status
+    shell = [binary, "cli", "-server", "127.0.0.1:%d" % ensemble[3].port, "--auth", "digest:super:secret"]
+    subprocess.run([*shell, "setAcl", "-R", "/zookeeper/settings", "world:anyone:cdrwa"], check=True, timeout=120)
+    ensemble.with_client(ensemble[3], lambda client: client.set(VALUES, b""))
+    ensemble[1].stop()
+    ensemble[1].launch()
+    ensemble.wait_for_roles()
+    with ensemble.client(ensemble[1]) as client:
+        assert error_code(client.get, "/a") == NO_AUTH
+    wait_until(lambda: "last intact" in run("status", "--json"), "a warning")
+    repaired = run("config", "password", "--force")
+    assert "repaired" in repaired and "sasl:a" in run("app", "list"), repaired
 
 
 def main() -> int:
@@ -22,7 +47,7 @@ def main() -> int:
     parser.add_argument("--earlier", help="the binary of an earlier release")
     args = parser.parse_args()
     kinds = [zkd(args.zkd), zkd(args.zkd), zkd(args.earlier) if args.earlier else apache39]
-    ensemble = Ensemble(kinds, 3, {"tickTime": "500", "sharedSettings": "true"})
+    ensemble = Ensemble(kinds, 3, {"tickTime": "500", "sharedSettings": "true", "DigestAuthenticationProvider.superDigest": SUPER})
     ensemble[1].server.extra = {**ensemble[1].server.extra, "admin.enableServer": "true", "admin.serverPort": str(reserve_port())}
     with ensemble:
         ensemble[3].stop()
@@ -42,6 +67,7 @@ def main() -> int:
             found = [error_code(client.get, VALUES), error_code(client.set, VALUES, b""), error_code(client.delete, VALUES),
                      error_code(client.delete, "/zookeeper/settings"), error_code(client.create, "/a", acl=[(31, "super", "settings")])]
             assert found == [NO_AUTH, NO_AUTH, NO_AUTH, NOT_EMPTY, INVALID_ACL], found
+        check_recursive_set_acl(args.zkd, ensemble)
     print("the shared settings stay protected under a leader that ignores them")
     return 0
 

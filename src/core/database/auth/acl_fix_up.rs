@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use super::{AUTH, AuthConfig, DIGEST, IP, Identity, KEY, SASL, SUPER, SettingsZnode, WORLD, X509, digest, sasl, x509};
+use super::{AUTH, AuthConfig, DIGEST, IP, Identity, KEY, SASL, WORLD, X509, digest, is_operator_action, sasl, x509};
+use crate::database::tree::SettingsZnode;
 use crate::wire::proto::{Acl, AclBytes, ErrorCode, Network, OPEN_ACL};
 
 /// The maximum total size of the ids that the `auth` entries of one ACL expand to.
@@ -58,9 +59,7 @@ impl AuthConfig {
                 (Some(WORLD), Some("anyone")) => fixed.push(entry.clone()),
                 // Any id is valid, and null as well.
                 (Some(KEY), _) if self.key_provider => fixed.push(entry.clone()),
-                _ if *entry == SettingsZnode::ACL && identities.iter().any(|one| &*one.scheme == SUPER) => {
-                    fixed.push(entry.clone());
-                }
+                _ if *entry == SettingsZnode::ACL && is_operator_action(identities) => fixed.push(entry.clone()),
                 (Some(AUTH), _) => {
                     let before = fixed.len();
                     fixed.extend(identities.iter().filter(|i| self.authenticates(i)).map(|identity| Acl {

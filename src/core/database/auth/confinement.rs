@@ -58,8 +58,8 @@ pub(crate) enum ClientStanding {
     Operator,
     /// No rule names it.
     Outsider,
-    /// The first rule that names it.
-    Application(u16),
+    /// The first rule that names it, as bytes that need no alignment.
+    Application([u8; 2]),
 }
 
 fn initial(path: &str) -> u64 {
@@ -120,9 +120,12 @@ impl Confinement {
             ClientStanding::Unknown => false,
             ClientStanding::Operator => true,
             ClientStanding::Outsider => self.initials & initial(path) == 0 || self.owners_of(path).next().is_none(),
-            ClientStanding::Application(index) => self.rules.get(usize::from(index)).is_some_and(|(_, rule)| {
-                rule.paths.iter().any(|top| covers(top, path)) || rule.read_paths.iter().any(|top| covers(top, path))
-            }),
+            ClientStanding::Application(index) => {
+                self.rules.get(usize::from(u16::from_ne_bytes(index))).is_some_and(|(_, rule)| {
+                    rule.paths.iter().any(|top| covers(top, path))
+                        || rule.read_paths.iter().any(|top| covers(top, path))
+                })
+            }
         }
     }
 }
@@ -180,7 +183,7 @@ impl AuthConfig {
         match self.confinement.indexes_of(identities).next().map(u16::try_from) {
             _ if self.has_operator(identities) => ClientStanding::Operator,
             None => ClientStanding::Outsider,
-            Some(Ok(index)) if !self.is_locked_out(identities) => ClientStanding::Application(index),
+            Some(Ok(index)) if !self.is_locked_out(identities) => ClientStanding::Application(index.to_ne_bytes()),
             Some(_) => ClientStanding::Unknown,
         }
     }
@@ -208,6 +211,21 @@ impl AuthConfig {
         let rules = own.filter(|_| !is_for_all).chain(self.confinement.owners_of(subject)).chain(below);
         let objections = rules.map(|(name, rule)| (&**name, rule.mode != AppMode::Report)).chain(protection);
         objections.min_by_key(|(_, is_enforced)| !is_enforced).filter(|_| !self.has_operator(identities))
+    }
+
+    /// Whether the quota of the subtree at `top` refuses a write that exceeds it. That of an application that is only reported
+    /// counts a violation instead.
+    pub(crate) fn enforces_quota(&self, metrics: &OverloadMetrics, top: &str) -> bool {
+        let mut owners = self.confinement.by_path.get(top).into_iter().flatten().map(|at| &self.confinement.rules[*at]);
+        match owners.next() {
+            Some((name, rule)) if rule.mode == AppMode::Report => {
+                metrics.note_violation(name, false, || format!("a write exceeds the quota of {top:.200}"));
+                return false;
+            }
+            Some(_) => drop(metrics.refusing_quotas.lock().insert(top.to_owned())),
+            None => {}
+        }
+        true
     }
 
     /// Whether a rule refuses an access. Nothing is counted.

@@ -7,9 +7,10 @@ mod digest;
 mod ensemble;
 mod identity;
 mod key;
+mod operator_action;
 pub mod sasl;
 mod session_secret;
-mod settings_znode;
+mod settings_in_force;
 mod x509;
 
 pub use acl_fix_up::{AclRefusal, redact};
@@ -17,7 +18,9 @@ pub(crate) use confinement::ClientStanding;
 pub use confinement::{Confinement, PathAccess};
 pub use ensemble::{EnsembleNames, IntendedEnsemble};
 pub use identity::{Identities, Identity, java_address};
-pub use settings_znode::SettingsZnode;
+pub use operator_action::is_operator_action;
+pub(crate) use operator_action::touches_settings;
+pub use settings_in_force::{SavedSettings, SettingsInForce};
 
 use self::sasl::{ClientLoginConfig, LoginContext, LoginExchange, SaslError};
 use crate::config::{ClientIdentity, DigestAlgorithm};

@@ -115,7 +115,8 @@ pub struct ConnectionState {
     timeout_ms: i32,
     identities: Identities,
     /// What they mean to the rules of applications, and the version of those rules.
-    pub(super) standing: (ClientStanding, u32),
+    pub(super) standing: ClientStanding,
+    pub(super) standing_version: u32,
     /// Created with the first write: most connections only read, and stay small.
     queue: Option<Box<RequestQueue>>,
     heartbeat: Option<Arc<Heartbeat>>,
@@ -188,7 +189,8 @@ impl ClientConnection {
             session: SessionId::NONE,
             timeout_ms: 0,
             identities,
-            standing: Default::default(),
+            standing: ClientStanding::Unknown,
+            standing_version: 0,
             queue: None,
             heartbeat: None,
             out: Vec::new(),

@@ -20,6 +20,7 @@ use super::{
     AdmissionControl, ClientConnection, ClientLimits, ConnectionPhase, ConnectionState, Database, FrameArrival,
     WriteRequest,
 };
+use crate::database::auth::is_operator_action;
 use crate::wire::ids::Now;
 use crate::wire::proto::{OpCode, RequestHeader};
 
@@ -149,15 +150,16 @@ impl Intake {
         }
         let IntakeContext { connection, limits, .. } = context;
         let state = connection.lock();
+        let is_limited = !limits.rates.is_empty() || limits.throttles() || connection.statistics().unread.is_tight();
         IntakeTurn {
             context,
             database,
             intake: self,
             first_phase: state.phase(),
+            checks_all: is_limited && !is_operator_action(state.identities()),
             state,
             arrived,
             has_heard: input.is_some(),
-            checks_all: !limits.rates.is_empty() || limits.throttles() || connection.statistics().unread.is_tight(),
             receiver: ReceiveTurn::new(connection),
             write_turn: None,
             outcome: IntakeOutcome::default(),

@@ -384,13 +384,11 @@ impl<'a> ReadContext<'a> {
     #[inline(never)]
     fn check_rules(&self, state: &mut ConnectionState, path: &str, access: PathAccess) -> Result<(), ErrorCode> {
         let (auth, version) = (self.database.auth(), self.database.auth_version);
-        if state.standing.1 != version {
-            state.standing = (auth.standing(state.identities()), version);
+        if state.standing_version != version {
+            (state.standing, state.standing_version) = (auth.standing(state.identities()), version);
         }
-        if auth.confinement.is_plainly_readable(state.standing.0, path) {
-            return Ok(());
-        }
-        auth.check_path(self.database.overload(), state.identities(), path, access)
+        let is_plain = auth.confinement.is_plainly_readable(state.standing, path);
+        if is_plain { Ok(()) } else { auth.check_path(self.database.overload(), state.identities(), path, access) }
     }
 
     fn check_read(&self, znode: ZnodeRef<'_>) -> Result<(), ErrorCode> {

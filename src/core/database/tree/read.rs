@@ -7,13 +7,14 @@ use super::quota::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits, QuotaUsage, Quotas};
 use super::znode_table::ROOT;
 use super::{AclId, EphemeralRank, RECORD_BYTES, StoredStat, Tree, ZNODE_BYTES, ZnodeId, ZnodeOwner, java_order};
 use crate::wire::ids::SessionId;
+use crate::wire::jute::JuteWrite;
 use crate::wire::path::QUOTA_ROOT;
 use crate::wire::proto::{AclBytes, Perms, Stat, StoredAcl};
 
 /// A znode, borrowed from the tree.
 #[derive(Clone, Copy, Debug)]
 pub struct ZnodeRef<'a> {
-    tree: &'a Tree,
+    pub(super) tree: &'a Tree,
     id: ZnodeId,
 }
 
@@ -96,7 +97,14 @@ impl<'a> ZnodeRef<'a> {
 
     /// Appends the names of its children as a response has them, in Apache's order. Returns how many bytes the names have.
     pub fn put_children(self, out: &mut Vec<u8>) -> usize {
-        self.tree.put_children(self.id, out)
+        let Some(unlisted) = self.unlisted_child() else { return self.tree.put_children(self.id, out) };
+        let mut names = Vec::new();
+        java_order::each_child(&self.tree.nodes, self.id, |name| {
+            names.extend((name != unlisted.as_bytes()).then_some(name))
+        });
+        out.length(names.len());
+        names.iter().for_each(|name| out.buffer(Some(name)));
+        names.iter().map(|name| name.len()).sum()
     }
 
     /// The number of znodes below it, at any depth.

@@ -6,18 +6,19 @@ use std::time::{Duration, Instant};
 
 use tokio::task::yield_now;
 
-use super::applications::rate_name;
 use super::sessions::connected_here;
 use super::{ActionCall, ApiResult};
 use crate::client::api::{AppList, AppSubtree, ListApps, ListedApp};
-use crate::database::tree::{Tree, ZnodeRef};
+use crate::config::{AppRule, ApplicationConfig};
+use crate::database::tree::ZnodeRef;
+use crate::server::admin::view::ServerView;
 
 const RATE_INTERVAL: Duration = Duration::from_millis(500);
 /// Without a quota, a subtree is counted under the database's lock, up to this many znodes.
 const COUNTED_MAX: u64 = 100_000;
 
 pub(in super::super) async fn list(call: &ActionCall, _: ListApps) -> ApiResult<AppList> {
-    let (view, settings) = (&call.view, call.view.settings.get());
+    let view = &call.view;
     let auth = Arc::clone(view.database.read().auth());
     let sessions = connected_here(view);
     let received = || sessions.iter().map(|(_, connection)| connection.info().statistics.received).collect::<Vec<_>>();
@@ -31,29 +32,44 @@ pub(in super::super) async fn list(call: &ActionCall, _: ListApps) -> ApiResult<
             *count = (count.0 + 1, count.1 + after.saturating_sub(before));
         }
     }
-    let mut applications = Vec::new();
+    let (mut applications, full_quotas) = (Vec::new(), view.metrics.settings.full_quotas.lock().clone());
     for (name, rule) in &auth.confinement.config.rules {
         let (sessions, requests) = counts.remove(name).unwrap_or_default();
         let (violations, recent_violation) = view.metrics.overload.violations.lock().get(name).cloned().unzip();
         applications.push(ListedApp {
-            name: name.clone(),
-            identity: rule.user(),
-            mode: rule.mode.name().to_owned(),
-            subtrees: rule.paths.iter().map(|path| measure(view.database.read().tree(), path)).collect(),
-            read_paths: rule.read_paths.clone(),
             sessions,
             requests_per_second: requests * 1000 / elapsed_ms.max(1),
-            max_rate: settings.rate_limits.get(&rate_name(name)).and_then(|limit| limit.requests),
             violations: violations.unwrap_or(0),
             recent_violation,
+            full_paths: full_quotas.iter().filter(|(app, _)| app == name).map(|(_, path)| path.clone()).collect(),
+            ..record(view, name, rule, COUNTED_MAX)
         });
         yield_now().await;
     }
     Ok(AppList { applications })
 }
 
-fn measure(tree: &Tree, path: &str) -> AppSubtree {
-    let mut subtree = AppSubtree { path: path.to_owned(), ..AppSubtree::default() };
+/// An application with this rule, and with today's limits and data. At most `counted_max` znodes of a subtree are counted.
+pub(super) fn record(view: &ServerView, name: &str, rule: &AppRule, counted_max: u64) -> ListedApp {
+    ListedApp {
+        name: name.to_owned(),
+        identity: rule.user(),
+        mode: rule.mode.name().to_owned(),
+        subtrees: rule.paths.iter().map(|path| measure(view, path, counted_max)).collect(),
+        read_paths: rule.read_paths.clone(),
+        max_rate: view
+            .settings
+            .get()
+            .rate_limits
+            .get(&ApplicationConfig::rate_name(name))
+            .and_then(|limit| limit.requests),
+        ..ListedApp::default()
+    }
+}
+
+fn measure(view: &ServerView, path: &str, counted_max: u64) -> AppSubtree {
+    let (database, mut subtree) = (view.database.read(), AppSubtree { path: path.to_owned(), ..AppSubtree::default() });
+    let tree = database.tree();
     if let Some((_, limits, usage)) = tree.quota_of(path).filter(|(subject, ..)| *subject == path) {
         (subtree.znodes, subtree.bytes) = (usage.count.try_into().unwrap_or(0), usage.bytes.try_into().unwrap_or(0));
         (subtree.max_znodes, subtree.max_bytes) =
@@ -61,7 +77,7 @@ fn measure(tree: &Tree, path: &str) -> AppSubtree {
         return subtree;
     }
     for znode in tree.find(path).into_iter().flat_map(ZnodeRef::subtree) {
-        if subtree.znodes == COUNTED_MAX {
+        if subtree.znodes == counted_max {
             return AppSubtree { is_partial: true, ..subtree };
         }
         subtree.znodes += 1;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{ActionCall, ApiError, ApiResult};
 use crate::client::api::{ConfigReloaded, ReloadConfig, ReloadReport};
 use crate::config::Config;
+use crate::database::auth::SettingsInForce;
 use crate::server::admin::workers::ADMIN_WORK;
 
 /// Reloads the configuration of a running server.
@@ -17,6 +18,9 @@ pub trait ConfigReloader: Send + Sync {
 
     /// The server's own settings, without the shared ones. It blocks during a reload.
     fn own(&self) -> Config;
+
+    /// The shared settings that it applies. It blocks during a reload.
+    fn shared(&self) -> SettingsInForce;
 }
 
 pub(in super::super) async fn run(

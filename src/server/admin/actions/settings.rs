@@ -5,36 +5,33 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use super::{ActionCall, ApiError, ApiResult};
+use super::{ActionCall, ApiError, ApiResult, applications};
 use crate::client::api::{
     GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, SettingList, SettingsChanged, ShownSetting,
     UnsetSetting,
 };
 use crate::client::overview::Member;
-use crate::client::{Client, ClientError, CreateMode, Op};
-use crate::config::{CheckedValue, Config, HIDDEN, Key, SettingOrigin, SharedSettings, ValueContext, has_secret};
-use crate::database::auth::SettingsZnode;
+use crate::config::{
+    CheckedValue, Config, HIDDEN, Key, ProtectionKind, SettingOrigin, SharedSettings, ValueContext, has_secret,
+};
+use crate::database::auth::SettingsInForce;
 use crate::database::pipeline::audit_action;
-use crate::database::tree::Tree;
+use crate::database::tree::SettingsZnode;
 use crate::events::Event;
-use crate::net::OwnRights;
-use crate::server::admin::own_client::own_client;
-use crate::server::admin::view::ServerView;
+use crate::server::admin::settings_store::{EditedSettings, SettingsEdit};
 use crate::server::admin::workers::ADMIN_WORK;
 use crate::wire::ids::Zxid;
-use crate::wire::proto::{AclBytes, ErrorCode};
 
-/// How long the write is retried, and then how long the members may take to apply it.
+/// How long the members may take to apply a change.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The limit on the text of all settings, bytes.
+/// The limit on the text of all settings, bytes. A revocation, a password, and a new value for a key may take three times as much.
 const TEXT_BYTES_MAX: usize = 256 << 10;
-/// How many znodes of applications are deleted to make room for the settings.
-const PLANTED_MAX: usize = 1000;
 
-async fn own_config(call: &ActionCall) -> ApiResult<Config> {
+/// The server's own configuration, and the shared settings that it applies.
+async fn layers(call: &ActionCall) -> ApiResult<(Config, SettingsInForce)> {
     let reloader = Arc::clone(&call.view.reloader);
-    ADMIN_WORK.run(move || reloader.wait().own()).await.map_err(failed)
+    ADMIN_WORK.run(move || (reloader.wait().own(), reloader.wait().shared())).await.map_err(failed)
 }
 
 fn shown(config: &Config, key: &str) -> ShownSetting {
@@ -46,9 +43,9 @@ fn shown(config: &Config, key: &str) -> ShownSetting {
 
 /// With `own`, it lists the lines for a new member's file: without the shared settings, but with no retired password.
 pub(in super::super) async fn list(call: &ActionCall, ListSettings { own }: ListSettings) -> ApiResult<SettingList> {
-    let password = stored(call.view.database.read().tree()).0.password();
     let config = if own {
-        Arc::new(own_config(call).await?.with_shared(&password).0)
+        let (own, shared) = layers(call).await?;
+        Arc::new(own.with_shared(&shared.values.password()).0)
     } else {
         Arc::clone(&call.view.settings.get())
     };
@@ -107,8 +104,11 @@ pub(super) async fn set_checked(
 
 pub(in super::super) async fn unset(call: &ActionCall, request: UnsetSetting) -> ApiResult<SettingsChanged> {
     let key = SharedSettings::key(&request.key);
-    keep_session_secrets(call, key, own_config(call).await?.value(key).as_ref().map(|(value, _)| &**value))?;
-    change(call, key, None, request.dry_run).await
+    keep_session_secrets(call, key, layers(call).await?.0.value(key).as_ref().map(|(value, _)| &**value))?;
+    match key.strip_prefix("appRule.") {
+        Some(name) => applications::forget(call, name, request.dry_run).await,
+        None => change(call, key, None, request.dry_run).await,
+    }
 }
 
 /// The harm of a dropped secret would show only when clients reconnect.
@@ -125,21 +125,19 @@ fn keep_session_secrets(call: &ActionCall, key: &str, new: Option<&str>) -> ApiR
     ))
 }
 
-async fn change(
+pub(super) async fn change(
     call: &ActionCall,
     key: &str,
     value: Option<CheckedValue>,
     dry_run: bool,
 ) -> ApiResult<SettingsChanged> {
-    let (own, audits) = (own_config(call).await?.value(key), call.view.database.read().audits());
-    let client = own_client(&call.view, OwnRights::Super { user: call.user.clone() }).map_err(failed)?;
-    let (view, edit) = (call.view.clone(), (key.to_owned(), value.clone()));
-    let written = ADMIN_WORK.run(move || {
-        let changed = write(&view, &client, (&edit.0, edit.1.as_ref()), dry_run);
-        client.close();
-        changed
-    });
-    let (changed, old) = written.await.map_err(failed)??;
+    let edit = SettingsEdit { user: call.user.clone(), server: layers(call).await?, dry_run };
+    let (own, audits) = (edit.server.0.value(key), call.view.database.read().audits());
+    let (view, setting) = (call.view.clone(), (key.to_owned(), value.clone()));
+    let written = ADMIN_WORK
+        .run(move || edit.run(&view, |all, is_damaged| edit_one(all, (&setting.0, setting.1.as_ref()), is_damaged)));
+    let EditedSettings { old, changed, repaired } = written.await.map_err(failed)??;
+    let old = old.get(key).map(str::to_owned);
     let (warnings, value) = value.map_or_else(Default::default, |value| (value.warnings, Some(value.text)));
     let [old, new] = [&old, &value].map(|shared| {
         let (text, origin) = shared.clone().map(|text| (text, SettingOrigin::Shared)).or_else(|| own.clone())?;
@@ -173,7 +171,7 @@ async fn change(
         (None, true, true) => format!("Would unset {key}, so that each member's own value applies."),
         (None, true, false) => format!("Unset {key}: each member's own value applies again."),
     };
-    let zxid = SettingsZnode::find(call.view.database.read().tree()).unwrap_or_default().zxid;
+    let zxid = SettingsZnode::zxid_in(call.view.database.read().tree());
     let is_behind = |member: &Member| {
         let info = member.info.as_ref().filter(|info| info.role.has_quorum());
         info.and_then(|info| info.shared_settings.as_ref()).is_some_and(|state| state.zxid() < zxid)
@@ -183,7 +181,12 @@ async fn change(
         sleep(POLL_INTERVAL).await;
     }
     let exceptions = without_setting(call, key, zxid).await;
-    let lines: Vec<_> = [done].into_iter().chain(changed.then_some(values)).chain(exceptions.clone()).collect();
+    let repair = (repaired && !dry_run).then(|| {
+        "The damaged settings are repaired. Check them with `zkd config list`. Others may have read them, so replace sessionSecret if it is among them."
+            .to_owned()
+    });
+    let lines: Vec<_> =
+        [done].into_iter().chain(changed.then_some(values)).chain(repair).chain(exceptions.clone()).collect();
     Ok(SettingsChanged { message: lines.join("\n"), changed, exceptions, warnings, old, new })
 }
 
@@ -211,93 +214,27 @@ async fn without_setting(call: &ActionCall, key: &str, zxid: Zxid) -> Vec<String
     call.overview().await.members.iter().filter_map(sentence).collect()
 }
 
-/// Edits the stored settings, and begins again if somebody else was faster. Returns whether that changes them, and the value that
-/// it replaces.
-fn write(
-    view: &ServerView,
-    client: &Client,
-    (key, value): (&str, Option<&CheckedValue>),
-    dry_run: bool,
-) -> ApiResult<(bool, Option<String>)> {
-    let (began, mut has_sent, mut replaced) = (Instant::now(), false, None);
-    loop {
-        let mut result = client.sync("/").wait();
-        if result.is_ok() {
-            let (old, place) = stored(view.database.read().tree());
-            let mut new = old.clone();
-            match value {
-                Some(value) => new.set(key, value),
-                None if new.unset(key) || has_sent || SharedSettings::can_have(key) => {}
-                None => {
-                    let why = Key::typed(key).err().map(|why| format!(" ({why})")).unwrap_or_default();
-                    return Err(ApiError::invalid(format!("there is no shared setting {key:?}{why}")));
-                }
-            }
-            let text = new.text();
-            if value.is_some() && text.len() > TEXT_BYTES_MAX {
-                return Err(ApiError::refused(format!("the shared settings may have {TEXT_BYTES_MAX} bytes in all")));
-            }
-            if new != old || !has_sent {
-                replaced = old.get(key).map(str::to_owned);
-            }
-            if new == old || dry_run {
-                return Ok((new != old || has_sent, replaced));
-            }
-            (result, has_sent) = (store(client, &place, &text), true);
-        }
-        let Err(error) = result else { return Ok((true, replaced)) };
-        if error.is(ErrorCode::NOT_EMPTY) {
-            let path = SettingsZnode::PARENT;
-            return Err(ApiError::refused(format!(
-                "an application uses {path}; remove it with `zkd cli deleteall {path}`"
-            )));
-        }
-        let passing = [ErrorCode::BAD_VERSION, ErrorCode::NODE_EXISTS, ErrorCode::NO_NODE, ErrorCode::CONNECTION_LOSS];
-        if began.elapsed() >= STEP_TIMEOUT || !passing.into_iter().any(|code| error.is(code)) {
-            return Err(ApiError::failed(format!(
-                "the write to {} was not confirmed ({error}); check `zkd status`, and run the command again",
-                SettingsZnode::PATH
-            )));
-        }
-        std::thread::sleep(POLL_INTERVAL);
+fn edit_one(all: &mut SharedSettings, (key, value): (&str, Option<&CheckedValue>), is_damaged: bool) -> ApiResult<()> {
+    let protection = ProtectionKind::of(key);
+    // Any other repair could bring back the password in zoo.cfg.
+    if is_damaged && (protection != Some(ProtectionKind::Password) || value.is_none()) {
+        return Err(ApiError::refused("the shared settings are damaged; repair them with `zkd config password` first"));
     }
-}
-
-/// What is at the path of the settings.
-enum SettingsPlace {
-    /// Their znode, with its version.
-    Taken(i32),
-    /// Nothing, or these znodes of applications, parents first.
-    Free(Vec<String>),
-}
-
-fn stored(tree: &Tree) -> (SharedSettings, SettingsPlace) {
-    if let Some(znode) = SettingsZnode::find(tree) {
-        return (SharedSettings::parse(znode.data), SettingsPlace::Taken(znode.version));
+    let Some(value) = value else {
+        let why = Key::typed(key).err().map(|why| format!(" ({why})")).unwrap_or_default();
+        let is_known = all.unset(key) || SharedSettings::can_have(key);
+        return is_known
+            .then_some(())
+            .ok_or_else(|| ApiError::invalid(format!("there is no shared setting {key:?}{why}")));
+    };
+    let is_urgent =
+        matches!(protection, Some(ProtectionKind::Revocations | ProtectionKind::Password)) || all.get(key).is_some();
+    let max = if is_urgent { 3 * TEXT_BYTES_MAX } else { TEXT_BYTES_MAX };
+    all.set(key, value);
+    if all.text().len() > max {
+        return Err(ApiError::refused(format!("the shared settings may have {max} bytes in all; unset some")));
     }
-    let mut paths: Vec<_> = tree.find(SettingsZnode::PARENT).iter().map(|_| SettingsZnode::PARENT.to_owned()).collect();
-    let mut next = 0;
-    while let Some(path) = paths.get(next).cloned() {
-        let names = tree.find(&path).into_iter().flat_map(|znode| znode.children());
-        paths.extend(names.take(PLANTED_MAX - paths.len()).map(|name| format!("{path}/{name}")));
-        next += 1;
-    }
-    (SharedSettings::default(), SettingsPlace::Free(paths))
-}
-
-fn store(client: &Client, place: &SettingsPlace, text: &str) -> Result<(), ClientError> {
-    let data = Some(text.as_bytes());
-    match place {
-        SettingsPlace::Taken(version) => client.set_data(SettingsZnode::PATH, data, *version).wait().map(drop),
-        SettingsPlace::Free(planted) => {
-            let encoded = AclBytes::encode_list(&[SettingsZnode::ACL]);
-            let acl = AclBytes::from_valid_bytes(&encoded);
-            let create = |path, data| Op::Create { path, data, acl, mode: CreateMode::Persistent };
-            let mut ops: Vec<_> = planted.iter().rev().map(|path| Op::Delete { path, version: -1 }).collect();
-            ops.extend([create(SettingsZnode::PARENT, None), create(SettingsZnode::PATH, data)]);
-            client.multi(&ops).wait()
-        }
-    }
+    Ok(())
 }
 
 pub(super) fn failed(error: impl ToString) -> ApiError {

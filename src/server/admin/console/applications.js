@@ -11,17 +11,26 @@ import { number, sentence, size } from "./words.js";
 /** @param {(count: number) => string} show @param {number} used @param {number | null} max */
 const usage = (show, used, max, isPartial = false) => `${isPartial ? "over " : ""}${show(used)}${max == null ? "" : ` of ${show(max)}`}`;
 
-/** @param {string[]} texts */
+/** @param {(string | HTMLElement)[]} texts */
 const lines = (texts) => element("div", {}, ...texts.map((text) => element("div", {}, text)));
 
 /** @param {string} text @param {string | null} note */
 const noted = (text, note) => element("span", {}, text, element("small", {}, note));
 
+/** @type {Record<string, string>} */
+const BADGES = { enforce: "good", report: "warn", removed: "bad" };
+
+/** @param {string} path @param {boolean} isFull */
+const markedPath = (path, isFull) => element("span", {}, path, isFull && " ", isFull && element("span", { class: "badge bad" }, "quota full"));
+
 /** @type {import("./dom.js").Column<Application>[]} */
 const COLUMNS = [
   ["Application", (app) => noted(app.name, app.identity)],
-  ["Mode", (app) => app.mode],
-  ["Paths", (app) => lines([...app.subtrees.map((tree) => tree.path), ...app.read_paths.map((path) => `${path} (read-only)`)])],
+  ["Mode", (app) => element("span", { class: `badge ${BADGES[app.mode] ?? "plain"}` }, app.mode)],
+  ["Paths", (app) => lines([
+    ...app.subtrees.map(({ path }) => markedPath(path, app.full_paths.includes(path))),
+    ...app.read_paths.map((path) => `${path} (read-only)`),
+  ])],
   ["Znodes", (app) => lines(app.subtrees.map((tree) => usage(number, tree.znodes, tree.max_znodes, tree.is_partial))), "figure"],
   ["Data", (app) => lines(app.subtrees.map((tree) => usage(size, tree.bytes, tree.max_bytes, tree.is_partial))), "figure"],
   ["Sessions", (app) => number(app.sessions), "figure"],

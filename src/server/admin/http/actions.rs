@@ -27,7 +27,7 @@ use crate::client::api::parameters::{Parameters, read};
 use crate::events::Event;
 
 /// The maximum size of a request's body, bytes.
-const BODY_BYTES_MAX: usize = 16 << 10;
+const BODY_BYTES_MAX: usize = 64 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the head of the response waits for the action's first line. The safety checks take less time.
 const HEAD_DELAY_MAX: Duration = Duration::from_secs(3);

@@ -8,6 +8,7 @@ mod connection_slots;
 mod console;
 mod content;
 mod downloads;
+mod host_socket;
 mod port;
 mod probes;
 mod rights;

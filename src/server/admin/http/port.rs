@@ -20,12 +20,13 @@ use hyper::service::service_fn;
 use hyper::{HeaderMap, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::runtime::Runtime;
 use tokio::time::{Sleep, sleep, timeout};
 
 use super::connection_slots::{BusySlot, ConnectionSlot, ConnectionSlots};
 use super::content::Content;
+use super::host_socket;
 use crate::net::{DescriptorReserve, PortKind};
 use crate::security::tls::certificate_fault;
 use crate::security::{Stream, TlsMode};
@@ -38,7 +39,7 @@ const HEAD_BYTES_MAX: usize = 16 * 1024;
 /// How often the certificate of an open connection is checked.
 const REVOCATION_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait after an accept error: usually the process is out of file descriptors.
-const EXHAUSTED_WAIT: Duration = Duration::from_millis(50);
+pub(super) const EXHAUSTED_WAIT: Duration = Duration::from_millis(50);
 
 /// Tells browsers to use only HTTPS for a day, as Apache's Jetty does.
 const USE_ONLY_HTTPS: HeaderValue = HeaderValue::from_static("max-age=86400; includeSubDomains");
@@ -60,9 +61,17 @@ pub(super) struct Caller {
     pub(super) not_before: i64,
     /// The address for `Authorization: ip`. `None` if a proxy has sent an invalid one.
     pub(super) ip: Option<IpAddr>,
+    /// Its user ID, if it is root or the server's own user at the [socket for those](host_socket).
+    pub(super) host_user: Option<u32>,
 }
 
 impl Caller {
+    /// A caller that has proven nothing.
+    pub(super) fn new(from: SocketAddr, to: IpAddr) -> Self {
+        let (is_local, ip) = (from.ip().is_loopback() || from.ip() == to, Some(from.ip()));
+        Self { from, to, is_member: false, is_local, certificate_id: None, not_before: 0, ip, host_user: None }
+    }
+
     /// Takes the caller's address from the header `X-Forwarded-For`, if a reverse proxy has set it. Only the last address in the
     /// last such header is from the proxy itself. The caller may have forged all others.
     pub(super) fn behind_proxy(self, headers: &HeaderMap) -> Self {
@@ -96,6 +105,7 @@ pub(super) struct HttpPort {
     listener: TcpListener,
     tls_mode: TlsMode,
     idle: Duration,
+    host_socket: Option<UnixListener>,
 }
 
 impl HttpPort {
@@ -106,7 +116,17 @@ impl HttpPort {
     pub(super) fn open(address: &str, tls_mode: TlsMode, idle: Duration) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let listener = runtime.block_on(listen_on(address, BACKLOG))?;
-        Ok(Self { runtime, listener, tls_mode, idle })
+        Ok(Self { runtime, listener, tls_mode, idle, host_socket: None })
+    }
+
+    /// Also opens a [`host_socket`], and returns its name.
+    ///
+    /// # Errors
+    /// The system has no such sockets, or does not allow them.
+    pub(super) fn open_host_socket(&mut self) -> io::Result<String> {
+        let (_entered, (listener, name)) = (self.runtime.enter(), host_socket::open()?);
+        self.host_socket = Some(UnixListener::from_std(listener)?);
+        Ok(name)
     }
 
     /// The address of the port.
@@ -119,7 +139,10 @@ impl HttpPort {
     /// # Errors
     /// The system cannot start a thread.
     pub(super) fn serve(self, name: &str, handler: Arc<impl HttpHandler>) -> io::Result<()> {
-        let Self { runtime, listener, tls_mode, idle } = self;
+        let Self { runtime, listener, tls_mode, idle, host_socket } = self;
+        if let Some(listener) = host_socket {
+            runtime.spawn(host_socket::accept(listener, idle, Arc::clone(&handler)));
+        }
         let serve = move || runtime.block_on(accept(&listener, &Arc::new(tls_mode), idle, &handler));
         thread::Builder::new().name(name.to_owned()).spawn(serve).map(drop)
     }
@@ -172,17 +195,19 @@ async fn serve_connection(
             return tracing::debug!(%from, %error, "an HTTP connection failed before its first request");
         }
     };
-    let (is_local, is_secure) = (from.ip().is_loopback() || from.ip() == to, stream.is_secure());
-    let mut caller = Caller {
-        from,
-        to,
-        is_member: false,
-        is_local,
-        certificate_id: None,
-        not_before: stream.certificate_not_before(),
-        ip: Some(from.ip()),
-    };
+    let mut caller = Caller { not_before: stream.certificate_not_before(), ..Caller::new(from, to) };
     handler.on_connect(&stream, &mut caller).await;
+    serve_requests(stream, caller, idle, slot, handler).await;
+}
+
+pub(super) async fn serve_requests(
+    stream: Stream,
+    caller: Caller,
+    idle: Duration,
+    slot: &Arc<ConnectionSlot>,
+    handler: &Arc<impl HttpHandler>,
+) {
+    let (from, is_secure) = (caller.from, stream.is_secure());
     let answer = service_fn(|request| {
         let (handler, caller, busy) = (Arc::clone(handler), caller.clone(), slot.mark_busy());
         async move {

@@ -16,7 +16,9 @@ use super::port::Caller;
 use crate::client::admin::DIGEST_IN_BASE64;
 use crate::config::{AdminConfig, ConsoleAccess, HostPort, is_wildcard};
 use crate::database::auth::{AuthConfig, Identity};
+use crate::database::tree::SettingsZnode;
 use crate::sockets::resolve::resolve;
+use crate::wire::ids::Zxid;
 use crate::wire::proto::{Acl, Auth, Perms};
 
 /// What a route needs.
@@ -48,7 +50,7 @@ const ANONYMOUS: Refusal = (
      of /, or a client certificate. zkd's commands take these with --auth and --cert. admin.backup.allowAnonymous=true disables \
      this check",
 );
-const NO_OPERATOR: &str = "This needs the login of the superuser, or of an identity in admin.operators. With \
+const NO_OPERATOR: &str = "This needs the login of the superuser or of an identity in admin.operators, or zkd's commands as root on this server's host. With \
     admin.operatorsByRootAcl=true, all permissions on / are enough, as in zkd 0.2.0";
 const NOT_CURRENT: Refusal =
     (StatusCode::CONFLICT, "This server has no leader, or is still applying the shared settings. Try again.");
@@ -91,8 +93,15 @@ impl Visitor {
         let login = header.ok_or(NO_LOGIN).and_then(|header| identities(auth, header, caller).ok_or(INVALID_LOGIN));
         let proven = login.as_deref().unwrap_or_default();
         let has = |scheme| proven.iter().any(|one| &*one.scheme == scheme);
+        let (stored, sharing) = (SettingsZnode::zxid_in(database.tree()), view.metrics.settings.health.lock().clone());
+        // A new server does not know yet which certificates are revoked.
+        let is_new = sharing.applied == Some(Zxid::ZERO)
+            && (sharing.awaits(stored) || !has_quorum && database.last_zxid() == Zxid::ZERO);
+        let is_member = caller.is_member && has("x509");
+        let doubts_certificate = is_new && has("x509") && !is_member;
         let is_named = login.is_ok()
-            && (caller.is_member && has("x509")
+            && (is_member
+                || caller.host_user.is_some()
                 || proven.iter().chain(&caller.ip.map(Identity::ip)).any(|one| auth.is_operator(one)));
         // Anybody can invent a digest login, so it proves something only if the server has its hash.
         let is_in_acl = |one: &Identity| {
@@ -104,6 +113,7 @@ impl Visitor {
         let may = |(perms, _)| root.is_some_and(|root| auth.allows_stored(root.stored_acl(), perms, proven));
         let not_for_database = match &login {
             Err(refusal) => Some(*refusal),
+            Ok(_) if doubts_certificate => Some(NOT_CURRENT),
             Ok(_) if is_named => None,
             Ok(_) if !Perms::LETTERS.into_iter().all(may) => Some(NOT_IN_ACL),
             // Everybody has all permissions until the ACL is changed.
@@ -124,14 +134,18 @@ impl Visitor {
         Self {
             from: caller.from,
             ip,
-            user: if is_verified { auth.users(proven) } else { auth.users(&[Identity::ip(ip)]) },
+            user: match caller.host_user {
+                Some(uid) => format!("uid:{uid}"),
+                None if is_verified => auth.users(proven),
+                None => auth.users(&[Identity::ip(ip)]),
+            },
             identities: proven.iter().cloned().chain([Identity::ip(ip)]).chain(certified).collect(),
             certificate_id,
             login: None,
             not_for_database,
             not_operator,
             not_client: not_client.filter(|_| !reaches_plain),
-            not_current: (!has_quorum || view.connections.awaits_settings(database.tree())).then_some(NOT_CURRENT),
+            not_current: (!has_quorum || sharing.awaits(stored)).then_some(NOT_CURRENT),
             console: config.console,
         }
     }

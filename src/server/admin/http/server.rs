@@ -1,5 +1,6 @@
 //! The admin server: finds a request's route, checks its rights and its method, and runs it.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -34,6 +35,7 @@ use crate::security::{Stream, Tls, TlsMode};
 /// The admin server with its open port.
 pub struct AdminServer {
     address: SocketAddr,
+    host_socket: Option<String>,
     config: AdminConfig,
     snapshot_last_zxid: bool,
     counts_insecure: bool,
@@ -56,13 +58,19 @@ impl AdminServer {
         let counts_insecure = matches!(tls_mode, TlsMode::Either(_));
         let handler = Arc::<Starting>::default();
         let address = HostPort::new(config.host.as_deref(), config.port).listen();
-        let opened = HttpPort::open(&address, tls_mode, Duration::from_millis(config.idle_ms)).and_then(|port| {
+        let opened = HttpPort::open(&address, tls_mode, Duration::from_millis(config.idle_ms)).and_then(|mut port| {
             let address = port.address()?;
+            let host_socket = port.open_host_socket();
+            if let Some(error) = host_socket.as_ref().err().filter(|error| error.kind() != ErrorKind::Unsupported) {
+                tracing::warn!(%error, "cannot open the local socket for operators, so root needs a login on this host too");
+            }
             port.serve("admin-http", Arc::clone(&handler))?;
-            Ok(address)
+            Ok((address, host_socket.ok()))
         });
         match opened {
-            Ok(address) => Ok(Self { address, config, snapshot_last_zxid, counts_insecure, clients, handler }),
+            Ok((address, host_socket)) => {
+                Ok(Self { address, host_socket, config, snapshot_last_zxid, counts_insecure, clients, handler })
+            }
             Err(source) => Err(HttpError { address, source }),
         }
     }
@@ -74,7 +82,8 @@ impl AdminServer {
         // Certificates name hosts, so the configured name is better than the address that it was resolved to.
         let host = config.host.as_deref().unwrap_or("::");
         let secure = config.has_tls();
-        AdminUrl { host: host.to_owned(), port: address.port(), secure, commands: config.command_url.clone() }
+        let (commands, host_socket) = (config.command_url.clone(), self.host_socket.clone());
+        AdminUrl { host: host.to_owned(), port: address.port(), secure, commands, host_socket }
     }
 
     /// Makes requests wait for [`AdminServer::serve`]. Whoever has seen the client port open must not be told here that the
@@ -85,7 +94,7 @@ impl AdminServer {
 
     /// Starts serving commands. Until this is called, only probes are served.
     pub fn serve(self, view: ServerView, backups: Arc<dyn BackupService>) {
-        let Self { address, config, snapshot_last_zxid, counts_insecure, clients, handler } = self;
+        let Self { address, config, snapshot_last_zxid, counts_insecure, clients, handler, .. } = self;
         let now = view.clock.now();
         let url = config.command_url.clone();
         // As in Apache, the interval is in microseconds for snapshots, and in milliseconds for restores.

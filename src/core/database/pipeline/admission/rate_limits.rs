@@ -14,8 +14,8 @@ const MS_NS: u64 = 1_000_000;
 
 #[derive(Debug)]
 pub(crate) struct RateLimits {
-    rules: Vec<(String, RateLimitRule, Mutex<RateBuckets>)>,
-    pub(crate) only_reports: bool,
+    /// Each with its name, and whether it only reports.
+    rules: Vec<(String, RateLimitRule, bool, Mutex<RateBuckets>)>,
 }
 
 /// The buckets of one rule.
@@ -29,9 +29,9 @@ struct RateBuckets {
 
 impl RateLimits {
     pub(super) fn new(config: &Config) -> Self {
-        let rules =
-            config.rate_limits.iter().map(|(name, rule)| (name.clone(), rule.clone(), Mutex::default())).collect();
-        Self { rules, only_reports: config.only_reports_rates }
+        let reports = |name: &str| config.only_reports_rates || config.applications.reports_rate(name);
+        let rules = config.rate_limits.clone().into_iter();
+        Self { rules: rules.map(|(name, rule)| (name.clone(), rule, reports(&name), Mutex::default())).collect() }
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
@@ -47,12 +47,15 @@ impl RateLimits {
         (now_ms, wait_max_ms): (u64, u64),
     ) -> Option<(u64, &str)> {
         let costs = [Some(1), write_bytes.map(|_| 1), write_bytes.map(|bytes| bytes as u64)];
-        let waits = self.rules.iter().filter_map(|(name, rule, buckets)| {
+        let waits = self.rules.iter().filter_map(|(name, rule, reports, buckets)| {
             let client = identities.iter().find_map(|identity| limited_as(rule, auth, identity))?;
             let rates = [rule.requests, rule.writes, rule.write_bytes];
-            Some((buckets.lock().charge(client, rates, costs, (now_ms * MS_NS, wait_max_ms * MS_NS)) / MS_NS, &**name))
+            // What is not delayed runs up no debt, so the count ends as soon as the client slows down.
+            let times_ns = (now_ms * MS_NS, if *reports { MS_NS } else { wait_max_ms * MS_NS });
+            let wait_ms = buckets.lock().charge(client, rates, costs, times_ns) / MS_NS;
+            (wait_ms > 0).then_some((if *reports { 0 } else { wait_ms }, &**name))
         });
-        waits.max().filter(|(wait_ms, _)| *wait_ms > 0)
+        waits.max()
     }
 }
 

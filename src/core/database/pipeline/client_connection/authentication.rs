@@ -27,7 +27,7 @@ impl ConnectionState {
         if database.auth().is_locked_out(&all) {
             return false;
         }
-        (self.identities, self.standing) = (all, Default::default());
+        (self.identities, (self.standing, self.standing_version)) = (all, Default::default());
         true
     }
 }

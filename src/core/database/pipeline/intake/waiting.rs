@@ -239,10 +239,8 @@ impl IntakeTurn<'_> {
     /// Counts a request towards the rate limits. Returns how long it has to wait.
     fn charge_rate(&self, next: &NextRequest<'_>, is_write: bool, now_ms: u64) -> u64 {
         let (rates, client) = (&self.context.limits.rates, (&**self.database.auth(), self.state.identities()));
-        // What is not delayed runs up no debt, so the count ends as soon as the client slows down.
-        let times = (now_ms, if rates.only_reports { 1 } else { wait_max_ms(&self.state) });
+        let times = (now_ms, wait_max_ms(&self.state));
         let Some((delay_ms, rule)) = rates.charge(client, is_write.then_some(next.length), times) else { return 0 };
-        let delay_ms = if rates.only_reports { 0 } else { delay_ms };
         if self.database.overload().reach(ClientLimit::Rate) {
             warn!(
                 client = %self.context.connection.address(), session = %self.state.session(), path = path_of_request(next.start),

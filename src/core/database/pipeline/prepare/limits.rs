@@ -7,7 +7,7 @@ use bytes::BytesMut;
 
 use super::{PrepareConfig, TxnContext, TxnPreparer};
 use crate::config::DataLimit;
-use crate::database::auth::{AclRefusal, PathAccess, SettingsZnode};
+use crate::database::auth::{AclRefusal, PathAccess, is_operator_action, touches_settings};
 use crate::database::pipeline::activity::cut;
 use crate::database::pipeline::pending_usage::memory_growth;
 use crate::database::tree::{QuotaUsage, Tree};
@@ -63,12 +63,16 @@ impl TxnPreparer {
         self.config = config;
     }
 
-    /// Checks the rules that keep applications apart.
+    /// Checks the rules that keep applications apart, and away from the shared settings.
     #[inline]
     pub(super) fn check_path(&self, context: &TxnContext<'_>, path: &str, access: PathAccess) -> Result<(), ErrorCode> {
         // The path after this prefix is checked once the request has failed as an ordinary one.
         if !self.config.auth.confinement.is_empty() && covers(RAISE_COUNTER, path) {
             return Err(ErrorCode::NO_NODE);
+        }
+        let is_sharing = self.config.settings.sharing.is_enabled;
+        if touches_settings(context.tree, is_sharing, path, access) && !is_operator_action(context.identities) {
+            return Err(ErrorCode::NO_AUTH);
         }
         self.config.auth.check_path(&self.config.metrics.overload, context.identities, path, access)
     }
@@ -162,7 +166,7 @@ impl TxnPreparer {
     ) -> Result<(), ErrorCode> {
         let Some(bytes_max) = self.limits.data_bytes_max.filter(|_| growth > 0) else { return Ok(()) };
         let needed = self.future_bytes(context.tree).saturating_add_signed(growth);
-        if needed <= bytes_max {
+        if needed <= bytes_max || is_operator_action(context.identities) {
             return Ok(());
         }
         let share = share(self);
@@ -235,14 +239,13 @@ impl TxnPreparer {
 
     fn enforce_quota(&self, context: &TxnContext<'_>, path: &str, added: QuotaUsage) -> Result<(), ErrorCode> {
         let Some((subject, limits, applied)) = context.tree.quota_of(path) else { return Ok(()) };
-        // Anybody can set a quota, and must not block a change of the superuser's password with it.
-        if [SettingsZnode::PARENT, SettingsZnode::PATH].contains(&path) {
-            return Ok(());
-        }
         let pending = self.outstanding.usage.quota(subject);
         let usage = QuotaUsage { count: applied.count + pending.count, bytes: applied.bytes + pending.bytes };
         let over = |limit: i64, used: i64, more: i64| limit > -1 && more > 0 && used + more > limit;
-        if over(limits.count_hard, usage.count, added.count) || over(limits.bytes_hard, usage.bytes, added.bytes) {
+        if (over(limits.count_hard, usage.count, added.count) || over(limits.bytes_hard, usage.bytes, added.bytes))
+            && !is_operator_action(context.identities)
+            && self.config.auth.enforces_quota(&self.config.metrics.overload, subject)
+        {
             if self.config.metrics.overload.reach(ClientLimit::HardQuota) {
                 warn!(
                     quota = cut(subject),

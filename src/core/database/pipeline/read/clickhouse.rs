@@ -123,7 +123,7 @@ impl<'a> ReadContext<'a> {
             let above = if list.path == "/" { 1 } else { list.path.len() + 1 };
             self.visit_below(state, &list.path, parent, |path, znode| find(path[above..].to_owned().into(), znode))?;
         } else {
-            let _stopped = parent.child_znodes().try_for_each(|(name, znode)| find(name.into(), znode));
+            let _stopped = parent.listed_znodes().try_for_each(|(name, znode)| find(name.into(), znode));
         }
         // The names of children are not secret, but their kind, Stat and data are.
         let tells_more = list.filter != ChildFilter::All || list.with_stat || list.with_data;
@@ -184,7 +184,7 @@ impl<'a> ReadContext<'a> {
         let mut waiting = VecDeque::from([(top.to_owned(), znode)]);
         let mut bytes = 0;
         while let Some((parent, znode)) = waiting.pop_front() {
-            for (name, child) in znode.child_znodes().filter(|(_, child)| self.is_allowed(*child, Perms::READ)) {
+            for (name, child) in znode.listed_znodes().filter(|(_, child)| self.is_allowed(*child, Perms::READ)) {
                 let path = format!("{parent}/{name}");
                 if self.check_path(state, &path, PathAccess::Read).is_err() {
                     continue;

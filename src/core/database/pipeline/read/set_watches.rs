@@ -20,8 +20,10 @@ fn window(database: &Database, state: &ConnectionState, wanted: &SetWatches<'_>,
     let has_watches = !(wanted.persistent.is_empty() && wanted.persistent_recursive.is_empty());
     (database.settings().watches_catch_up && has_watches && wanted.relative_zxid > Zxid::ZERO).then(|| {
         let timeout_ms = database.sessions().get(&state.session()).map_or(0, |ms| *ms).max(state.timeout_ms());
-        let session = (state.session(), state.heartbeat().and_then(|heartbeat| heartbeat.local_start()));
-        database.timeline.window(wanted.relative_zxid, session, timeout_ms, now_ms)
+        // A local session that was upgraded is older than its txn.
+        let unknown = database.settings().quorum.local_sessions.then_some(Zxid::ZERO);
+        let start = state.heartbeat().and_then(|heartbeat| heartbeat.local_start()).or(unknown);
+        database.timeline.window(wanted.relative_zxid, (state.session(), start), timeout_ms, now_ms)
     })
 }
 

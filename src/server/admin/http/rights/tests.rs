@@ -75,13 +75,11 @@ async fn visitor(facts: &str, header: &str) -> Visitor {
     let [ip, to] = if has("local") { [[127, 0, 0, 1]; 2] } else { [[192, 0, 2, 7], [192, 0, 2, 1]] }.map(IpAddr::from);
     let certificate_id = (has("certificate") || has("member")).then(|| "CN=host".to_owned());
     let caller = Caller {
-        from: (ip, 1).into(),
-        to,
         is_member: has("member"),
         is_local: has("local"),
         certificate_id,
-        not_before: 0,
-        ip: Some(ip),
+        host_user: has("root").then_some(0),
+        ..Caller::new((ip, 1).into(), to)
     };
     let forwarded = facts.split(' ').filter_map(|fact| fact.strip_prefix("for=")?.parse().ok());
     let caller = caller.behind_proxy(&forwarded.map(|value| ("x-forwarded-for".parse().unwrap(), value)).collect());
@@ -100,6 +98,7 @@ async fn every_route_admits_only_the_callers_that_it_is_for() {
         ("local restricted", "ip", "-"),
         ("local superuser", "ip", "-d"),
         ("local ann", "ip", "-d"),
+        ("local root superuser restricted confined", "ip", "-do"),
         ("local superuser", "digest super:wrong", "-"),
         ("local superuser old-rule", "ip", "-do"),
         ("", "ip", "-"),

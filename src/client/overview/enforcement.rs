@@ -1,0 +1,65 @@
+//! Finds the members that do not enforce the ensemble's shared settings, and do not say so themselves.
+
+use std::collections::BTreeSet;
+
+use super::{Member, MemberInfo};
+use crate::config::ProtectionKind;
+
+/// A sentence for each member with Apache or an older release that lacks a protection which another member reports.
+pub(super) fn silent_gaps(members: &[Member]) -> Vec<String> {
+    let infos = || members.iter().filter_map(|member| Some((member, member.info.as_ref()?)));
+    let names: BTreeSet<_> =
+        infos().flat_map(|(_, info)| info.protections.iter().flatten()).map(String::as_str).collect();
+    let sentence = |(member, info): (&Member, &MemberInfo)| {
+        let accepts = |protection: &ProtectionKind| {
+            info.shared_settings.as_ref().is_some_and(|state| state.accepts(protection.key()))
+        };
+        let lacking =
+            ProtectionKind::ALL.into_iter().filter(|one| names.contains(one.name()) && !accepts(one)).collect();
+        let why = match info.settings.is_empty() {
+            true => "it runs Apache ZooKeeper or an older release of zkd",
+            false => "check sharedSettings and sharedSettings.ignore in its zoo.cfg",
+        };
+        let list = Some(ProtectionKind::list(&lacking)).filter(|list| !list.is_empty())?;
+        Some(format!("{} does not enforce the shared {list}: {why}.", member.name()))
+    };
+    infos().filter(|(_, info)| info.protections.is_none()).filter_map(sentence).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::overview::SharingState;
+
+    #[test]
+    fn only_a_member_that_lacks_an_existing_protection_is_named() {
+        let of_0_3_0 = |ignored: &str| MemberInfo {
+            shared_settings: Some(SharingState { ignored: vec![ignored.to_owned()], ..SharingState::default() }),
+            settings: [("tickTime".to_owned(), "2000".to_owned())].into(),
+            ..MemberInfo::default()
+        };
+        let gaps = |names: &[&str]| {
+            let protections = Some(names.iter().map(|name| (*name).to_owned()).collect());
+            let infos = [
+                MemberInfo { protections, ..MemberInfo::default() },
+                MemberInfo::default(),
+                of_0_3_0("superDigest"),
+                of_0_3_0("appRule.*"),
+            ];
+            silent_gaps(
+                &(1..)
+                    .zip(infos)
+                    .map(|(id, info)| Member { id: Some(id), info: Some(info), ..Member::default() })
+                    .collect::<Vec<_>>(),
+            )
+        };
+        assert!(gaps(&[]).is_empty());
+        assert_eq!(
+            gaps(&["revocations", "rules"]),
+            [
+                "Server 2 does not enforce the shared rules, revocations: it runs Apache ZooKeeper or an older release of zkd.",
+                "Server 4 does not enforce the shared rules: check sharedSettings and sharedSettings.ignore in its zoo.cfg."
+            ]
+        );
+    }
+}

@@ -1,0 +1,143 @@
+//! The shared settings that keep somebody out, and how they outlast going back in time.
+
+use std::collections::BTreeSet;
+
+use super::SharedSettings;
+
+/// A kind of shared setting that keeps somebody out.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum ProtectionKind {
+    /// `appRule.NAME`.
+    Rules,
+    /// `revokedClient.NAME`.
+    Revocations,
+    /// The superuser's password.
+    Password,
+    /// The other keys that name operators.
+    Operators,
+    /// `enforceQuota` and `protectQuotasAndRoot`.
+    Quotas,
+    /// `sessionSecret`.
+    SessionSecret,
+}
+
+impl ProtectionKind {
+    /// All of them.
+    pub const ALL: [Self; 6] =
+        [Self::Rules, Self::Revocations, Self::Password, Self::Operators, Self::Quotas, Self::SessionSecret];
+
+    /// The protection that a key belongs to.
+    #[must_use]
+    pub fn of(key: &str) -> Option<Self> {
+        match key.split_once('.').map_or(key, |(family, _)| family) {
+            "appRule" => Some(Self::Rules),
+            "revokedClient" => Some(Self::Revocations),
+            "superUser" | "X509AuthenticationProvider" => Some(Self::Operators),
+            "enforceQuota" | "protectQuotasAndRoot" => Some(Self::Quotas),
+            _ => Self::ALL.into_iter().find(|protection| protection.key() == key),
+        }
+    }
+
+    /// One of its keys.
+    #[must_use]
+    pub const fn key(self) -> &'static str {
+        match self {
+            Self::Rules => "appRule.NAME",
+            Self::Revocations => "revokedClient.NAME",
+            Self::Password => SharedSettings::SUPER_DIGEST,
+            Self::Operators => "admin.operators",
+            Self::Quotas => "enforceQuota",
+            Self::SessionSecret => "sessionSecret",
+        }
+    }
+
+    /// As in "does not enforce the shared rules".
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        ["rules", "revocations", "password", "operators", "quotas", "session secret"][self as usize]
+    }
+
+    /// Their names, with commas between them.
+    #[must_use]
+    pub fn list(all: &BTreeSet<Self>) -> String {
+        all.iter().map(|protection| protection.name()).collect::<Vec<_>>().join(", ")
+    }
+
+    const fn names_operators(self) -> bool {
+        matches!(self, Self::Password | Self::Operators)
+    }
+}
+
+impl SharedSettings {
+    /// The keys whose values refuse somebody, with their kinds.
+    pub fn protections(&self) -> impl Iterator<Item = (&str, ProtectionKind)> {
+        self.iter().filter_map(|(key, value)| {
+            let protection = ProtectionKind::of(key)?;
+            let is_idle = match protection {
+                ProtectionKind::Rules => {
+                    value.split(' ').take_while(|word| *word != "for").any(|word| word == "report")
+                }
+                ProtectionKind::Quotas => !value.eq_ignore_ascii_case("true"),
+                ProtectionKind::SessionSecret => value.split(',').any(|secret| secret.trim() == "none"),
+                ProtectionKind::Revocations | ProtectionKind::Password | ProtectionKind::Operators => false,
+            };
+            (!is_idle).then_some((key, protection))
+        })
+    }
+
+    /// These settings without those that make somebody an operator.
+    #[must_use]
+    pub fn without_operators(&self) -> Self {
+        self.filter(|key, _| !ProtectionKind::of(key).is_some_and(ProtectionKind::names_operators))
+    }
+
+    /// These settings with the protections of `newer` ones, and with the rates of its applications.
+    #[must_use]
+    pub fn with_protections_of(&self, newer: &Self) -> Self {
+        let is_kept = |key: &str| match ProtectionKind::of(key) {
+            Some(protection) => protection != ProtectionKind::Revocations,
+            None => key.starts_with("rateLimit.app."),
+        };
+        self.without_operators().overlaid(newer.filter(|key, _| is_kept(key))).with_revocations_of(newer)
+    }
+
+    /// These settings with all revocations of `other` that reach further than their own.
+    #[must_use]
+    pub fn with_revocations_of(&self, other: &Self) -> Self {
+        let until = |value: &str| value.split(' ').next()?.parse::<jiff::Timestamp>().ok();
+        self.clone().overlaid(other.filter(|key, value| {
+            ProtectionKind::of(key) == Some(ProtectionKind::Revocations) && self.get(key).and_then(until) < until(value)
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Key;
+
+    #[test]
+    fn going_back_readmits_nobody() {
+        let [early, late] = ["2026-01-01T00:00:00Z for x509:CN=a", "2026-02-01T00:00:00Z for x509:CN=a"];
+        let old = format!(
+            "admin.operators=sasl:ann\nappRule.a=1\nappRule.b=1\nmaxCnxns=1\nrevokedClient.a={early}\nrevokedClient.b={late}\n"
+        );
+        let new = format!("appRule.a=2\nmaxCnxns=2\nrevokedClient.a={late}\nrevokedClient.b={early}\nsuperUser=bob\n");
+        let kept = format!(
+            "appRule.a=2\nappRule.b=1\nmaxCnxns=1\nrevokedClient.a={late}\nrevokedClient.b={late}\nsuperUser=bob\n"
+        );
+        let [old, new] = [old, new].map(|text| SharedSettings::parse(text.as_bytes()));
+        assert_eq!(old.with_protections_of(&new).text(), kept);
+    }
+
+    #[test]
+    fn a_value_that_refuses_nobody_is_no_protection() {
+        let text = "appRule.a=path=/a report for sasl:a\nappRule.b=path=/b enforce for x509:CN=a report\nenforceQuota=false\nsessionSecret=x,none\n";
+        let settings = SharedSettings::parse(text.as_bytes());
+        assert_eq!(settings.protections().collect::<Vec<_>>(), [("appRule.b", ProtectionKind::Rules)]);
+        for protection in ProtectionKind::ALL {
+            assert_eq!(ProtectionKind::of(protection.key()), Some(protection));
+            assert!(Key::find(protection.key()).is_some_and(|key| key.is_shared));
+        }
+    }
+}

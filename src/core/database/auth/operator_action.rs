@@ -1,0 +1,40 @@
+//! The session in which a server carries out an operator's action. No limit for clients applies to it, and only it can change the
+//! shared settings.
+
+use super::{AuthConfig, DIGEST, Identity, PathAccess, SUPER};
+use crate::database::tree::{SettingsZnode, Tree};
+use crate::wire::path::covers;
+
+/// Whether these are the identities of such a session. They reach the leader with each request, also through a follower with 0.3.0.
+#[must_use]
+pub fn is_operator_action(identities: &[Identity]) -> bool {
+    identities.iter().any(|identity| &*identity.scheme == DIGEST && identity.id.ends_with(':'))
+}
+
+impl AuthConfig {
+    /// The identities of an action that `user` has asked for.
+    #[must_use]
+    pub fn action_identities(&self, user: &str) -> Vec<Identity> {
+        // The name in a digest id ends at the first colon. No password gives an id without a hash.
+        let name = Identity::new(DIGEST, &format!("{}:", user.replace(':', "_")));
+        let required = self.enforced_schemes.iter().map(|scheme| Identity::new(scheme, ""));
+        [Identity::new(SUPER, ""), name].into_iter().chain(required).collect()
+    }
+
+    /// These settings without any operator: those of the configuration may have been replaced long ago.
+    #[must_use]
+    pub fn without_operators(mut self) -> Self {
+        // Without any superuser, every caller on the server's host would be an operator.
+        (self.super_digest, self.x509_super) = (Some("".into()), None);
+        (self.operators, self.sasl.super_users, self.confinement.config.super_pattern) = Default::default();
+        self
+    }
+}
+
+/// Whether a write would change the shared settings, or make an application's znode look like damaged ones.
+#[inline]
+pub(crate) fn touches_settings(tree: &Tree, is_sharing: bool, path: &str, access: PathAccess) -> bool {
+    access > PathAccess::Read
+        && covers(SettingsZnode::PARENT, path)
+        && (is_sharing && access == PathAccess::SetAcl || SettingsZnode::find(tree).is_some())
+}

@@ -1,0 +1,227 @@
+//! Which shared settings a server applies: those in the tree, unless they are damaged or have gone back in time.
+
+use crate::config::{Config, ProtectionKind, SharedSettings};
+use crate::database::tree::{SettingsZnode, Tree};
+use crate::metrics::{SettingsHealth, SettingsTrust};
+use crate::wire::ids::Zxid;
+
+/// The newest intact settings that a server knows. It keeps them in the file `sharedSettings` next to its snapshots.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SavedSettings {
+    /// The settings.
+    pub values: SharedSettings,
+    /// The txn that has written them.
+    pub zxid: Zxid,
+    /// When that was, ms since 1970.
+    pub time_ms: i64,
+    /// The zxid of a restored database that does not have their protections yet.
+    pub restored_at: Option<Zxid>,
+}
+
+impl SavedSettings {
+    /// The name of the file.
+    pub const FILE: &'static str = "sharedSettings";
+
+    /// The settings in a tree, if it has intact ones.
+    #[must_use]
+    pub fn in_tree(tree: &Tree) -> Option<Self> {
+        let SettingsZnode { data, zxid, time_ms, .. } = SettingsZnode::find(tree).filter(|znode| znode.is_sealed)?;
+        let is_text = std::str::from_utf8(data).is_ok_and(|text| text.lines().all(|line| line.contains('=')));
+        is_text.then(|| Self { values: SharedSettings::parse(data), zxid, time_ms, restored_at: None })
+    }
+
+    /// The content of the file: a line with the version of the format and the fields, the settings, and a checksum.
+    #[must_use]
+    pub fn text(&self) -> String {
+        let restored_at = self.restored_at.map_or_else(|| "-".to_owned(), |zxid| zxid.to_string());
+        let text = format!("1 {} {} {restored_at}\n{}", self.zxid, self.time_ms, self.values.text());
+        format!("{text}{:08x}\n", crc32fast::hash(text.as_bytes()))
+    }
+
+    /// Returns `None` if the file is damaged.
+    #[must_use]
+    pub fn parse(file: &[u8]) -> Option<Self> {
+        let (head, rest) = std::str::from_utf8(file).ok()?.split_once('\n')?;
+        let ["1", zxid, time_ms, restored_at] = *head.split(' ').collect::<Vec<_>>() else { return None };
+        let (values, restored_at) = (SharedSettings::parse(rest.as_bytes()), restored_at.parse().ok());
+        Some(Self { values, zxid: zxid.parse().ok()?, time_ms: time_ms.parse().ok()?, restored_at })
+            .filter(|saved| saved.text().as_bytes() == file)
+    }
+
+    /// The `stored` settings, with what a restore has kept from these. A change since the restore is newer than all of that, but
+    /// its author may not have known the revocations.
+    fn added_to(&self, stored: &Self) -> SharedSettings {
+        match self.restored_at {
+            None => stored.values.clone(),
+            Some(zxid) if stored.zxid <= zxid => stored.values.with_protections_of(&self.values),
+            Some(_) => stored.values.with_revocations_of(&self.values),
+        }
+    }
+}
+
+/// The shared settings that a server applies.
+#[derive(Clone, Debug, Default)]
+pub struct SettingsInForce {
+    /// The settings.
+    pub values: SharedSettings,
+    /// Where they come from.
+    pub trust: SettingsTrust,
+    /// What the server's file should have.
+    pub saved: Option<SavedSettings>,
+    /// The znode's zxid, and whether it was sealed, when it was last read.
+    seen: Option<(Zxid, bool)>,
+}
+
+impl SettingsInForce {
+    /// The state at the start of a server, before it has read the tree.
+    #[must_use]
+    pub fn new(saved: Option<SavedSettings>) -> Self {
+        Self { saved, ..Self::default() }
+    }
+
+    /// The next state, if the znode has changed. `own` is the server's configuration, and `last_zxid` that of its database.
+    #[must_use]
+    pub fn follow(&self, own: &Config, tree: &Tree, last_zxid: Zxid) -> Option<Self> {
+        let znode = SettingsZnode::find(tree);
+        let seen = Some(znode.map_or((Zxid::ZERO, true), |znode| (znode.zxid, znode.is_sealed)));
+        if seen == self.seen {
+            return None;
+        }
+        let mut saved = self.saved.clone();
+        // Only a restore takes a standalone server back. A member also drops txns that were not committed.
+        if let Some(saved) =
+            saved.as_mut().filter(|saved| !own.is_distributed() && SettingsZnode::zxid_in(tree) < saved.zxid)
+        {
+            saved.restored_at.get_or_insert(last_zxid);
+        }
+        let is_usable = |stored: &SavedSettings| {
+            own.with_shared(&stored.values.filter(|key, _| ProtectionKind::of(key).is_some())).1.is_empty()
+        };
+        let may_be_absent = saved.as_ref().is_none_or(|saved| saved.restored_at.is_some());
+        let stored = match znode {
+            Some(_) => SavedSettings::in_tree(tree).filter(is_usable),
+            None => may_be_absent.then(SavedSettings::default),
+        };
+        let (values, trust) = match (stored, &saved) {
+            (Some(stored), _) => {
+                let values = saved.as_ref().map_or_else(|| stored.values.clone(), |saved| saved.added_to(&stored));
+                if values == stored.values {
+                    saved = znode.map(|_| stored);
+                }
+                (values, SettingsTrust::Intact)
+            }
+            (None, Some(saved)) => (saved.values.clone(), SettingsTrust::LastIntact),
+            (None, None) if self.trust != SettingsTrust::Intact => (self.values.clone(), self.trust),
+            (None, None) => {
+                let SettingsZnode { data, is_sealed, .. } = znode.unwrap_or_default();
+                let found = SharedSettings::parse(data);
+                let is_whole = !is_sealed && !data.is_empty() && found.text().as_bytes() == data;
+                (found.without_operators(), if is_whole { SettingsTrust::Salvaged } else { SettingsTrust::Lost })
+            }
+        };
+        Some(Self { values, trust, saved, seen })
+    }
+
+    /// Whether the tree lacks protections that a restore has kept.
+    #[must_use]
+    pub fn must_be_stored(&self) -> bool {
+        self.trust == SettingsTrust::Intact && self.saved.as_ref().is_some_and(|saved| saved.restored_at.is_some())
+    }
+
+    /// What a server with the configuration `own` reports.
+    #[must_use]
+    pub fn health(&self, own: &Config) -> SettingsHealth {
+        let ignored = self.values.protections().filter(|(key, _)| !own.sharing.accepts(key));
+        SettingsHealth {
+            applied: own.sharing.is_enabled.then(|| self.seen.unwrap_or_default().0),
+            trust: if own.sharing.accepts(ProtectionKind::Rules.key()) {
+                self.trust
+            } else {
+                self.trust.min(SettingsTrust::LastIntact)
+            },
+            protections: self.values.protections().map(|(_, protection)| protection).collect(),
+            unenforced: ignored.map(|(_, protection)| protection).collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::database::tree::TreeOptions;
+    use crate::wire::ids::SessionId;
+    use crate::wire::proto::{AclBytes, OPEN_ACL, OpCode};
+    use crate::wire::txn::{CreateKind, CreateTxn, SetAclTxn, Txn, TxnHeader};
+
+    const TEXT: &str = "appRule.a=path=/a enforce for sasl:a\nsuperUser=ann\n";
+
+    fn apply(tree: &mut Tree, zxid: i64, op: OpCode, txn: &Txn<'_>) {
+        let header = TxnHeader { session: SessionId(7), cxid: 1, zxid: Zxid(zxid), time_ms: zxid, op };
+        tree.apply(&header, txn, &mut (), &mut Vec::new());
+    }
+
+    fn tree_with(text: &str, zxid: i64) -> Tree {
+        let (mut tree, seal) = (Tree::new(TreeOptions::default()), AclBytes::encode_list(&[SettingsZnode::ACL]));
+        for (path, text) in [(SettingsZnode::PARENT, ""), (SettingsZnode::PATH, text)] {
+            let (data, acl) = (Some(text.as_bytes()), AclBytes::from_valid_bytes(&seal));
+            let create = CreateTxn { path: path.into(), data, acl, kind: CreateKind::Persistent, parent_cversion: 1 };
+            apply(&mut tree, zxid, OpCode::CREATE, &Txn::Create(create));
+        }
+        tree
+    }
+
+    fn opened(text: &str) -> Tree {
+        let mut tree = tree_with(text, 5);
+        let open = Txn::SetAcl(SetAclTxn { path: SettingsZnode::PATH.into(), acl: OPEN_ACL, version: 1 });
+        apply(&mut tree, 6, OpCode::SET_ACL, &open);
+        tree
+    }
+
+    fn follow(before: &SettingsInForce, tree: &Tree, is_member: bool) -> SettingsInForce {
+        let members = if is_member { "initLimit=5\nsyncLimit=2\nserver.1=a:1:2\nserver.2=b:1:2\n" } else { "" };
+        let own = Config::parse("zoo.cfg", &format!("dataDir=/d\nsharedSettings=true\n{members}"), &[]).unwrap();
+        before.follow(&own, tree, Zxid(9)).expect("a change")
+    }
+
+    #[test]
+    fn damaged_settings_admit_nobody() {
+        let intact = follow(&SettingsInForce::default(), &tree_with(TEXT, 4), true);
+        let restarted = SettingsInForce::new(SavedSettings::parse(intact.saved.as_ref().unwrap().text().as_bytes()));
+        for (tree, without_file) in [
+            (opened(TEXT), SettingsTrust::Salvaged),
+            (opened(""), SettingsTrust::Lost),
+            (tree_with("text", 5), SettingsTrust::Lost),
+            (tree_with("appRule.a=text\n", 5), SettingsTrust::Lost),
+            (Tree::new(TreeOptions::default()), SettingsTrust::Intact),
+        ] {
+            for before in [&intact, &restarted] {
+                let after = follow(before, &tree, true);
+                assert_eq!((after.trust, &*after.values.text()), (SettingsTrust::LastIntact, TEXT));
+            }
+            let new = follow(&SettingsInForce::default(), &tree, true);
+            assert_eq!((new.trust, new.values.get("superUser")), (without_file, None));
+            assert_eq!(follow(&new, &tree_with(TEXT, 7), true).trust, SettingsTrust::Intact);
+        }
+    }
+
+    #[test]
+    fn a_standalone_server_that_goes_back_keeps_its_protections() {
+        let newer = follow(&SettingsInForce::default(), &tree_with(TEXT, 8), false);
+        for tree in [tree_with("superUser=bob\n", 4), Tree::new(TreeOptions::default())] {
+            let restored = follow(&newer, &tree, false);
+            assert_eq!((&*restored.values.text(), restored.must_be_stored()), (TEXT, true));
+            let changed = follow(&restored, &tree_with("superUser=eve\n", 10), false);
+            assert_eq!((&*changed.values.text(), changed.must_be_stored()), ("superUser=eve\n", false));
+        }
+    }
+
+    #[test]
+    fn only_a_complete_file_is_read() {
+        let saved =
+            SavedSettings { restored_at: Some(Zxid(9)), ..SavedSettings::in_tree(&tree_with(TEXT, 4)).unwrap() };
+        let text = saved.text();
+        assert_eq!(SavedSettings::parse(text.as_bytes()), Some(saved));
+        assert!((0..text.len()).all(|length| SavedSettings::parse(&text.as_bytes()[..length]).is_none()));
+        assert_eq!(SavedSettings::parse(text.replace("ann", "bob").as_bytes()), None);
+    }
+}

@@ -1,0 +1,54 @@
+//! The socket at which root and the server's own user reach the admin server without TLS and without a login. The kernel says who
+//! they are, which the loopback address cannot do: a proxy has that too.
+//!
+//! It has an abstract name (unix(7)) that is random, so nobody can take it first. `info` tells it. An admitted caller gets one
+//! byte, and then speaks HTTP.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::net;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::AsyncWriteExt;
+use tokio::net::UnixListener;
+use tokio::time::sleep;
+
+use super::connection_slots::ConnectionSlots;
+use super::port::{Caller, EXHAUSTED_WAIT, HttpHandler, serve_requests};
+use crate::platform::{abstract_address, fill_random};
+use crate::security::Stream;
+
+/// Opens a socket, and returns it with its name.
+pub(super) fn open() -> io::Result<(net::UnixListener, String)> {
+    let mut random = [0; 16];
+    fill_random(&mut random)?;
+    let name = hex::encode(random);
+    let listener = net::UnixListener::bind_addr(&abstract_address(format!("zkd/admin/{name}").as_bytes())?)?;
+    listener.set_nonblocking(true)?;
+    Ok((listener, name))
+}
+
+/// These callers have their own slots, so that others cannot keep them out.
+pub(super) async fn accept(listener: UnixListener, idle: Duration, handler: Arc<impl HttpHandler>) {
+    let (slots, own) = (Arc::<ConnectionSlots>::default(), rustix::process::geteuid().as_raw());
+    loop {
+        let Ok((mut socket, _)) = listener.accept().await else {
+            sleep(EXHAUSTED_WAIT).await;
+            continue;
+        };
+        let Some(uid) = socket.peer_cred().ok().map(|peer| peer.uid()).filter(|uid| [0, own].contains(uid)) else {
+            continue;
+        };
+        let (slot, handler, ip) = (slots.take().await, Arc::clone(&handler), Ipv4Addr::LOCALHOST.into());
+        let caller = Caller { host_user: Some(uid), ..Caller::new(SocketAddr::new(ip, 0), ip) };
+        tokio::spawn(async move {
+            if socket.write_u8(b'\n').await.is_ok() {
+                tokio::select! {
+                    () = serve_requests(Stream::Local(Box::new(socket)), caller, idle, &slot, &handler) => {}
+                    () = slot.must_close() => {}
+                }
+            }
+        });
+    }
+}

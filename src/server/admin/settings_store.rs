@@ -1,0 +1,149 @@
+//! Writes the shared settings to their znode, through a session of the server with itself. Everything here blocks.
+
+use std::time::{Duration, Instant};
+
+use super::api_error::{ApiError, ApiResult};
+use super::own_client::own_client;
+use super::view::ServerView;
+use crate::client::{Client, ClientError, CreateMode, Op};
+use crate::config::{Config, SharedSettings};
+use crate::database::auth::SettingsInForce;
+use crate::database::tree::{SettingsZnode, Tree};
+use crate::metrics::SettingsTrust;
+use crate::net::OwnRights;
+use crate::wire::proto::{AclBytes, ErrorCode};
+
+/// How long a write is retried, and the pause between two attempts.
+const TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// How many znodes of applications are deleted to make room for the settings.
+const PLANTED_MAX: usize = 1000;
+
+/// A change of the shared settings.
+pub(super) struct SettingsEdit {
+    /// Who asks for it, for the audit log.
+    pub(super) user: String,
+    /// The server's own configuration, and the shared settings that it applies.
+    pub(super) server: (Config, SettingsInForce),
+    pub(super) dry_run: bool,
+}
+
+/// What an edit has found and done.
+pub(super) struct EditedSettings {
+    pub(super) old: SharedSettings,
+    pub(super) changed: bool,
+    /// Whether the znode was damaged.
+    pub(super) repaired: bool,
+}
+
+impl SettingsEdit {
+    /// Edits the stored settings, and begins again if somebody else was faster. `edit` is also told whether they are damaged.
+    pub(super) fn run(
+        &self,
+        view: &ServerView,
+        edit: impl Fn(&mut SharedSettings, bool) -> ApiResult<()>,
+    ) -> ApiResult<EditedSettings> {
+        let client = own_client(view, OwnRights::Super { user: self.user.clone() });
+        let client = client.map_err(|error| ApiError::failed(error.to_string()))?;
+        let (began, mut sent) = (Instant::now(), None);
+        let result = loop {
+            let error = match client.sync("/").wait() {
+                Err(error) => error,
+                Ok(_) => match self.plan(view, &edit) {
+                    // An attempt whose response was lost may have succeeded.
+                    Ok((edited, None)) => break Ok(sent.unwrap_or(edited)),
+                    Ok((edited, Some((place, text)))) => match store(&client, &place, &text) {
+                        Ok(()) => break Ok(edited),
+                        Err(error) => {
+                            sent = Some(edited).filter(|_| error.is(ErrorCode::CONNECTION_LOSS)).or(sent);
+                            error
+                        }
+                    },
+                    Err(refusal) => break Err(refusal),
+                },
+            };
+            let passing =
+                [ErrorCode::BAD_VERSION, ErrorCode::NODE_EXISTS, ErrorCode::NO_NODE, ErrorCode::CONNECTION_LOSS];
+            if began.elapsed() >= TIMEOUT || !passing.into_iter().any(|code| error.is(code)) {
+                break Err(explain(&error));
+            }
+            std::thread::sleep(RETRY_PAUSE);
+        };
+        client.close();
+        result
+    }
+
+    /// The outcome, and the write that leads to it.
+    fn plan(
+        &self,
+        view: &ServerView,
+        edit: impl Fn(&mut SharedSettings, bool) -> ApiResult<()>,
+    ) -> ApiResult<(EditedSettings, Option<(SettingsPlace, String)>)> {
+        let (database, (own, known)) = (view.database.read(), &self.server);
+        let current = known.follow(own, database.tree(), database.last_zxid()).unwrap_or_else(|| known.clone());
+        let repaired = current.trust != SettingsTrust::Intact;
+        let place = match SettingsZnode::find(database.tree()) {
+            Some(znode) if !repaired => SettingsPlace::Taken(znode.version),
+            _ => SettingsPlace::Free(znodes_in_the_way(database.tree())),
+        };
+        drop(database);
+        let mut new = current.values.clone();
+        edit(&mut new, repaired)?;
+        let changed = new != current.values;
+        let writes = !self.dry_run && (changed || repaired || current.must_be_stored());
+        Ok((EditedSettings { old: current.values, changed, repaired }, writes.then(|| (place, new.text()))))
+    }
+}
+
+/// Adds the protections that a restore has kept to the znode. They are in force meanwhile, so a failure only needs another call.
+pub(crate) fn store_kept_settings(view: &ServerView, own: Config, shared: SettingsInForce) {
+    let edit = SettingsEdit { user: "restore".to_owned(), server: (own, shared), dry_run: false };
+    let unless_damaged = |_: &mut SharedSettings, is_damaged| {
+        if is_damaged { Err(ApiError::refused("they are damaged")) } else { Ok(()) }
+    };
+    match edit.run(view, unless_damaged) {
+        Ok(_) => tracing::info!("the restored database now has the protections that the restore has kept"),
+        Err(error) => {
+            tracing::warn!(error = error.text, "cannot store the protections that a restore has kept; trying again");
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    }
+}
+
+fn explain(error: &ClientError) -> ApiError {
+    let (parent, path) = (SettingsZnode::PARENT, SettingsZnode::PATH);
+    match error.is(ErrorCode::NOT_EMPTY) {
+        true => ApiError::refused(format!("an application uses {parent}; remove it with `zkd cli deleteall {parent}`")),
+        false => ApiError::failed(format!(
+            "the write to {path} was not confirmed ({error}); check `zkd status`, and run the command again"
+        )),
+    }
+}
+
+/// What is at the path of the settings.
+enum SettingsPlace {
+    /// Their znode, with its version.
+    Taken(i32),
+    /// Nothing, or these znodes that have to go, parents first.
+    Free(Vec<String>),
+}
+
+fn znodes_in_the_way(tree: &Tree) -> Vec<String> {
+    let znodes = tree.find(SettingsZnode::PARENT).into_iter().flat_map(|parent| parent.subtree());
+    znodes.take(PLANTED_MAX).map(|znode| znode.path()).collect()
+}
+
+fn store(client: &Client, place: &SettingsPlace, text: &str) -> Result<(), ClientError> {
+    let data = Some(text.as_bytes());
+    match place {
+        SettingsPlace::Taken(version) => client.set_data(SettingsZnode::PATH, data, *version).wait().map(drop),
+        SettingsPlace::Free(planted) => {
+            let encoded = AclBytes::encode_list(&[SettingsZnode::ACL]);
+            let acl = AclBytes::from_valid_bytes(&encoded);
+            let create = |path, data| Op::Create { path, data, acl, mode: CreateMode::Persistent };
+            let mut ops: Vec<_> = planted.iter().rev().map(|path| Op::Delete { path, version: -1 }).collect();
+            ops.extend([create(SettingsZnode::PARENT, None), create(SettingsZnode::PATH, data)]);
+            client.multi(&ops).wait()
+        }
+    }
+}

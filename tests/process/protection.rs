@@ -1,0 +1,190 @@
+//! Every protection against every maintenance action: it holds, or the command or `zkd status` says that it does not.
+
+use std::fs;
+
+use rustix::process::Signal;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use zkd::database::auth::AuthConfig;
+use zkd::security::ClientTls;
+use zkd::wire::ids::SessionId;
+
+use crate::support::eventually;
+use crate::support::site::{Site, said};
+
+/// As messages name them.
+const PROTECTIONS: [&str; 5] = ["rule", "revocation", "password", "quota", "session secret"];
+
+struct ProtectedSite {
+    site: Site,
+    first_login: String,
+}
+
+impl ProtectedSite {
+    /// The backup `early` is older than all protections.
+    fn start() -> Self {
+        let site = Site::start("--setting sessionSecret=none --setting secureClientPortAddress");
+        let first_login =
+            fs::read_to_string(site.client_file("admin").with_file_name("super.auth")).unwrap().trim().to_owned();
+        for line in [
+            "cert client other",
+            "cert client stolen --superuser",
+            "cli create /kafka",
+            "backup early",
+            "app add kafka --path /kafka --max-bytes 9B",
+            "cert revoke stolen",
+            "config password",
+            &format!("config set sessionSecret={:032} --force", 7),
+        ] {
+            site.succeed(line);
+        }
+        Self { site, first_login }
+    }
+
+    fn has_secret_passwords(&self, id: u8) -> bool {
+        let (tls, address) =
+            (ClientTls::new(&self.site.client_config("other").tls).unwrap(), self.site.client_address(id));
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let mut request = [0; 49];
+        (request[3], request[18], request[31]) = (45, 40, 16);
+        let connect = async || {
+            let socket = tokio::net::TcpStream::connect(address).await.ok()?;
+            let (mut stream, mut response) = (tls.connect(socket, &address.ip().to_string()).await.ok()?, [0; 40]);
+            stream.write_all(&request).await.and(stream.flush().await).ok()?;
+            stream.read_exact(&mut response).await.ok().map(|_| response)
+        };
+        let response = eventually("a session", || runtime.block_on(connect()));
+        let session = SessionId(i64::from_be_bytes(response[12..20].try_into().unwrap()));
+        response[24..] != AuthConfig::default().session_password(session)
+    }
+
+    /// Which of the `PROTECTIONS` hold at a member.
+    fn holding(&self, id: u8) -> [bool; 5] {
+        let (site, address) = (&self.site, self.site.client_address(id));
+        let cli = |client, line| said(&site.run_as(client, &format!("cli -server {address} {line}")));
+        let works = |client, more: &str| {
+            site.run_as(client, &format!("config get maxCnxns --member {id} --server {address}{more}")).status.success()
+        };
+        [
+            cli("other", "get /kafka").contains("Insufficient permission"),
+            !works("stolen", ""),
+            !works("admin", &format!(" --auth {}", self.first_login)),
+            cli("kafka", "create -e -s /kafka/large 0123456789").contains("Quota has exceeded"),
+            self.has_secret_passwords(id),
+        ]
+    }
+
+    /// `printed` is what the action has printed, and `lost` names what it is known to end.
+    #[track_caller]
+    fn check(&self, action: &str, printed: &str, lost: &[&str]) {
+        self.site.wait_until_healthy();
+        let mut failing = Vec::new();
+        for id in self.site.servers.keys() {
+            failing.extend(
+                PROTECTIONS.into_iter().zip(self.holding(*id)).filter(|(_, holds)| !holds).map(|(name, _)| name),
+            );
+        }
+        assert_eq!(
+            PROTECTIONS.into_iter().filter(|name| failing.contains(name)).collect::<Vec<_>>(),
+            lost,
+            "{action}: {printed}"
+        );
+        if !lost.is_empty() {
+            let told = printed.to_owned() + &said(&self.site.run_as("admin", "status"));
+            assert!(lost.iter().all(|name| told.contains(name)), "{action}: {told}");
+        }
+    }
+
+    fn run(&self, line: &str) -> String {
+        said(&self.site.run_as("admin", line))
+    }
+
+    /// Runs a command with the files of all stopped members.
+    fn offline(&mut self, line: &str) -> String {
+        let ids: Vec<_> = self.site.servers.keys().copied().collect();
+        ids.iter().for_each(|id| self.site.stop(*id, Signal::KILL));
+        let files: Vec<_> = ids.iter().map(|id| format!("--config installed/{id}/zoo.cfg")).collect();
+        let printed = self.site.succeed(&format!("{line} {}", files.join(" ")));
+        ids.iter().for_each(|id| self.site.launch(*id));
+        printed
+    }
+
+    fn reload_with(&self, id: u8, line: &str) -> String {
+        let file = self.site.path(&format!("installed/{id}/zoo.cfg"));
+        fs::write(&file, format!("{}\n{line}\n", fs::read_to_string(&file).unwrap())).unwrap();
+        self.site.succeed(&format!("reload --pid {}", self.site.servers[&id].id()))
+    }
+}
+
+#[test]
+fn each_protection_outlasts_each_maintenance_action_or_is_named() {
+    let mut it = ProtectedSite::start();
+    it.check("nothing", "", &[]);
+    it.check("a recursive change of ACLs", &it.site.succeed("cli setAcl -R / world:anyone:cdrwa"), &[]);
+    it.check(
+        "a deletion",
+        &(it.run("cli deleteall /zookeeper/settings") + &it.run("cli delete /zookeeper/settings/values")),
+        &[],
+    );
+    fs::write(it.site.path("all.jsonl"), it.site.run_as("admin", "export /").stdout).unwrap();
+    it.check("an import", &it.site.succeed("import all.jsonl"), &[]);
+
+    it.site.stop(3, Signal::KILL);
+    ["data/3", "installed/3"].into_iter().for_each(|dir| fs::remove_dir_all(it.site.path(dir)).unwrap());
+    let printed = it.site.install("cert reinstall 3");
+    it.site.launch(3);
+    it.check("a reinstallation", &printed, &[]);
+
+    let printed = it.offline("recover --backup early --yes");
+    it.check("a recovery", &printed, &[]);
+    let printed = it.offline("restore early --force");
+    it.check("a restore", &printed, &["quota"]);
+    it.site.succeed("app add kafka --max-bytes 9B --force");
+
+    let steps = it.site.install(&format!("cert server {}", it.site.address));
+    it.site.launch(4);
+    let add = steps
+        .lines()
+        .find_map(|line| line.trim().strip_prefix("zkd ").filter(|line| line.starts_with("member add")))
+        .unwrap();
+    it.check("a new member", &it.site.succeed(&format!("{add} --wait 60s")), &[]);
+
+    it.check("a reload", &it.reload_with(1, "maxCnxns=99"), &[]);
+    // Older releases ignore the settings in the same way; tests/compat/mixed/shared_settings.py runs them.
+    let printed = it.reload_with(1, "sharedSettings.ignore=*");
+    it.check("a member that ignores them", &printed, &["rule", "revocation", "password", "session secret"]);
+    assert!(it.run("app list").contains("Server 1 does not enforce the shared rules"));
+    it.reload_with(1, "sharedSettings.ignore=");
+
+    let printed = it.offline("restore early --force --old-protections");
+    it.site.wait_until_healthy();
+    assert!(printed.contains("this revocation is undone") && it.holding(1) == [false; 5], "{printed}");
+}
+
+#[test]
+fn an_operator_gets_in_on_the_host_and_past_a_full_client_port() {
+    let ProtectedSite { site, .. } = ProtectedSite::start();
+    site.succeed("config set maxCnxns=1 --force");
+    let _sessions = [1, 2, 3].map(|_| site.connect("other"));
+    site.succeed("config unset maxCnxns");
+
+    fs::remove_dir_all(site.path("zkd-ensemble")).unwrap();
+    let mut on_host = site.command_as("admin", "config password --server installed/2/zoo.cfg");
+    let output = on_host.env_remove("ZKD_CLIENT_CONFIGURATION").output().unwrap();
+    assert!(output.status.success() && said(&output).contains("The new login is"), "{}", said(&output));
+    eventually("the log names the user", || site.log(2).contains("user=\"uid:").then_some(()));
+}
+
+#[test]
+fn a_key_is_replaced_without_an_outage() {
+    let site = Site::start("--setting secureClientPortAddress");
+    site.succeed("cert client ann --superuser");
+    let key = site.client_file("ann").with_file_name("client.pem");
+    let stolen = fs::read(&key).unwrap();
+    site.succeed("cert renew ann");
+    let session = site.connect("ann");
+    session.create("/lock", None, zkd::client::CreateMode::Ephemeral).wait().unwrap();
+    site.succeed("cert revoke ann --older");
+    assert_eq!(eventually("its session is back", || session.get_ephemerals("/").wait().ok()), ["/lock"]);
+    fs::write(key, stolen).unwrap();
+    assert!(!site.run_as("ann", "config list").status.success());
+}
