@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Member, MemberInfo};
 use crate::config::ProtectionKind;
+use crate::wire::ids::Zxid;
 
 /// A sentence for each member with Apache or an older release that lacks a protection which another member reports.
 pub(super) fn silent_gaps(members: &[Member]) -> Vec<String> {
@@ -11,12 +12,18 @@ pub(super) fn silent_gaps(members: &[Member]) -> Vec<String> {
     let names: BTreeSet<_> =
         infos().flat_map(|(_, info)| info.protections.iter().flatten()).map(String::as_str).collect();
     let sentence = |(member, info): (&Member, &MemberInfo)| {
+        // 0.3.0 takes damaged settings for none.
+        let has_none =
+            info.role.has_quorum() && info.shared_settings.as_ref().is_some_and(|state| state.zxid() == Zxid::ZERO);
         let accepts = |protection: &ProtectionKind| {
             info.shared_settings.as_ref().is_some_and(|state| state.accepts(protection.key()))
         };
-        let lacking =
-            ProtectionKind::ALL.into_iter().filter(|one| names.contains(one.name()) && !accepts(one)).collect();
+        let lacking = ProtectionKind::ALL
+            .into_iter()
+            .filter(|one| names.contains(one.name()) && (has_none || !accepts(one)))
+            .collect();
         let why = match info.settings.is_empty() {
+            _ if has_none => "it runs an older release of zkd, and has not found them",
             true => "it runs Apache ZooKeeper or an older release of zkd",
             false => "check sharedSettings and sharedSettings.ignore in its zoo.cfg",
         };
@@ -34,7 +41,7 @@ mod tests {
     #[test]
     fn only_a_member_that_lacks_an_existing_protection_is_named() {
         let of_0_3_0 = |ignored: &str| MemberInfo {
-            shared_settings: Some(SharingState { ignored: vec![ignored.to_owned()], ..SharingState::default() }),
+            shared_settings: Some(SharingState { ignored: vec![ignored.to_owned()], zxid: "0x5".to_owned() }),
             settings: [("tickTime".to_owned(), "2000".to_owned())].into(),
             ..MemberInfo::default()
         };

@@ -103,7 +103,9 @@ impl SharedSettings {
         Self(self.0.clone().into_iter().filter(|(key, value)| keeps(key, &value.0)).collect())
     }
 
-    pub(super) fn overlaid(mut self, above: Self) -> Self {
+    /// These settings, and those `above` them.
+    #[must_use]
+    pub fn overlaid(mut self, above: Self) -> Self {
         self.0.extend(above.0);
         self
     }

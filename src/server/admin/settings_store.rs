@@ -32,8 +32,8 @@ pub(super) struct SettingsEdit {
 pub(super) struct EditedSettings {
     pub(super) old: SharedSettings,
     pub(super) changed: bool,
-    /// Whether the znode was damaged.
-    pub(super) repaired: bool,
+    /// Where the old settings have come from.
+    pub(super) trust: SettingsTrust,
 }
 
 impl SettingsEdit {
@@ -91,20 +91,20 @@ impl SettingsEdit {
         edit(&mut new, repaired)?;
         let changed = new != current.values;
         let writes = !self.dry_run && (changed || repaired || current.must_be_stored());
-        Ok((EditedSettings { old: current.values, changed, repaired }, writes.then(|| (place, new.text()))))
+        Ok((EditedSettings { old: current.values, changed, trust: current.trust }, writes.then(|| (place, new.text()))))
     }
 }
 
-/// Adds the protections that a restore has kept to the znode. They are in force meanwhile, so a failure only needs another call.
+/// Adds the protections that have outlasted a restore or damage to the znode. They are in force meanwhile, so a failure only needs another call.
 pub(crate) fn store_kept_settings(view: &ServerView, own: Config, shared: SettingsInForce) {
-    let edit = SettingsEdit { user: "restore".to_owned(), server: (own, shared), dry_run: false };
+    let edit = SettingsEdit { user: "zkd".to_owned(), server: (own, shared), dry_run: false };
     let unless_damaged = |_: &mut SharedSettings, is_damaged| {
         if is_damaged { Err(ApiError::refused("they are damaged")) } else { Ok(()) }
     };
     match edit.run(view, unless_damaged) {
-        Ok(_) => tracing::info!("the restored database now has the protections that the restore has kept"),
+        Ok(_) => tracing::info!("the shared settings have the protections again that this server has kept"),
         Err(error) => {
-            tracing::warn!(error = error.text, "cannot store the protections that a restore has kept; trying again");
+            tracing::warn!(error = error.text, "cannot store the protections that this server has kept; trying again");
             std::thread::sleep(Duration::from_secs(1));
         }
     }

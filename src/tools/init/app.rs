@@ -191,8 +191,8 @@ fn new_rule(
         id.clone_into(&mut rule.id);
     }
     let stays = |named: Option<u64>, old: Option<u64>| named.is_none_or(|named| named == old.unwrap_or(0));
-    let is_repeated = !(args.paths.is_empty() && args.read_paths.is_empty())
-        && (&rule.user(), &rule.paths, &rule.read_paths) == (&before.identity, &old_paths, &before.read_paths)
+    let is_repeated = (&args.paths, &args.read_paths) == (&old_paths, &before.read_paths)
+        && rule.user() == before.identity
         && stays(args.rate, before.max_rate)
         && before
             .subtrees

@@ -106,7 +106,15 @@ impl NewestProtections {
                 quotas.get(path).map_or("(none)", String::as_str)
             ));
         }
-        (newest.filter(|_| result != restored), lines.iter().map(|line| Safe(line).to_string() + "\n").collect())
+        let kept = newest.filter(|_| result != restored);
+        lines.extend(kept.as_ref().map(|_| {
+            "what stays is in force once this server runs zkd 0.4.0 or later; start it with the first majority"
+                .to_owned()
+        }));
+        (
+            kept.map(|kept| SavedSettings { replaced_by: Some(restored), ..kept }),
+            lines.iter().map(|line| Safe(line).to_string() + "\n").collect(),
+        )
     }
 }
 

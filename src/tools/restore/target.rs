@@ -126,7 +126,7 @@ pub(crate) fn write_to_all(
 ) -> anyhow::Result<Vec<PathBuf>> {
     let (text, version) = members.map(|members| (members.text(), members.version())).unwrap_or_default();
     database.publish_config(&text, version, 0);
-    let protections = protections.map(|kept| SavedSettings { restored_at: Some(zxid), ..kept }.text());
+    let protections = protections.as_ref().map(SavedSettings::text);
     let mut written = Vec::new();
     let mut progress = Progress::start("writing", Unit::Bytes, None);
     for RestoreTarget { directories, .. } in targets {

@@ -27,7 +27,7 @@ def check_recursive_set_acl(binary: str, ensemble: Ensemble) -> None:
         return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120).stdout
 
     run("app", "add", "a", "--path", "/a", "--identity", "sasl:a", "--force")
-    status = run("status", "--json")
+    status = run("status", "127.0.0.1:%d" % ensemble[3].port)
     assert "Server 3 does not enforce the shared rules" in status, status
     shell = [binary, "cli", "-server", "127.0.0.1:%d" % ensemble[3].port, "--auth", "digest:super:secret"]
     subprocess.run([*shell, "setAcl", "-R", "/zookeeper/settings", "world:anyone:cdrwa"], check=True, timeout=120)

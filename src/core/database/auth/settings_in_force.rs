@@ -14,8 +14,8 @@ pub struct SavedSettings {
     pub zxid: Zxid,
     /// When that was, ms since 1970.
     pub time_ms: i64,
-    /// The zxid of a restored database that does not have their protections yet.
-    pub restored_at: Option<Zxid>,
+    /// The settings that have replaced them by a restore or by damage, for as long as the tree lacks their protections.
+    pub replaced_by: Option<SharedSettings>,
 }
 
 impl SavedSettings {
@@ -27,35 +27,40 @@ impl SavedSettings {
     pub fn in_tree(tree: &Tree) -> Option<Self> {
         let SettingsZnode { data, zxid, time_ms, .. } = SettingsZnode::find(tree).filter(|znode| znode.is_sealed)?;
         let is_text = std::str::from_utf8(data).is_ok_and(|text| text.lines().all(|line| line.contains('=')));
-        is_text.then(|| Self { values: SharedSettings::parse(data), zxid, time_ms, restored_at: None })
+        is_text.then(|| Self { values: SharedSettings::parse(data), zxid, time_ms, replaced_by: None })
     }
 
-    /// The content of the file: a line with the version of the format and the fields, the settings, and a checksum.
+    /// The content of the file: a line with the version of the format, the zxid and the time, the settings, perhaps a line `-` and those
+    /// that have replaced them, and a checksum.
     #[must_use]
     pub fn text(&self) -> String {
-        let restored_at = self.restored_at.map_or_else(|| "-".to_owned(), |zxid| zxid.to_string());
-        let text = format!("1 {} {} {restored_at}\n{}", self.zxid, self.time_ms, self.values.text());
+        let replacement = self.replaced_by.as_ref().map(|values| format!("-\n{}", values.text())).unwrap_or_default();
+        let text = format!("1 {} {}\n{}{replacement}", self.zxid, self.time_ms, self.values.text());
         format!("{text}{:08x}\n", crc32fast::hash(text.as_bytes()))
     }
 
     /// Returns `None` if the file is damaged.
     #[must_use]
     pub fn parse(file: &[u8]) -> Option<Self> {
-        let (head, rest) = std::str::from_utf8(file).ok()?.split_once('\n')?;
-        let ["1", zxid, time_ms, restored_at] = *head.split(' ').collect::<Vec<_>>() else { return None };
-        let (values, restored_at) = (SharedSettings::parse(rest.as_bytes()), restored_at.parse().ok());
-        Some(Self { values, zxid: zxid.parse().ok()?, time_ms: time_ms.parse().ok()?, restored_at })
-            .filter(|saved| saved.text().as_bytes() == file)
+        let text = std::str::from_utf8(file).ok()?;
+        let (first, replacement) = text.split_once("\n-\n").map_or((text, None), |(first, rest)| (first, Some(rest)));
+        let ["1", zxid, time_ms] = *first.lines().next()?.split(' ').collect::<Vec<_>>() else { return None };
+        let parse = |text: &str| SharedSettings::parse(text.as_bytes());
+        Some(Self {
+            values: parse(first),
+            zxid: zxid.parse().ok()?,
+            time_ms: time_ms.parse().ok()?,
+            replaced_by: replacement.map(parse),
+        })
+        .filter(|saved| saved.text().as_bytes() == file)
     }
 
-    /// The `stored` settings, with what a restore has kept from these. A change since the restore is newer than all of that, but
-    /// its author may not have known the revocations.
-    fn added_to(&self, stored: &Self) -> SharedSettings {
-        match self.restored_at {
-            None => stored.values.clone(),
-            Some(zxid) if stored.zxid <= zxid => stored.values.with_protections_of(&self.values),
-            Some(_) => stored.values.with_revocations_of(&self.values),
-        }
+    /// The `stored` settings with the protections of these, except for the keys that were changed after the replacement.
+    fn added_to(&self, stored: &SharedSettings) -> SharedSettings {
+        let Some(base) = &self.replaced_by else { return stored.clone() };
+        let is_unchanged = |key: &str| stored.get(key) == base.get(key);
+        let kept = base.with_protections_of(&self.values).filter(|key, _| is_unchanged(key));
+        stored.filter(|key, _| !is_unchanged(key)).overlaid(kept).with_revocations_of(&self.values)
     }
 }
 
@@ -70,6 +75,8 @@ pub struct SettingsInForce {
     pub saved: Option<SavedSettings>,
     /// The znode's zxid, and whether it was sealed, when it was last read.
     seen: Option<(Zxid, bool)>,
+    /// Whether it was damaged then, and not merely absent from an empty database.
+    saw_damage: bool,
 }
 
 impl SettingsInForce {
@@ -88,23 +95,29 @@ impl SettingsInForce {
             return None;
         }
         let mut saved = self.saved.clone();
-        // Only a restore takes a standalone server back. A member also drops txns that were not committed.
-        if let Some(saved) =
-            saved.as_mut().filter(|saved| !own.is_distributed() && SettingsZnode::zxid_in(tree) < saved.zxid)
-        {
-            saved.restored_at.get_or_insert(last_zxid);
-        }
         let is_usable = |stored: &SavedSettings| {
             own.with_shared(&stored.values.filter(|key, _| ProtectionKind::of(key).is_some())).1.is_empty()
         };
-        let may_be_absent = saved.as_ref().is_none_or(|saved| saved.restored_at.is_some());
+        // Only a restore takes a standalone server back. A member also drops txns that were not committed.
+        let may_go_back = !own.is_distributed();
+        let may_be_absent = may_go_back || saved.as_ref().is_none_or(|saved| saved.replaced_by.is_some());
         let stored = match znode {
             Some(_) => SavedSettings::in_tree(tree).filter(is_usable),
             None => may_be_absent.then(SavedSettings::default),
         };
+        if let Some((saved, stored)) = saved.as_mut().filter(|saved| saved.replaced_by.is_none()).zip(stored.as_ref()) {
+            if may_go_back && stored.zxid < saved.zxid {
+                saved.replaced_by = Some(stored.values.clone());
+            } else if self.saw_damage {
+                // The member that has written them again may not have known them. An operator may have been removed meanwhile.
+                saved.values = saved.values.filter(|key, _| ProtectionKind::of(key) != Some(ProtectionKind::Operators));
+                saved.replaced_by = Some(SharedSettings::default());
+            }
+        }
         let (values, trust) = match (stored, &saved) {
             (Some(stored), _) => {
-                let values = saved.as_ref().map_or_else(|| stored.values.clone(), |saved| saved.added_to(&stored));
+                let values =
+                    saved.as_ref().map_or_else(|| stored.values.clone(), |saved| saved.added_to(&stored.values));
                 if values == stored.values {
                     saved = znode.map(|_| stored);
                 }
@@ -119,13 +132,13 @@ impl SettingsInForce {
                 (found.without_operators(), if is_whole { SettingsTrust::Salvaged } else { SettingsTrust::Lost })
             }
         };
-        Some(Self { values, trust, saved, seen })
+        Some(Self { values, trust, saved, seen, saw_damage: trust != SettingsTrust::Intact && last_zxid != Zxid::ZERO })
     }
 
-    /// Whether the tree lacks protections that a restore has kept.
+    /// Whether the tree lacks protections that have outlasted a restore or damage.
     #[must_use]
     pub fn must_be_stored(&self) -> bool {
-        self.trust == SettingsTrust::Intact && self.saved.as_ref().is_some_and(|saved| saved.restored_at.is_some())
+        self.trust == SettingsTrust::Intact && self.saved.as_ref().is_some_and(|saved| saved.replaced_by.is_some())
     }
 
     /// What a server with the configuration `own` reports.
@@ -197,6 +210,9 @@ mod tests {
             for before in [&intact, &restarted] {
                 let after = follow(before, &tree, true);
                 assert_eq!((after.trust, &*after.values.text()), (SettingsTrust::LastIntact, TEXT));
+                let rewritten = follow(&after, &tree_with("maxCnxns=1\n", 7), true);
+                assert_eq!(rewritten.values.text(), TEXT.replace("superUser=ann", "maxCnxns=1"));
+                assert!(rewritten.must_be_stored());
             }
             let new = follow(&SettingsInForce::default(), &tree, true);
             assert_eq!((new.trust, new.values.get("superUser")), (without_file, None));
@@ -211,14 +227,19 @@ mod tests {
             let restored = follow(&newer, &tree, false);
             assert_eq!((&*restored.values.text(), restored.must_be_stored()), (TEXT, true));
             let changed = follow(&restored, &tree_with("superUser=eve\n", 10), false);
-            assert_eq!((&*changed.values.text(), changed.must_be_stored()), ("superUser=eve\n", false));
+            assert_eq!((changed.values.text(), changed.must_be_stored()), (TEXT.replace("ann", "eve"), true));
+            let stored = follow(&changed, &tree_with(&changed.values.text(), 11), false);
+            assert!(!stored.must_be_stored());
+            assert_eq!(follow(&stored, &tree_with("", 12), false).values.text(), "");
         }
     }
 
     #[test]
     fn only_a_complete_file_is_read() {
-        let saved =
-            SavedSettings { restored_at: Some(Zxid(9)), ..SavedSettings::in_tree(&tree_with(TEXT, 4)).unwrap() };
+        let saved = SavedSettings {
+            replaced_by: Some(SharedSettings::parse(b"a=b")),
+            ..SavedSettings::in_tree(&tree_with(TEXT, 4)).unwrap()
+        };
         let text = saved.text();
         assert_eq!(SavedSettings::parse(text.as_bytes()), Some(saved));
         assert!((0..text.len()).all(|length| SavedSettings::parse(&text.as_bytes()[..length]).is_none()));

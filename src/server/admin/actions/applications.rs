@@ -56,8 +56,12 @@ pub(in super::super) async fn add(call: &ActionCall, request: AddApp) -> ApiResu
         rules.find_map(|other| if *other.0 == name { frees(&rule, other.1) } else { conflict(&rule, other) });
     let before = old.map(|old| record(&call.view, &name, old, 0));
     let after = planned(call, &name, &rule, before.as_ref(), [max_znodes, max_bytes, rate]);
-    let quota_faults =
-        || after.subtrees.iter().find_map(|subtree| quota_fault(call, subtree, before.as_ref(), rule.mode));
+    let quota_faults = || after.subtrees.iter().find_map(|subtree| quota_fault(call, subtree, before.as_ref(), &rule));
+    let has_limits = after.max_rate.is_some() || after.subtrees.iter().any(has_quota);
+    let objection = match objection {
+        None if rule.mode == AppMode::Report && has_limits => enforcer_of_reported_limits(call).await,
+        objection => objection,
+    };
     if let Some(conflict) = objection.or_else(quota_faults).filter(|_| !force) {
         return Err(ApiError::refused(format!(
             "nothing was changed, because {conflict}. If that is intended, add --force"
@@ -83,6 +87,8 @@ pub(in super::super) async fn add(call: &ActionCall, request: AddApp) -> ApiResu
             ))
         };
         write_subtrees(call, after.subtrees.clone(), true).await.map_err(explain)?;
+        let dropped = old.iter().flat_map(|old| &old.paths).filter(|path| !rule.paths.contains(path));
+        write_subtrees(call, dropped.map(|path| unlimited(path)).collect(), false).await?;
     }
     let read_paths = rule.read_paths.iter().map(|path| format!("{path} (read-only)"));
     let paths = rule.paths.iter().cloned().chain(read_paths).collect::<Vec<_>>().join(", ");
@@ -107,8 +113,19 @@ pub(in super::super) async fn add(call: &ActionCall, request: AddApp) -> ApiResu
     Ok(SettingsChanged { message: [lines, result.exceptions.clone()].concat().join("\n"), ..result })
 }
 
+async fn enforcer_of_reported_limits(call: &ActionCall) -> Option<String> {
+    let overview = call.overview().await;
+    let older =
+        overview.members.iter().find(|member| member.info.as_ref().is_some_and(|info| info.protections.is_none()))?;
+    Some(format!("{} runs an older release, which would enforce the quota and the rate despite --report", older.name()))
+}
+
 const fn has_quota(subtree: &AppSubtree) -> bool {
     subtree.max_znodes.is_some() || subtree.max_bytes.is_some()
+}
+
+fn unlimited(path: &str) -> AppSubtree {
+    AppSubtree { path: path.to_owned(), ..AppSubtree::default() }
 }
 
 /// The application after the change. A limit of `None` stays as it is, and 0 removes it. A new path gets the quota of the others.
@@ -131,16 +148,21 @@ fn planned(
 }
 
 /// Why a quota that is new, or newly enforced, would not do what the operator expects.
-fn quota_fault(call: &ActionCall, new: &AppSubtree, before: Option<&ListedApp>, mode: AppMode) -> Option<String> {
+fn quota_fault(call: &ActionCall, new: &AppSubtree, before: Option<&ListedApp>, rule: &AppRule) -> Option<String> {
     let AppSubtree { path, max_znodes, max_bytes, .. } = new;
-    let mut enforced = before.iter().filter(|before| before.mode == mode.name()).flat_map(|before| &before.subtrees);
+    let mut enforced =
+        before.iter().filter(|before| before.mode == rule.mode.name()).flat_map(|before| &before.subtrees);
     let old = enforced.find(|old| old.path == *path).map_or((None, None), |old| (old.max_znodes, old.max_bytes));
     // A higher limit is always welcome.
     let [max_znodes, max_bytes] =
         [(max_znodes, old.0), (max_bytes, old.1)].map(|(new, old)| new.filter(|new| old.is_none_or(|old| *new < old)));
-    max_znodes.or(max_bytes).filter(|_| mode == AppMode::Enforce)?;
+    max_znodes.or(max_bytes).filter(|_| rule.mode == AppMode::Enforce)?;
     let database = call.view.database.read();
-    let is_nested = |other: &str| other != path && (covers(other, path) || covers(path, other));
+    let is_dropped = |other: &str| {
+        !rule.paths.iter().any(|own| own == other)
+            && before.iter().flat_map(|before| &before.subtrees).any(|old| old.path == other)
+    };
+    let is_nested = |other: &str| other != path && !is_dropped(other) && (covers(other, path) || covers(path, other));
     if let Some((other, ..)) =
         database.tree().quotas().find(|(other, limits, _)| is_nested(other) && *limits != QuotaLimits::NONE)
     {
@@ -227,8 +249,7 @@ pub(super) async fn forget(call: &ActionCall, name: &str, dry_run: bool) -> ApiR
     let before = record(&call.view, name, rule, 0);
     change(call, &rate_key(name), None, dry_run).await?;
     if !dry_run {
-        let unlimited = rule.paths.iter().map(|path| AppSubtree { path: path.clone(), ..AppSubtree::default() });
-        write_subtrees(call, unlimited.collect(), false).await?;
+        write_subtrees(call, rule.paths.iter().map(|path| unlimited(path)).collect(), false).await?;
     }
     let result = change(call, &key, None, dry_run).await?;
     let message = format!(

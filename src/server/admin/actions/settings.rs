@@ -18,6 +18,7 @@ use crate::database::auth::SettingsInForce;
 use crate::database::pipeline::audit_action;
 use crate::database::tree::SettingsZnode;
 use crate::events::Event;
+use crate::metrics::SettingsTrust;
 use crate::server::admin::settings_store::{EditedSettings, SettingsEdit};
 use crate::server::admin::workers::ADMIN_WORK;
 use crate::wire::ids::Zxid;
@@ -136,7 +137,7 @@ pub(super) async fn change(
     let (view, setting) = (call.view.clone(), (key.to_owned(), value.clone()));
     let written = ADMIN_WORK
         .run(move || edit.run(&view, |all, is_damaged| edit_one(all, (&setting.0, setting.1.as_ref()), is_damaged)));
-    let EditedSettings { old, changed, repaired } = written.await.map_err(failed)??;
+    let EditedSettings { old, changed, trust } = written.await.map_err(failed)??;
     let old = old.get(key).map(str::to_owned);
     let (warnings, value) = value.map_or_else(Default::default, |value| (value.warnings, Some(value.text)));
     let [old, new] = [&old, &value].map(|shared| {
@@ -181,9 +182,14 @@ pub(super) async fn change(
         sleep(POLL_INTERVAL).await;
     }
     let exceptions = without_setting(call, key, zxid).await;
-    let repair = (repaired && !dry_run).then(|| {
-        "The damaged settings are repaired. Check them with `zkd config list`. Others may have read them, so replace sessionSecret if it is among them."
-            .to_owned()
+    let repair = (trust != SettingsTrust::Intact && !dry_run).then(|| {
+        let doubt = match trust {
+            SettingsTrust::Intact | SettingsTrust::LastIntact => "",
+            SettingsTrust::Salvaged | SettingsTrust::Lost => {
+                " This server had no intact copy: rules, revocations and operators may be missing, so that revoked clients get in again."
+            }
+        };
+        format!("The damaged settings are repaired.{doubt} Check them with `zkd config list`, and replace sessionSecret if it is among them.")
     });
     let lines: Vec<_> =
         [done].into_iter().chain(changed.then_some(values)).chain(repair).chain(exceptions.clone()).collect();

@@ -10,7 +10,7 @@ use super::{
     authentication, check_lease, end_of_lease,
 };
 use crate::config::Config;
-use crate::database::auth::Identities;
+use crate::database::auth::{Identities, Identity, is_operator_action};
 use crate::database::pipeline::activity::is_sampled;
 use crate::database::pipeline::audit::{AuditRecord, logged_in};
 use crate::database::pipeline::early_refusal::{RefusalReason, refuse_early};
@@ -130,7 +130,7 @@ pub(crate) fn receive_in(
         return None;
     }
     state.statistics.received += 1;
-    let Some(size) = admit_size(connection, frame.len(), database.settings()) else {
+    let Some(size) = admit_size(connection, state.identities(), frame.len(), database.settings()) else {
         state.cut();
         return None;
     };
@@ -219,8 +219,8 @@ pub(crate) fn receive_in(
 }
 
 /// Counts a request if it is large (TH-07). Returns `None` if too many bytes of large requests are in flight.
-fn admit_size(connection: &ClientConnection, bytes: usize, config: &Config) -> Option<LargeRequest> {
-    if config.large_request_threshold.is_none_or(|threshold| bytes <= threshold) {
+fn admit_size(connection: &ClientConnection, who: &[Identity], bytes: usize, config: &Config) -> Option<LargeRequest> {
+    if config.large_request_threshold.is_none_or(|threshold| bytes <= threshold || is_operator_action(who)) {
         return Some(LargeRequest::default());
     }
     let statistics = &connection.statistics;

@@ -186,7 +186,7 @@ impl IntakeTurn<'_> {
         if self.intake.waiting.is_none() || !self.state.is_open() {
             return false;
         }
-        let room = self.reserve_large_frame().unwrap_or(self.context.admission.large_bytes());
+        let room = self.reserve_large_frame().unwrap_or_else(|| self.context.admission.large_bytes());
         let Some(backlog) = self.intake.waiting.as_mut().map(|waiting| &mut waiting.backlog) else { return false };
         let Some(RequestBacklog { bytes, head, pings, .. }) = backlog else { return false };
         if !bytes.is_empty() {

@@ -351,7 +351,7 @@ impl IntakeTurn<'_> {
         if self.outcome.due_ms.is_some() {
             0
         } else {
-            self.receive_large_frame(now_ms).unwrap_or(self.context.admission.large_bytes())
+            self.receive_large_frame(now_ms).unwrap_or_else(|| self.context.admission.large_bytes())
         }
     }
 
