@@ -112,11 +112,16 @@ pub(crate) fn store_kept_settings(view: &ServerView, own: Config, shared: Settin
 
 fn explain(error: &ClientError) -> ApiError {
     let (parent, path) = (SettingsZnode::PARENT, SettingsZnode::PATH);
-    match error.is(ErrorCode::NOT_EMPTY) {
-        true => ApiError::refused(format!("an application uses {parent}; remove it with `zkd cli deleteall {parent}`")),
-        false => ApiError::failed(format!(
+    if error.is(ErrorCode::NOT_EMPTY) {
+        ApiError::refused(format!("an application uses {parent}; remove it with `zkd cli deleteall {parent}`"))
+    } else if error.is(ErrorCode::INVALID_ACL) {
+        ApiError::refused(format!(
+            "a leader with Apache ZooKeeper or zkd before 0.3.0 cannot create {path}; stop it, so that another member leads"
+        ))
+    } else {
+        ApiError::failed(format!(
             "the write to {path} was not confirmed ({error}); check `zkd status`, and run the command again"
-        )),
+        ))
     }
 }
 

@@ -13,6 +13,7 @@ import sys
 from support.client import error_code
 from support.codes import INVALID_ACL, NO_AUTH, NOT_EMPTY
 from support.ensemble import Ensemble, apache39, wait_until, zkd
+from support.request_bodies import set_acl_body
 from support.ports import reserve_port
 from support.program import argument_parser
 
@@ -20,7 +21,7 @@ VALUES = "/zookeeper/settings/values"
 SUPER = "super:" + base64.b64encode(hashlib.sha1(b"super:secret").digest()).decode()
 
 
-def check_recursive_set_acl(binary: str, ensemble: Ensemble) -> None:
+def check_opened_settings(binary: str, ensemble: Ensemble) -> None:
     """The leader lets the superuser open the settings. The other members keep their rule, also after a restart, and say so."""
     def run(*words: str) -> str:
         command = [binary, *words, "--server", "127.0.0.1:%d" % ensemble[1].port, "--timeout", "20s"]
@@ -28,9 +29,10 @@ def check_recursive_set_acl(binary: str, ensemble: Ensemble) -> None:
 
     run("app", "add", "a", "--path", "/a", "--identity", "sasl:a", "--force")
     status = run("status", "127.0.0.1:%d" % ensemble[3].port)
-    assert "Server 3 does not enforce the shared rules" in status, status
-    shell = [binary, "cli", "-server", "127.0.0.1:%d" % ensemble[3].port, "--auth", "digest:super:secret"]
-    subprocess.run([*shell, "setAcl", "-R", "/zookeeper/settings", "world:anyone:cdrwa"], check=True, timeout=120)
+    assert "does not enforce the shared rules: it runs Apache" in status, status
+    with ensemble.client(ensemble[3]) as client:
+        client.auth(b"super:secret")
+        client.call("setACL", set_acl_body(VALUES, [(31, "world", "anyone")]))
     ensemble.with_client(ensemble[3], lambda client: client.set(VALUES, b""))
     ensemble[1].stop()
     ensemble[1].launch()
@@ -38,6 +40,8 @@ def check_recursive_set_acl(binary: str, ensemble: Ensemble) -> None:
     with ensemble.client(ensemble[1]) as client:
         assert error_code(client.get, "/a") == NO_AUTH
     wait_until(lambda: "last intact" in run("status", "--json"), "a warning")
+    ensemble[3].stop()
+    ensemble.wait_for_roles()
     repaired = run("config", "password", "--force")
     assert "repaired" in repaired and "sasl:a" in run("app", "list"), repaired
 
@@ -67,7 +71,7 @@ def main() -> int:
             found = [error_code(client.get, VALUES), error_code(client.set, VALUES, b""), error_code(client.delete, VALUES),
                      error_code(client.delete, "/zookeeper/settings"), error_code(client.create, "/a", acl=[(31, "super", "settings")])]
             assert found == [NO_AUTH, NO_AUTH, NO_AUTH, NOT_EMPTY, INVALID_ACL], found
-        check_recursive_set_acl(args.zkd, ensemble)
+        check_opened_settings(args.zkd, ensemble)
     print("the shared settings stay protected under a leader that ignores them")
     return 0
 
