@@ -61,7 +61,7 @@ UNORDERED_COMMANDS = ("server_stats", "srvr", "stats", "stat", "dump", "watches"
 # Apache 3.9 does not have these metrics: the first two kinds are from its development branch, the others are zkd's own.
 NEWER_METRICS = ("op_count_", "ttl_node_", "serving", "last_processed_zxid", "disk_", "data_dir_", "data_log_dir_",
                  "log_lines_dropped", "failures_tolerated", "event_loop_busy_ms", "client_threads", "needed_files_vanished",
-                 "membership_unsaved",
+                 "membership_unsaved", "shared_protections", "shared_protections_ignored", "shared_settings_damaged", "app_quotas_full",
                  "memory_max_bytes", "data_bytes", "data_max_bytes", "watch_memory_", "refused_", "rate_limited_requests",
                  "soft_quota_warnings", "sequence_number_warnings", "self_repair", "tree_digest_differs", "file_damage_", "scrubs_completed",
                  "last_backup_", "followers", "child_list_bytes", "incomplete_watch_replays", "reported_by_app_rules")
