@@ -92,7 +92,7 @@ impl ConnectionTable {
 }
 
 impl Connections {
-    /// Adds a new connection. Above the `limits`, an address may have as many surplus connections as seated ones; then `None`.
+    /// Adds a new connection. Above the `limits`, an address may have as many surplus connections as seated ones, or a few; then `None`.
     pub fn admit(
         &self,
         limits: Option<&Config>,

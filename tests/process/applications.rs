@@ -161,6 +161,11 @@ fn a_command_changes_only_what_it_names_and_report_covers_the_limits() {
         "/etl (quota: 4K); /jobs (quota: 4K); no rate limit; mode enforce"
     );
 
+    // Even a quota that is still below the usage may be raised.
+    after("app add etl --max-bytes 1K --force");
+    assert!(after("app add etl --max-bytes 1500B").starts_with("/etl (quota: 1500"));
+    after("app add etl --max-bytes 4K");
+
     let login = "--auth digest:etl:secret";
     let file = server.config_file().with_file_name("etl.jsonl");
     fs::write(

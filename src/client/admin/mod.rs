@@ -327,10 +327,14 @@ async fn connect(connector: &Connector, url: &AdminUrl, addresses: &[SocketAddr]
     open(&Endpoint { host: url.host.clone(), port: url.port, tls }, addresses).await
 }
 
+/// Where root and the server's own user reach the admin server whose `info` has this `host_socket`.
+pub(crate) fn host_socket_address(name: &str) -> std::io::Result<std::os::unix::net::SocketAddr> {
+    crate::platform::abstract_address(format!("zkd/admin/{name}").as_bytes())
+}
+
 /// Fails if the server is on another host, or does not admit this user.
 async fn connect_on_host(name: &str) -> std::io::Result<UnixStream> {
-    let address = crate::platform::abstract_address(format!("zkd/admin/{name}").as_bytes())?;
-    let mut socket = UnixStream::connect_addr(&address.into()).await?;
+    let mut socket = UnixStream::connect_addr(&host_socket_address(name)?.into()).await?;
     socket.read_u8().await?;
     Ok(socket)
 }

@@ -1,4 +1,4 @@
-//! The thread that measures how much of its memory the server uses, and warns before a limit is reached.
+//! The thread that measures how much of its memory the server uses, and warns before a limit is reached. It also looks for full quotas.
 
 use std::io;
 use std::thread;

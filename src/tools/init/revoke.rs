@@ -1,4 +1,4 @@
-//! `zkd cert revoke`: tells the ensemble to refuse the certificates that a client has got so far.
+//! `zkd cert revoke`: tells the ensemble to refuse the certificates that a client has got so far, or all but its last one.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -42,8 +42,8 @@ pub(super) fn run(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCod
         Some(issued) => issued - 1,
         None => bail!("first issue a new certificate with `zkd cert renew {name}`, and deploy it"),
     };
-    let is_met = |other: &&mut ClientRecord| inventory.client_id(other) == id && other.issued <= Some(until);
-    for other in ensemble.inventory.clients.iter_mut().filter(is_met) {
+    let is_affected = |other: &&mut ClientRecord| inventory.client_id(other) == id && other.issued <= Some(until);
+    for other in ensemble.inventory.clients.iter_mut().filter(is_affected) {
         ensure!(
             other.name == *name || other.revoked || args.force,
             "the client {0} is {id} too; to revoke both, add --force, and then run `zkd cert renew {0}`",

@@ -7,6 +7,9 @@ Takes about 25 seconds.
 """
 import base64
 import hashlib
+import json
+import os
+import socket
 import subprocess
 import sys
 
@@ -46,6 +49,22 @@ def check_opened_settings(binary: str, ensemble: Ensemble) -> None:
     assert "repaired" in repaired and "sasl:a" in run("app", "list"), repaired
 
 
+def check_host_socket(port: int) -> None:
+    """Root is greeted at the socket for operators, and another user is not."""
+    with socket.create_connection(("127.0.0.1", port), 20) as link:
+        link.sendall(b"info")
+        name = json.load(link.makefile())["host_socket"]
+    for uid, greeting in ((0, b"\n"), (65534, b"")):
+        with socket.socket(socket.AF_UNIX) as link:
+            link.settimeout(20)
+            os.seteuid(uid)
+            try:
+                link.connect("\0zkd/admin/" + name)
+            finally:
+                os.seteuid(0)
+            assert link.recv(1) == greeting, uid
+
+
 def main() -> int:
     parser = argument_parser(__doc__)
     parser.add_argument("--earlier", help="the binary of an earlier release")
@@ -71,6 +90,7 @@ def main() -> int:
             found = [error_code(client.get, VALUES), error_code(client.set, VALUES, b""), error_code(client.delete, VALUES),
                      error_code(client.delete, "/zookeeper/settings"), error_code(client.create, "/a", acl=[(31, "super", "settings")])]
             assert found == [NO_AUTH, NO_AUTH, NO_AUTH, NOT_EMPTY, INVALID_ACL], found
+        check_host_socket(ensemble[1].port)
         check_opened_settings(args.zkd, ensemble)
     print("the shared settings stay protected under a leader that ignores them")
     return 0

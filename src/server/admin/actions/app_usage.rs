@@ -67,7 +67,8 @@ pub(super) fn record(view: &ServerView, name: &str, rule: &AppRule, counted_max:
     }
 }
 
-fn measure(view: &ServerView, path: &str, counted_max: u64) -> AppSubtree {
+/// Without a quota, the subtree is counted, up to `counted_max` znodes.
+pub(super) fn measure(view: &ServerView, path: &str, counted_max: u64) -> AppSubtree {
     let (database, mut subtree) = (view.database.read(), AppSubtree { path: path.to_owned(), ..AppSubtree::default() });
     let tree = database.tree();
     if let Some((_, limits, usage)) = tree.quota_of(path).filter(|(subject, ..)| *subject == path) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::app_usage::record;
+use super::app_usage::{measure, record};
 use super::settings::{change, failed, set, set_checked};
 use super::{ActionCall, ApiError, ApiResult};
 use crate::client::api::{AddApp, AppSubtree, ListedApp, RemoveApp, SetSetting, SettingsChanged};
@@ -157,6 +157,7 @@ fn quota_fault(call: &ActionCall, new: &AppSubtree, before: Option<&ListedApp>, 
     let [max_znodes, max_bytes] =
         [(max_znodes, old.0), (max_bytes, old.1)].map(|(new, old)| new.filter(|new| old.is_none_or(|old| *new < old)));
     max_znodes.or(max_bytes).filter(|_| rule.mode == AppMode::Enforce)?;
+    let AppSubtree { znodes, bytes, .. } = measure(&call.view, path, u64::MAX);
     let database = call.view.database.read();
     let is_dropped = |other: &str| {
         !rule.paths.iter().any(|own| own == other)
@@ -168,8 +169,6 @@ fn quota_fault(call: &ActionCall, new: &AppSubtree, before: Option<&ListedApp>, 
     {
         return Some(format!("{other} has a quota too, and only the innermost of nested quotas applies"));
     }
-    let sizes = database.tree().find(path)?.subtree().map(|znode| znode.data().map_or(0, <[u8]>::len) as u64);
-    let (znodes, bytes) = sizes.fold((0, 0), |(znodes, bytes), size| (znodes + 1, bytes + size));
     let too_many =
         max_znodes.filter(|max| znodes > *max).map(|max| format!("{znodes} znodes, more than the quota of {max}"));
     let too_large = max_bytes
@@ -200,6 +199,9 @@ fn conflict(rule: &AppRule, (name, other): (&String, &AppRule)) -> Option<String
 
 /// Sets the quotas of these subtrees, and creates them if `creates`.
 async fn write_subtrees(call: &ActionCall, subtrees: Vec<AppSubtree>, creates: bool) -> ApiResult<()> {
+    if subtrees.is_empty() {
+        return Ok(());
+    }
     let client = own_client(&call.view, OwnRights::Super { user: call.user.clone() }).map_err(failed)?;
     let written = ADMIN_WORK.run(move || {
         let written = subtrees.iter().try_for_each(|subtree| {

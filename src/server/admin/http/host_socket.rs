@@ -16,7 +16,8 @@ use tokio::time::sleep;
 
 use super::connection_slots::ConnectionSlots;
 use super::port::{Caller, EXHAUSTED_WAIT, HttpHandler, serve_requests};
-use crate::platform::{abstract_address, fill_random};
+use crate::client::admin::host_socket_address;
+use crate::platform::fill_random;
 use crate::security::Stream;
 
 /// Opens a socket, and returns it with its name.
@@ -24,7 +25,7 @@ pub(super) fn open() -> io::Result<(net::UnixListener, String)> {
     let mut random = [0; 16];
     fill_random(&mut random)?;
     let name = hex::encode(random);
-    let listener = net::UnixListener::bind_addr(&abstract_address(format!("zkd/admin/{name}").as_bytes())?)?;
+    let listener = net::UnixListener::bind_addr(&host_socket_address(&name)?)?;
     listener.set_nonblocking(true)?;
     Ok((listener, name))
 }
