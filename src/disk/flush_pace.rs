@@ -9,9 +9,12 @@ const FLUSHES: usize = 8;
 const SMALL_BYTES: usize = 64 << 10;
 /// If a disk answers sooner than this, its flushes vary because it is busy, and more writes in flight would only queue.
 const UNEVEN_MIN: Duration = Duration::from_millis(8);
-/// A busy disk delays many small flushes too, so this many in a row must be slow, unless they take as long as `VERY_SLOW`.
+/// A busy disk delays many small flushes too, so this many in a row must be slow.
 const SMALL_FLUSHES: usize = 32;
+/// A flood has no small flushes. There, two flushes in a row show a slow disk if they take this much longer than their bytes would at
+/// `BYTES_PER_SECOND_MIN`.
 const VERY_SLOW: Duration = Duration::from_millis(100);
+const BYTES_PER_SECOND_MIN: f64 = 50e6;
 /// On a quicker disk no batch waits: the CPU limits it, and it should work while the disk does.
 const LATENCY_MIN: Duration = Duration::from_millis(2);
 /// No batch waits longer than this, however slow the disk is.
@@ -41,22 +44,26 @@ impl FlushLatency {
             self.small.push_front(took);
             self.small.truncate(SMALL_FLUSHES);
         }
-        let small = |flushes: usize| self.small.iter().take(flushes).min().copied().unwrap_or_default();
+        let small = self.small.iter().min().copied().unwrap_or_default();
         // The disk has at least the bandwidth of its best flush, so the bytes explain no more than this of any other.
         let rates = self.recent.iter().map(|(bytes, took)| took.as_secs_f64() / (*bytes).max(1) as f64);
         let seconds_per_byte = rates.fold(f64::INFINITY, f64::min);
-        let (mut highest, mut second, mut fastest) = (Duration::ZERO, Duration::ZERO, small(SMALL_FLUSHES));
+        let (mut highest, mut second, mut fastest) = (Duration::ZERO, Duration::ZERO, small);
         for (bytes, took) in &self.recent {
             let rest = took.saturating_sub(Duration::from_secs_f64(*bytes as f64 * seconds_per_byte));
             (highest, second, fastest) = (highest.max(rest), second.max(rest.min(highest)), fastest.min(*took));
         }
-        let quickest =
-            |flushes: usize| self.recent.iter().rev().take(flushes).map(|(_, took)| *took).min().unwrap_or_default();
-        // A flood has no small flush that would show that the disk has become slow. But large flushes prove little: an estimate that is
-        // too high widens the write window, which makes them larger and slower still.
-        let is_slow = small(SMALL_FLUSHES).min(quickest(2)) >= UNEVEN_MIN
-            || small(1).min(quickest(2)).max(quickest(FLUSHES)) >= VERY_SLOW;
-        if is_slow { second.max(fastest) } else { fastest }
+        let is_uneven = self.recent.iter().rev().take(2).all(|(_, took)| small.min(*took) >= UNEVEN_MIN);
+        if is_uneven || self.has_become_very_slow() { second.max(fastest) } else { fastest }
+    }
+
+    /// Judges the last slow flushes together. If members share a disk, a small flush of one waits for the large flush of another. Taken
+    /// for latency, that would widen their write windows, which would keep the flushes slow.
+    fn has_become_very_slow(&self) -> bool {
+        let slow = self.recent.iter().rev().take_while(|(_, took)| *took >= VERY_SLOW);
+        let (flushes, bytes, took) =
+            slow.fold((0, 0, Duration::ZERO), |sum, (bytes, took)| (sum.0 + 1, sum.1 + bytes, sum.2 + *took));
+        flushes >= 2 && took >= flushes * VERY_SLOW + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND_MIN)
     }
 }
 
@@ -135,6 +142,13 @@ mod tests {
         assert_eq!(latency_ms([(1, 1), (1, 12)].into_iter().chain(large)), 1, "a flood that began with a slow flush");
         assert_eq!(latency_ms([(1, 1), (1, 1), (1, 900), (1, 1)]), 1, "one stall");
         assert!(latency_ms([(4000, 9), (64, 300), (3000, 400)]) >= 299, "a quick disk becomes slow");
+        assert!(latency_ms([(1, 1), (900, 4), (1200, 400), (8000, 300), (1200, 500)]) >= 350, "the same under a flood");
+        let shared = [(1, 110), (25_000, 140), (500, 120), (30_000, 160)].into_iter().cycle().take(21);
+        assert_eq!(
+            latency_ms([(1, 1), (1, 300), (900, 400)].into_iter().chain(shared)),
+            1,
+            "a shared disk after a stall"
+        );
     }
 
     /// The mean time of a write, µs, on a disk whose flushes take 10 ms. With `is_closed`, each of 64 clients writes 1 ms after its
