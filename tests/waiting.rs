@@ -157,6 +157,25 @@ fn while_the_disk_stalls_only_the_window_is_in_flight_and_no_write_fails() {
 }
 
 #[test]
+fn writes_that_were_read_during_a_stall_keep_to_the_window_afterwards() {
+    let mut site = Site::new("");
+    (1..=2).for_each(|id| drop(site.connect(id)));
+    site.is_disk_stalled = true;
+    for id in 1..=2 {
+        (0..400).for_each(|_| site.send(id, OpCode::SET_DATA, &set("/", &"x".repeat(10 << 10))));
+    }
+    for _ in 0..4 {
+        site.run(1000);
+        // The window holds 128, and the first write of each connection is small enough to need no turn.
+        assert!((120..=130).contains(&site.server.records.len()), "{} writes in flight", site.server.records.len());
+        site.server.flush();
+    }
+    site.is_disk_stalled = false;
+    site.run(1000);
+    assert_eq!([1, 2].map(|id| site.times(id, 1).len()), [400, 400]);
+}
+
+#[test]
 fn a_slow_sender_delays_others_until_their_deadline_and_no_longer() {
     let mut site = Site::new("");
     let frame = Site::frame(OpCode::SET_DATA, &set("/", &"x".repeat(2 * LARGE)));

@@ -199,10 +199,7 @@ impl IntakeTurn<'_> {
     /// Ends the turn, and unlocks the connection.
     #[must_use]
     pub fn end(mut self, now_ms: u64) -> IntakeOutcome {
-        if let Some((mut turn, bytes)) = self.write_turn.take().filter(|(_, bytes)| *bytes > 0) {
-            turn.shrink_to(bytes);
-            self.state.last_write().into_iter().zip([turn]).for_each(|(write, turn)| write.turn = Some((turn, now_ms)));
-        }
+        self.end_write_turn(now_ms);
         self.intake.input.extend_from_slice(self.arrived);
         if self.has_heard && self.outcome.frames == 0 && self.state.is_open() {
             keep_alive(self.database, self.context.connection, &mut self.state, now_ms);
@@ -220,6 +217,15 @@ impl IntakeTurn<'_> {
         self.outcome.has_progressed |= self.outcome.frames + self.outcome.overtaking_pings > 0;
         self.outcome.has_progressed |= self.state.phase() != self.first_phase;
         self.outcome
+    }
+
+    /// The last write holds the part of the write window that was used, until it is answered.
+    #[inline]
+    fn end_write_turn(&mut self, now_ms: u64) {
+        if let Some((mut turn, bytes)) = self.write_turn.take().filter(|(_, bytes)| *bytes > 0) {
+            turn.shrink_to(bytes);
+            self.state.last_write().into_iter().zip([turn]).for_each(|(write, turn)| write.turn = Some((turn, now_ms)));
+        }
     }
 
     /// Handles frames that can share one reading of the clock. Returns the number of bytes used, and whether more may follow.
@@ -276,6 +282,10 @@ impl IntakeTurn<'_> {
         let (is_complete, large) = (next.start.len() == length, self.context.admission.large_bytes());
         // A client that announces a large frame and sends little of it costs no memory.
         let is_checked = if is_complete {
+            // A turn covers what had arrived when it was asked for, and not the backlog behind that.
+            if self.write_turn.as_ref().is_some_and(|(turn, bytes)| *bytes > 0 && bytes + length > turn.amount) {
+                self.end_write_turn(now_ms);
+            }
             let is_small = length + self.state.waiting_bytes() <= self.context.admission.small_bytes;
             self.checks_all || has_begun || !is_small && self.write_turn.is_none()
         } else {
