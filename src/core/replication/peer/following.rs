@@ -54,6 +54,8 @@ pub(super) struct Learner {
     /// The server that was elected.
     pub(super) leader: Sid,
     is_observer: bool,
+    /// Whether the last leader has named it, which shows that it runs zkd even if it has sent no notification yet.
+    pub(super) is_successor: bool,
     /// Finds the server to learn from: the leader, or an observer master in its place. Below, "the leader" means either.
     dialling: Dialling,
     link: LinkId,
@@ -143,6 +145,7 @@ impl Learner {
             phase: LearnerPhase::Connecting,
             leader,
             is_observer: core.observes(),
+            is_successor: false,
             link: dialling.dial(core, now),
             features: if dialling.target() == leader { features } else { PeerFeatures::Apache },
             speak_at_ms: 0,
@@ -581,6 +584,9 @@ impl Learner {
             // A long transfer that every hiccup restarts would never end.
             LearnerPhase::Synchronising(synchronisation) if synchronisation.is_by_snapshot => return until_ms,
             _ if self.features.has_early_heartbeats() => core.join_timeout_ms(core.silence_max_ms()),
+            LearnerPhase::AwaitingEpoch if self.is_successor && self.dialling.target() == self.leader => {
+                core.join_timeout_ms(core.silence_max_ms())
+            }
             _ => return until_ms,
         };
         until_ms.min(self.excused_until_ms.max(self.heard_ms.max(core.pauses.listening_since_ms()) + timeout_ms))

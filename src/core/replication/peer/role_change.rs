@@ -139,6 +139,9 @@ impl QuorumPeer {
         let timeout_ms =
             self.core.join_timeout_ms(self.core.ticks_ms(SUCCESSOR_TIMEOUT_TICKS).max(self.core.silence_max_ms()));
         self.take_role(now, successor, timeout_ms);
+        if let Role::Following(learner) = &mut self.role {
+            learner.is_successor = true;
+        }
     }
 
     /// Leads or follows. A leader's quorum has to connect within `timeout_ms`.
