@@ -25,7 +25,8 @@ pub(crate) struct Locks {
     /// When something was last delayed, or the leader changed.
     delayed_at: Us,
     leader: Option<(Epoch, usize)>,
-    /// A server has lost `ensembleRecord`. As a leader it may not know who has leases.
+    /// A server has lost `ensembleRecord`, or has crashed between logging an epoch's txns and recording that epoch. As a leader it
+    /// may not know who has leases.
     pub(crate) has_lost_record: bool,
 }
 
