@@ -120,11 +120,14 @@ fn an_existing_login_is_first_reported_and_then_confined() {
     run("app remove etl");
     assert_eq!(client.get("/etl"), Err(ErrorCode::CONNECTION_LOSS));
     assert_eq!(server.connect().auth("digest", "etl:secret"), Err(ErrorCode::AUTH_FAILED));
-    for (line, reason) in [(add, "no longer be locked out"), (format!("config set sessionSecret={:032}", 1), "NEW,OLD")]
-    {
+    let (locked_out, secret) = ("no longer be locked out", format!("config set sessionSecret={:032}", 1));
+    for (line, reason) in [(add, locked_out), ("app add etl".to_owned(), locked_out), (secret, "NEW,OLD")] {
         let output = zkd(&format!("{line} --server {}", server.client_address()).split(' ').collect::<Vec<_>>());
         assert!(!output.status.success() && said(&output).contains(reason), "{}", said(&output));
     }
+    run("app add etl --force");
+    assert_eq!(server.connect().auth("digest", "etl:secret"), Ok(()));
+    run("app remove etl");
     run(&format!("config set sessionSecret={:032},none", 1));
     assert!(![run("app list"), run("config list"), server.log()].concat().contains(&id[4..24]));
 }

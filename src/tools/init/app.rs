@@ -201,7 +201,8 @@ fn new_rule(
     rule.mode = match AppMode::named(&before.mode) {
         _ if args.report => AppMode::Report,
         _ if args.enforce || is_repeated => AppMode::Enforce,
-        Some(AppMode::Removed) if !args.paths.is_empty() || !args.read_paths.is_empty() => AppMode::Enforce,
+        // The server admits it again only with --force.
+        Some(AppMode::Removed) => AppMode::Enforce,
         mode => mode.unwrap_or_default(),
     };
     Ok(rule)
