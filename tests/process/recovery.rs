@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 
 use zkd::wire::ids::Sid;
 
-use crate::support::{Ensemble, Server, binary, command, succeed, zkd};
+use crate::support::{ADMIN_SERVER, Ensemble, Server, admin_address, binary, command, eventually, succeed, zkd};
 
 fn recover(server: &Server, options: &[&str]) -> Output {
     zkd(&[&["recover", "--config", server.config_file().to_str().expect("UTF-8")], options].concat())
@@ -118,5 +118,66 @@ fn a_member_takes_no_damaged_or_older_database_and_no_other_id() {
     assert_eq!(receive(&ensemble[lost], &older, &["3", "--yes"]), Ok(()));
     assert_eq!(receive(&ensemble[lost], &newer, &["3"]), Ok(()));
     assert_eq!(receive(&ensemble[behind], &newer, &["1"]), Ok(()));
+    assert_all_have(&mut ensemble, "new");
+}
+
+/// Server 1 has stopped before the last write, which the others have. All are stopped.
+fn with_one_behind(before_the_end: impl FnOnce(&Server)) -> Ensemble {
+    let mut ensemble = Ensemble::start(3, ADMIN_SERVER);
+    ensemble[Sid(1)].connect().create("/value", "old").expect("created");
+    assert!(ensemble[Sid(1)].stop().success());
+    ensemble[Sid(2)].wait_until_serving();
+    ensemble[Sid(2)].connect().set("/value", "new").expect("written");
+    before_the_end(&ensemble[Sid(2)]);
+    [3, 2].into_iter().for_each(|id| ensemble[Sid(id)].kill());
+    ensemble
+}
+
+fn hand_out(ensemble: &Ensemble, from: i64, to: &[i64], options: &[&str]) {
+    let archive = recover(&ensemble[Sid(from)], &["--send"]).stdout;
+    for id in to {
+        assert_eq!(receive(&ensemble[Sid(*id)], &archive, &[&[&*id.to_string()], options].concat()), Ok(()));
+    }
+}
+
+#[test]
+fn a_recovery_does_not_make_a_survivor_newer_than_a_backup_or_another_survivor() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let backups = folder.path().to_str().expect("UTF-8");
+    let back_up = |server: &Server| drop(succeed(&["backup", backups, "--server", &admin_address(server).to_string()]));
+    let mut ensemble = with_one_behind(back_up);
+    for _ in 0..2 {
+        assert!(recover(&ensemble[Sid(1)], &["--yes"]).status.success());
+    }
+    let ahead = ensemble[Sid(2)].data_dir();
+    let both = recover(&ensemble[Sid(1)], &["--data-dir", ahead.to_str().expect("UTF-8"), "--dry-run"]);
+    let newest = format!("the newest database is that of {}\n", ahead.display());
+    assert!(String::from_utf8_lossy(&both.stdout).contains(&newest), "{both:?}");
+
+    let again = recover(&ensemble[Sid(1)], &["--backup", backups, "--yes"]);
+    assert!(again.status.success(), "{again:?}");
+    [2, 3].into_iter().for_each(|id| lose_disk(&ensemble[Sid(id)]));
+    hand_out(&ensemble, 1, &[2, 3], &[]);
+    assert_all_have(&mut ensemble, "new");
+}
+
+#[test]
+fn an_abandoned_recovery_does_not_replace_a_newer_one() {
+    let mut ensemble = with_one_behind(|_| ());
+    lose_disk(&ensemble[Sid(3)]);
+    let first = [1, 3].map(Sid);
+    assert!(recover(&ensemble[Sid(1)], &["--yes"]).status.success());
+    hand_out(&ensemble, 1, &[3], &[]);
+    first.into_iter().for_each(|sid| ensemble[sid].launch());
+    first.into_iter().for_each(|sid| ensemble[sid].wait_until_serving());
+
+    assert!(recover(&ensemble[Sid(2)], &["--yes"]).status.success());
+    let newer = recover(&ensemble[Sid(2)], &["--send"]).stdout;
+    ensemble[Sid(2)].launch();
+    eventually("server 2 refuses the leader", || ensemble[Sid(2)].log().contains("diverged histories").then_some(()));
+    [1, 2, 3].into_iter().for_each(|id| ensemble[Sid(id)].kill());
+
+    assert!(receive(&ensemble[Sid(1)], &newer, &["1"]).unwrap_err().contains("has served since a recovery"));
+    hand_out(&ensemble, 2, &[1, 3], &["--yes"]);
     assert_all_have(&mut ensemble, "new");
 }

@@ -54,7 +54,7 @@ pub(crate) use kerberos_keys::{KerberosKeys, KerberosKeysError, LoadedKeytab};
 pub use live_settings::LiveSettings;
 pub use memory::Allocator;
 pub use recovery_advice::recovery_advice;
-pub use restart_files::read_committed_zxid;
+pub use restart_files::{read_committed_zxid, write_committed_zxid};
 pub use server::Server;
 pub use server_error::ServerError;
 pub use service_manager::ServiceManager;

@@ -48,6 +48,20 @@ pub fn read_committed_zxid(disk: &dyn Disk) -> io::Result<Zxid> {
     Ok(read_committed(disk)?.unwrap_or_default())
 }
 
+/// Records in a new database that its txns up to this one are committed.
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn write_committed_zxid(disk: &dyn Disk, committed: Zxid) -> io::Result<()> {
+    disk.replace(Dir::Snapshots, COMMITTED_FILE, &mut |out| out.write_all(committed_text(committed).as_bytes()))
+        .map(drop)
+}
+
+/// It always has the same length, so that a new zxid overwrites the old one in place.
+fn committed_text(committed: Zxid) -> String {
+    format!("0x{:016x}\n", committed.0)
+}
+
 /// Returns `None` if the file is damaged.
 fn read_committed(disk: &dyn Disk) -> io::Result<Option<Zxid>> {
     let bytes = read_if_exists(disk, Dir::Snapshots, COMMITTED_FILE)?;
@@ -128,8 +142,7 @@ fn write_in_place(file: &mut Option<File>, path: &Path, committed: Zxid) -> io::
         Some(file) => file,
         none => none.insert(open_unshared(path, u64::MAX)?),
     };
-    // The text always has the same length, so that a new zxid overwrites the old one in place.
-    file.write_all_at(format!("0x{:016x}\n", committed.0).as_bytes(), 0)
+    file.write_all_at(committed_text(committed).as_bytes(), 0)
 }
 
 #[cfg(test)]

@@ -6,23 +6,24 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 
-use super::Survivor;
 use super::backup::load_latest;
+use super::{Survivor, is_recovered, last_txn_at};
 use crate::config::parse_myid;
 use crate::database::auth::SavedSettings;
-use crate::database::storage::epochs::{EpochFile, is_epoch_of_restore};
+use crate::database::storage::epochs::{EpochFile, RESTORE_EPOCH_STEP};
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::database::storage::{Dir, Disk};
 use crate::disk::{Directories, ReadOnlyDisk, VERSION_DIR, sync_dir};
 use crate::replication::zab::{Ensemble, EnsembleRecord};
 use crate::server::config_files::read;
+use crate::server::node::write_committed_zxid;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::print_text;
 use crate::terminal::safe_text::Safe;
 use crate::terminal::shell_word::quoted;
 use crate::tools::offline::give_to_owner;
 use crate::tools::restore::{Existing, RestoreTarget, begin_replacement, put_in_place, read_history};
-use crate::wire::ids::{Sid, Zxid};
+use crate::wire::ids::Sid;
 
 /// What a recovery writes beside the snapshot.
 const SMALL_FILES: [&str; 4] =
@@ -104,14 +105,22 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, gives_up: bool, interrupt:
     let incomplete = "nothing was changed: the input is not the complete output of zkd recover --send";
     unpack(disk, interrupt).context(incomplete)?;
     let zxid = load_latest(disk, interrupt).context(incomplete)?.last_zxid();
-    let end = end_of_recovered(disk, zxid).context(incomplete)?;
-    if let Some(last) = last_txn(&target).filter(|last| *last > end && !gives_up) {
+    let end = last_txn_at(zxid, &read_history(disk).context(incomplete)?.epochs);
+    ensure!(end < zxid, incomplete);
+    // No recovery could begin with a database that is missing or cannot be read.
+    let own = Survivor::find(target.clone()).ok().map(|member| member.history.1);
+    if let Some(last) = own.filter(|last| *last > end && !gives_up) {
+        let advice = if last.epoch() / RESTORE_EPOCH_STEP > end.epoch() / RESTORE_EPOCH_STEP {
+            "This member has served since a recovery or restore. To discard that one, with what clients have written since"
+        } else {
+            "To keep them, stop the other members and run zkd recover here. To give them up"
+        };
         bail!(
-            "nothing was changed: {} has transactions up to {last}, but the recovered database ends with {end}. To keep them, stop \
-             the other members and run zkd recover here. To give them up, add --yes",
+            "nothing was changed: {} has transactions up to {last}, but the recovered database ends with {end}. {advice}, add --yes",
             data_dir.display()
         );
     }
+    write_committed_zxid(disk, end).with_context(|| format!("write the new database below {}", data_dir.display()))?;
     if known_id.is_none() {
         write_id(&data_dir, id).with_context(|| format!("write myid in {}", data_dir.display()))?;
     }
@@ -120,24 +129,6 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, gives_up: bool, interrupt:
     }
     print_text(&format!("member {} has the recovered database, which ends with transaction {end}\n", id.0));
     Ok(())
-}
-
-const fn is_recovered(snapshot: Zxid) -> bool {
-    snapshot.counter() == 0 && is_epoch_of_restore(snapshot.epoch())
-}
-
-/// The last txn in a database whose zxid is `zxid`, if a recovery has written it.
-fn end_of_recovered(disk: &dyn Disk, zxid: Zxid) -> Option<Zxid> {
-    let history = read_history(disk).ok()?;
-    let start = history.epochs.starts().last()?;
-    (is_recovered(zxid) && start.epoch == zxid.epoch()).then_some(start.after)
-}
-
-/// `None` if the member's database is missing or cannot be read, so that no recovery could begin with it.
-fn last_txn(member: &RestoreTarget) -> Option<Zxid> {
-    let (_, last) = Survivor::find(member.clone()).ok()?.history;
-    let disk = ReadOnlyDisk::open(&member.directories).ok()?;
-    Some(end_of_recovered(&disk, last).unwrap_or(last))
 }
 
 fn unpack(disk: &dyn Disk, interrupt: &Interrupt) -> anyhow::Result<()> {

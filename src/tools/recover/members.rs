@@ -20,6 +20,13 @@ pub(super) fn parse_members(entries: &[String]) -> anyhow::Result<Option<Ensembl
     Ok(Some(members))
 }
 
+/// The port in an entry is for clients without TLS, so a server that also has it as `secureClientPort` could not start.
+pub(super) fn refuse_secure_port(named: &Ensemble, port: u16) -> anyhow::Result<()> {
+    let is_taken = named.servers().any(|(_, server)| server.client.as_ref().is_some_and(|client| client.port == port));
+    ensure!(!is_taken, "--member: {port} is the secureClientPort, which stays in zoo.cfg; leave out ;{port}");
+    Ok(())
+}
+
 /// The members for a database that begins with `zxid`. With that version they replace the members in each server's files; with
 /// version 0 the files apply.
 ///
@@ -84,6 +91,7 @@ mod tests {
         let (named, earlier) = (Some(one(1, 0)), Ensemble::parse("server.1=old:1:2;2181").unwrap());
         let moved = recovered_members(named, None.iter(), Some(&earlier), zxid).unwrap();
         assert!(moved.text().contains("h:1:2:participant;0.0.0.0:2181"), "{moved:?}");
+        assert!(refuse_secure_port(&earlier, 2181).is_err() && refuse_secure_port(&earlier, 2281).is_ok());
         for wrong in ["1=h:1:2,1=i:1:2", "1=h:1:2:observer", "h"] {
             assert!(parse_members(&[wrong.into()]).is_err(), "{wrong}");
         }

@@ -12,18 +12,19 @@ use anyhow::{Context, bail};
 use clap::Args;
 
 use self::backup::{LatestBackup, load_latest};
-use self::members::{describe, parse_members, recovered_members};
+use self::members::{describe, parse_members, recovered_members, refuse_secure_port};
 use super::backup::key_args::IdentityArgs;
 use super::backup::store::Location;
 use super::restore::{Existing, NewestProtections, RestoreTarget, TargetArgs, members_in, read_history, write_to_all};
 use crate::database::storage::Disk;
-use crate::database::storage::epochs::{EpochFile, read_epoch};
+use crate::database::storage::epochs::{EpochFile, is_epoch_of_restore, read_epoch};
 use crate::database::storage::last_backup::BackupEnd;
 use crate::database::storage::last_logged::read_last_logged;
 use crate::database::storage::log_files::list_logs;
 use crate::database::storage::read_until::each_txn;
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::disk::{Directories, ReadOnlyDisk};
+use crate::replication::zab::{EpochHistory, EpochStart};
 use crate::server::node::read_committed_zxid;
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
@@ -51,7 +52,7 @@ pub(crate) struct RecoverArgs {
     backup: Option<String>,
     #[command(flatten)]
     identity: IdentityArgs,
-    /// A member of the recovered ensemble, such as 1=zk1:2888:3888;2181. Repeat it for each. Default: the latest members.
+    /// A member of the recovered ensemble, such as 1=zk1:2888:3888. Repeat it for each. Default: the latest members.
     #[arg(long = "member", value_name = "ENTRY")]
     members: Vec<String>,
     /// Use the revocations, password, operators and rules of that database, even if a survivor has newer ones.
@@ -74,8 +75,10 @@ pub(crate) struct RecoverArgs {
 /// The state of one surviving data directory.
 struct Survivor {
     target: RestoreTarget,
-    /// The member's current epoch and last txn. The greater pair is newer, as in leader election.
+    /// The member's current epoch and last txn. The greater pair is newer, as in leader election. An earlier recovery makes it no newer.
     history: (Epoch, Zxid),
+    /// The zxid of its database. After a recovery, that is no txn's.
+    zxid: Zxid,
     last_time_ms: Option<i64>,
     /// The member knew that txns up to this one were logged or committed.
     known: Zxid,
@@ -98,21 +101,25 @@ impl Survivor {
             std::ops::ControlFlow::Continue(())
         })?;
         let joined = read_epoch(&disk, EpochFile::Current)?.unwrap_or_default().max(last.epoch());
+        let epochs = read_history(&disk)?.epochs;
+        let end = last_txn_at(last, &epochs);
+        let joined = if end < last && joined == last.epoch() { end.epoch() } else { joined };
         let logged = read_last_logged(&disk)?.last;
         let missing_log = match &logged {
             Some(logged) if logged.zxid > last => Some(format!(
                 "its log is incomplete: the server had logged up to {} (its dataLogDir was {})",
                 logged.zxid, logged.data_log_dir
             )),
-            _ if list_logs(&disk)?.is_empty() => Some("there is no log here, only snapshots".to_owned()),
+            _ if end == last && list_logs(&disk)?.is_empty() => Some("there is no log here, only snapshots".to_owned()),
             _ => None,
         };
         let logged = logged.map_or(Zxid::ZERO, |last| last.zxid);
         Ok(Self {
             target,
-            history: (joined, last),
+            history: (joined, end),
+            zxid: last,
             last_time_ms,
-            known: logged.max(read_committed_zxid(&disk)?),
+            known: last_txn_at(logged.max(read_committed_zxid(&disk)?), &epochs),
             missing_log,
             newest_epoch: Existing::of(&disk)?.epoch,
             reported: BackupEnd::read(&disk),
@@ -141,6 +148,18 @@ impl Survivor {
     }
 }
 
+const fn is_recovered(zxid: Zxid) -> bool {
+    zxid.counter() == 0 && is_epoch_of_restore(zxid.epoch())
+}
+
+/// The last txn in a database with this zxid, as far as its epochs tell it. A recovery advances the zxid, but adds no txn.
+fn last_txn_at(zxid: Zxid, epochs: &EpochHistory) -> Zxid {
+    let before = |zxid: Zxid, start: &EpochStart| {
+        if is_recovered(zxid) && start.epoch == zxid.epoch() { start.after } else { zxid }
+    };
+    epochs.starts().iter().rev().fold(zxid, before)
+}
+
 pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     keep_files_private();
     let interrupt = Interrupt::listen()?;
@@ -157,8 +176,15 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     let named = parse_members(&args.members)?;
     let mut survivors = Vec::new();
     for target in args.survivors.targets()? {
+        named.as_ref().zip(target.secure_port).map_or(Ok(()), |(named, port)| refuse_secure_port(named, port))?;
         let data_dir = target.directories.data_dir.clone();
-        survivors.push(Survivor::find(target).with_context(|| format!("read {}", data_dir.display()))?);
+        let unusable = || {
+            let data_dir = data_dir.display();
+            format!(
+                "nothing was changed: recover from another survivor, or run zkd restore, because {data_dir} cannot be read"
+            )
+        };
+        survivors.push(Survivor::find(target).with_context(unusable)?);
     }
     survivors.iter().for_each(|survivor| print_text(&survivor.describe()));
     let Some(newest) = survivors.iter().max_by_key(|survivor| survivor.history) else {
@@ -172,7 +198,7 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     let backup = args.backup.as_ref().map(find_backup).transpose()?;
     if let Some(backup) = &backup {
         print_text(&backup.describe());
-        backup.check_history(&disk, newest.history.1, &interrupt)?;
+        backup.check_history(&disk, newest.zxid, &interrupt)?;
     }
     // A backup has only committed txns, so one that goes further has everything that the survivor has acknowledged.
     let backup = backup.filter(|backup| newest.lacks(backup.last_zxid()));
@@ -185,10 +211,15 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     let mut database = load_latest(source, &interrupt)?;
     let last_epoch = database.last_zxid().epoch();
     let mut history = read_history(&disk)?;
-    if last_epoch > newest.history.0 {
+    if backup.is_some() && last_epoch > newest.history.0 {
         // The survivor does not know where the epochs of a backup began if it has missed them. Only its identity is certain.
         let first = history.epochs.starts().iter().find(|start| start.mark != 0);
         history.epochs.truncate(first.map_or(-1, |first| first.epoch));
+    }
+    let end = last_txn_at(database.last_zxid(), &history.epochs);
+    // An epoch that left out txns of this database, as an earlier recovery may have, is not in its history.
+    if let Some(start) = history.epochs.starts().iter().find(|start| start.epoch > end.epoch() && start.after < end) {
+        history.epochs.truncate(start.epoch - 1);
     }
     let epoch =
         survivors.iter().map(|survivor| survivor.newest_epoch.max(survivor.history.0)).fold(last_epoch, Epoch::max);
@@ -214,7 +245,7 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::FAILURE);
     }
     let next_steps = hand_out::next_steps(&newest.target, members.as_ref())?;
-    let kept = write_to_all(&targets, &mut database, zxid, members, (&history, protections), &interrupt)?;
+    let kept = write_to_all(&targets, &mut database, zxid, members, (&history, Some(end), protections), &interrupt)?;
     for old in kept {
         print_text(&format!("the old files are in {}\n", old.display()));
     }

@@ -100,8 +100,14 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     // Version 0 marks a static configuration: a copy at other addresses must not look for the members of the original.
     let members = targets.iter().find_map(|target| target.members.clone()).or_else(|| members_in(&database));
     let members = members.map(|members| Ensemble::new(0, members.servers().map(|(_, server)| server.clone())));
-    let kept =
-        write_to_all(&targets, &mut database, zxid, members, (&EnsembleRecord::default(), protections), &interrupt)?;
+    let kept = write_to_all(
+        &targets,
+        &mut database,
+        zxid,
+        members,
+        (&EnsembleRecord::default(), None, protections),
+        &interrupt,
+    )?;
     for target in &targets {
         print_text(&format!("written to {}\n", target.directories.data_dir.join(VERSION_DIR).display()));
     }

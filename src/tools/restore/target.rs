@@ -18,6 +18,7 @@ use crate::disk::{Directories, ReadOnlyDisk, VERSION_DIR};
 use crate::replication::zab::{Ensemble, EnsembleRecord};
 use crate::server::config_files::load_for_new_disk;
 use crate::server::node::ServerSettings;
+use crate::server::node::write_committed_zxid;
 use crate::terminal::interrupt::Interrupt;
 use crate::terminal::print_error_line;
 use crate::terminal::progress::{Progress, Unit};
@@ -44,6 +45,8 @@ pub(crate) struct RestoreTarget {
     pub(crate) config_file: Option<PathBuf>,
     /// The members that its configuration file names.
     pub(crate) members: Option<Ensemble>,
+    /// The TLS port in that file, unless it comes from the server's entry.
+    pub(crate) secure_port: Option<u16>,
     /// Whether that file is from `zkd init`, and no member has run on it, so that its members may be outdated.
     pub(crate) is_template: bool,
 }
@@ -68,13 +71,14 @@ impl TargetArgs {
                 directories,
                 config_file: Some(file.clone()),
                 members,
+                secure_port: config.tls.client_port.filter(|_| !config.tls.is_port_from_entry),
                 is_template: config.quorum.bootstraps_once && config.members.version == 0,
             })
         });
         let named = self.data_dir.iter().map(|dir| {
             let dir = if dir.ends_with(VERSION_DIR) { dir.parent().unwrap_or(dir) } else { dir };
             let directories = Directories { data_dir: dir.to_owned(), data_log_dir: dir.to_owned(), autocreate: true };
-            Ok(RestoreTarget { directories, config_file: None, members: None, is_template: false })
+            Ok(RestoreTarget { directories, config_file: None, members: None, secure_port: None, is_template: false })
         });
         configured.chain(named).collect()
     }
@@ -122,13 +126,13 @@ impl Existing {
 }
 
 /// Writes a database into the directories of all `targets`, and returns the directories that hold their old files. No database is
-/// put in place until all have been written.
+/// put in place until all have been written. With `committed`, they follow no leader whose history lacks that txn.
 pub(crate) fn write_to_all(
     targets: &[RestoreTarget],
     database: &mut Database,
     zxid: Zxid,
     members: Option<Ensemble>,
-    (history, protections): (&EnsembleRecord, Option<SavedSettings>),
+    (history, committed, protections): (&EnsembleRecord, Option<Zxid>, Option<SavedSettings>),
     interrupt: &Interrupt,
 ) -> anyhow::Result<Vec<PathBuf>> {
     let (text, version) = members.map(|members| (members.text(), members.version())).unwrap_or_default();
@@ -146,6 +150,7 @@ pub(crate) fn write_to_all(
             replacement.disk().replace(Dir::Snapshots, SavedSettings::FILE, &mut |out| out.write_all(file.as_bytes()))
         };
         write_new_database(replacement.disk(), database, zxid, history.clone(), &mut step)
+            .and_then(|()| committed.map_or(Ok(()), |zxid| write_committed_zxid(replacement.disk(), zxid)))
             .and_then(|()| protections.as_ref().map(save).transpose())
             .with_context(|| format!("write the new database below {}", directories.data_dir.display()))?;
         written.push(replacement);
