@@ -31,6 +31,7 @@ class Cluster(PartitionedEnsemble):
 
         super().__init__([make(kind, volume) for kind, volume in zip(kinds, volumes)], len(kinds), SETTINGS, observers)
         self.volumes = volumes
+        self.apache_volumes = [volume for kind, volume in zip(kinds, volumes) if kind != "zkd"]
         self.lock_outs = LockOuts(binary, self, directory) if set(kinds) == {"zkd"} else None
         for member, kind in zip(self, kinds):
             # The leader's value applies, so a run has epochs of both sorts.
@@ -41,6 +42,12 @@ class Cluster(PartitionedEnsemble):
 
     def volume(self, member: Member) -> VolatileVolume:
         return self.volumes[member.number - 1]
+
+    def flush_for_apache(self) -> None:
+        """Apache flushes neither its first snapshot nor the end of the log that it finds after a kill, and does not start without them.
+        Linux would write them within half a minute, but here the next fault comes sooner."""
+        for volume in self.apache_volumes:
+            volume.flush()
 
     def others(self, members: list[Member]) -> list[Member]:
         return [member for member in self if member not in members]

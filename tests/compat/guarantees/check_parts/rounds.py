@@ -84,6 +84,7 @@ class Campaign:
             with checker.running_clients(directory / HISTORY, addresses, options) as clients:
                 clients.wait_for_writes()
                 while True:
+                    cluster.flush_for_apache()
                     fault = next(self.upcoming)
                     victims = fault.choose_victims(cluster, cluster.wait_for_roles(), self.rng)
                     clients.note(f"{fault.name}: servers {[victim.number for victim in victims]}")
