@@ -28,13 +28,15 @@ impl SubtreeSizes {
         let (from, least) = (end.saturating_sub(count), tree.memory_bytes() / REMEMBERED_PART);
         for id in (from..end).rev().filter(|id| tree.nodes.is_alive(*id)) {
             let znode = tree.nodes.get(id);
-            let bytes = ZNODE_BYTES + znode.name_and_data().len() as u64 + self.below.remove(&id).unwrap_or(0);
+            let below = self.below.remove(&id);
+            let bytes = ZNODE_BYTES + znode.name_and_data().len() as u64 + below.unwrap_or(0);
             if id == ROOT {
                 self.total = bytes;
                 break;
             }
             *self.below.entry(znode.parent()).or_default() += bytes;
-            if bytes >= least {
+            // The newest of many large znodes is not what grows: its parent is.
+            if bytes >= least && (below.is_some() || znode.parent() == ROOT) {
                 self.large.insert((id, znode.czxid()), bytes);
             }
         }
@@ -83,5 +85,11 @@ mod tests {
         fill(&mut tree, "/app/queue", 50);
         let (path, bytes) = measure(&tree).growing(&first, &tree).expect("a subtree");
         assert_eq!((&*path, bytes / 1000), ("/app/queue", 56));
+
+        for (large, named) in [("/app/queue/large", "/app/queue"), ("/large", "/large")] {
+            let before = measure(&tree);
+            tree.attach(large, Some(&vec![0; 100_000]), &StoredStat::default(), AclId::OPEN).expect("a znode");
+            assert_eq!(measure(&tree).growing(&before, &tree).map(|(path, _)| path).as_deref(), Some(named));
+        }
     }
 }
