@@ -122,6 +122,10 @@ fn read_bytes(file: &Path) -> anyhow::Result<Vec<u8>> {
 fn my_id(config: &Config) -> anyhow::Result<Option<i64>> {
     let file = config.data_dir.join("myid");
     if !file.is_file() {
+        if config.is_distributed() {
+            // A user who may not look into the directory must not be told to write the file.
+            file.try_exists().with_context(|| format!("read {}", file.display()))?;
+        }
         return Ok(None);
     }
     match config::parse_myid(&read(&file)?) {

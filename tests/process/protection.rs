@@ -161,6 +161,34 @@ fn each_protection_outlasts_each_maintenance_action_or_is_named() {
 }
 
 #[test]
+fn a_survivor_that_gives_up_its_transactions_keeps_its_revocations() {
+    let mut site = Site::start("--setting secureClientPortAddress");
+    site.succeed("cert client stolen --superuser");
+    let is_admitted = |site: &Site, id| {
+        let address = site.client_address(id);
+        site.run_as("stolen", &format!("config get maxCnxns --member {id} --server {address}")).status.success()
+    };
+    assert!(is_admitted(&site, 1));
+    site.stop(1, Signal::TERM);
+    eventually("a leader", || site.run_as("admin", "cli sync /").status.success().then_some(()));
+    site.succeed("cert revoke stolen --force");
+    [2, 3].into_iter().for_each(|id| site.stop(id, Signal::TERM));
+
+    site.succeed("recover --config installed/1/zoo.cfg --yes");
+    fs::write(site.path("archive"), site.run_as("admin", "recover --config installed/1/zoo.cfg --send").stdout)
+        .unwrap();
+    for id in [2, 3] {
+        let mut receive =
+            site.command_as("admin", &format!("recover --config installed/{id}/zoo.cfg --receive {id} --yes"));
+        let output = receive.stdin(fs::File::open(site.path("archive")).unwrap()).output().unwrap();
+        assert!(output.status.success() && said(&output).contains("stays as it is there"), "{}", said(&output));
+    }
+    [1, 2, 3].into_iter().for_each(|id| site.launch(id));
+    site.wait_until_healthy();
+    eventually("the key is refused", || [1, 2, 3].into_iter().all(|id| !is_admitted(&site, id)).then_some(()));
+}
+
+#[test]
 fn an_operator_gets_in_on_the_host_and_past_a_full_client_port() {
     let ProtectedSite { site, .. } = ProtectedSite::start();
     site.succeed("config set maxCnxns=1 --force");

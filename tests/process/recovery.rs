@@ -181,3 +181,15 @@ fn an_abandoned_recovery_does_not_replace_a_newer_one() {
     hand_out(&ensemble, 2, &[1, 3], &["--yes"]);
     assert_all_have(&mut ensemble, "new");
 }
+
+#[test]
+fn the_data_of_another_ensemble_are_replaced_only_on_request() {
+    let (mut ensemble, mut other) = (with_one_behind(|_| ()), Ensemble::start(3, ""));
+    [1, 2, 3].into_iter().for_each(|id| other[Sid(id)].kill());
+    assert!(recover(&ensemble[Sid(2)], &["--yes"]).status.success());
+    let archive = recover(&ensemble[Sid(2)], &["--send"]).stdout;
+    assert!(receive(&other[Sid(1)], &archive, &["1"]).unwrap_err().contains("has the data of another ensemble"));
+    assert_eq!(receive(&other[Sid(1)], &archive, &["1", "--yes"]), Ok(()));
+    hand_out(&ensemble, 2, &[1, 3], &[]);
+    assert_all_have(&mut ensemble, "new");
+}

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, bail, ensure};
 
 use super::backup::load_latest;
-use super::{Survivor, is_recovered, last_txn_at};
+use super::{RecoverArgs, Survivor, is_recovered, last_txn_at};
 use crate::config::parse_myid;
 use crate::database::auth::SavedSettings;
 use crate::database::storage::epochs::{EpochFile, RESTORE_EPOCH_STEP};
@@ -22,15 +22,21 @@ use crate::terminal::print_text;
 use crate::terminal::safe_text::Safe;
 use crate::terminal::shell_word::quoted;
 use crate::tools::offline::give_to_owner;
-use crate::tools::restore::{Existing, RestoreTarget, begin_replacement, put_in_place, read_history};
-use crate::wire::ids::Sid;
+use crate::tools::restore::{
+    Existing, NewestProtections, RestoreTarget, begin_replacement, put_in_place, read_history,
+};
+use crate::wire::ids::{Sid, Zxid};
 
 /// What a recovery writes beside the snapshot.
 const SMALL_FILES: [&str; 4] =
     [EpochFile::Accepted.name(), EpochFile::Current.name(), EnsembleRecord::FILE, SavedSettings::FILE];
 
 /// What the operator does after the database has been written to `recovered`.
-pub(super) fn next_steps(recovered: &RestoreTarget, members: Option<&Ensemble>) -> anyhow::Result<String> {
+pub(super) fn next_steps(
+    recovered: &RestoreTarget,
+    members: Option<&Ensemble>,
+    args: &RecoverArgs,
+) -> anyhow::Result<String> {
     const LAST: &str = "start this server, check the ensemble with zkd status --wait 60, and take a new backup";
     let data_dir = &recovered.directories.data_dir;
     let (option, path) = recovered.config_file.as_ref().map_or(("--data-dir", data_dir), |file| ("--config", file));
@@ -39,12 +45,13 @@ pub(super) fn next_steps(recovered: &RestoreTarget, members: Option<&Ensemble>) 
     let server = if recovered.config_file.is_some() { format!(" -s {path}") } else { String::new() };
     // A member that serves has a quorum, so the command is being repeated by mistake. It keeps running, and --receive refuses.
     let stop = format!("sudo zkd probe ready{server} >/dev/null 2>&1 || sudo systemctl stop zkd");
+    let protections = if args.old_protections { " --old-protections" } else { "" };
     let me = read_id(data_dir).ok().flatten();
     let others = members.into_iter().flat_map(Ensemble::servers).filter(|(sid, _)| Some(*sid) != me);
     let commands: Vec<_> = others
         .filter_map(|(sid, server)| Some((sid, &server.addresses.first()?.host)))
         .map(|(sid, host)| {
-            let there = format!("{stop}; {recover} --receive {} && sudo systemctl start zkd", sid.0);
+            let there = format!("{stop}; {recover} --receive {}{protections} && sudo systemctl start zkd", sid.0);
             format!("  {}\n", Safe(&format!("{recover} --send | ssh {} {}", quoted(host), quoted(&there))))
         })
         .collect();
@@ -92,8 +99,8 @@ pub(super) fn send(source: &RestoreTarget, interrupt: &Interrupt) -> anyhow::Res
     Ok(archive.into_inner()?.flush()?)
 }
 
-/// Makes the database on standard input that of the member `id`. `gives_up` allows it to lose transactions.
-pub(super) fn receive(target: RestoreTarget, id: Sid, gives_up: bool, interrupt: &Interrupt) -> anyhow::Result<()> {
+/// Makes the database on standard input that of the member `id`.
+pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interrupt: &Interrupt) -> anyhow::Result<()> {
     ensure!(!io::stdin().is_terminal(), "--receive reads an archive: pipe the output of zkd recover --send into it");
     let data_dir = target.directories.data_dir.clone();
     let known_id = read_id(&data_dir)?;
@@ -104,23 +111,29 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, gives_up: bool, interrupt:
     let disk = replacement.disk();
     let incomplete = "nothing was changed: the input is not the complete output of zkd recover --send";
     unpack(disk, interrupt).context(incomplete)?;
-    let zxid = load_latest(disk, interrupt).context(incomplete)?.last_zxid();
-    let end = last_txn_at(zxid, &read_history(disk).context(incomplete)?.epochs);
-    ensure!(end < zxid, incomplete);
+    let epochs = read_history(disk).context(incomplete)?.epochs;
     // No recovery could begin with a database that is missing or cannot be read.
-    let own = Survivor::find(target.clone()).ok().map(|member| member.history.1);
-    if let Some(last) = own.filter(|last| *last > end && !gives_up) {
-        let advice = if last.epoch() / RESTORE_EPOCH_STEP > end.epoch() / RESTORE_EPOCH_STEP {
-            "This member has served since a recovery or restore. To discard that one, with what clients have written since"
-        } else {
-            "To keep them, stop the other members and run zkd recover here. To give them up"
-        };
-        bail!(
-            "nothing was changed: {} has transactions up to {last}, but the recovered database ends with {end}. {advice}, add --yes",
-            data_dir.display()
-        );
+    let own = Survivor::find(target.clone()).ok();
+    let is_foreign = own.as_ref().and_then(|own| own.ensemble).zip(epochs.ensemble_id()).is_some_and(|(a, b)| a != b);
+    let mut newest = NewestProtections::default();
+    newest.read_copy(disk);
+    if !is_foreign {
+        newest.read_servers(std::slice::from_ref(&target), interrupt);
     }
-    write_committed_zxid(disk, end).with_context(|| format!("write the new database below {}", data_dir.display()))?;
+    let database = load_latest(disk, interrupt).context(incomplete)?;
+    let end = last_txn_at(database.last_zxid(), &epochs);
+    ensure!(end < database.last_zxid(), incomplete);
+    if let Some(own) = own.filter(|_| !args.yes) {
+        refuse_loss(&own, is_foreign, end)?;
+    }
+    let unwritten = || format!("write the new database below {}", data_dir.display());
+    if let (Some(kept), changes) = newest.compare(&database, !args.old_protections) {
+        let file = kept.text();
+        disk.replace(Dir::Snapshots, SavedSettings::FILE, &mut |out| out.write_all(file.as_bytes()))
+            .with_context(unwritten)?;
+        print_text(&changes);
+    }
+    write_committed_zxid(disk, end).with_context(unwritten)?;
     if known_id.is_none() {
         write_id(&data_dir, id).with_context(|| format!("write myid in {}", data_dir.display()))?;
     }
@@ -128,6 +141,25 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, gives_up: bool, interrupt:
         print_text(&format!("the old files are in {}\n", old.display()));
     }
     print_text(&format!("member {} has the recovered database, which ends with transaction {end}\n", id.0));
+    Ok(())
+}
+
+/// Fails if a member has transactions that a recovered database lacks, which ends with `end`.
+fn refuse_loss(member: &Survivor, is_foreign: bool, end: Zxid) -> anyhow::Result<()> {
+    let (data_dir, last) = (member.data_dir().display(), member.history.1);
+    ensure!(
+        !is_foreign,
+        "nothing was changed: {data_dir} has the data of another ensemble. Check the host. To replace them, add --yes"
+    );
+    let advice = if last.epoch() / RESTORE_EPOCH_STEP > end.epoch() / RESTORE_EPOCH_STEP {
+        "This member has served since a recovery or restore. To discard that one, with what clients have written since"
+    } else {
+        "To keep them, stop the other members and run zkd recover here. To give them up"
+    };
+    ensure!(
+        last <= end,
+        "nothing was changed: {data_dir} has transactions up to {last}, but the recovered database ends with {end}. {advice}, add --yes"
+    );
     Ok(())
 }
 

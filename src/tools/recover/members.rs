@@ -1,5 +1,7 @@
 //! The members of a recovered ensemble.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context, ensure};
 
 use crate::config::{HostPort, ServerSpec};
@@ -70,9 +72,31 @@ pub(super) fn describe(members: &Ensemble, in_data: Option<&Ensemble>) -> String
     format!("{}the members of the recovered ensemble are:\n{}{effect}\n", earlier.unwrap_or_default(), list(members))
 }
 
+/// Names the voters of the `earlier` ensembles that are no longer members. Nothing can tell those that they have been replaced.
+pub(super) fn warn_of_left_out<'a>(members: &Ensemble, earlier: impl Iterator<Item = &'a Ensemble>) -> String {
+    let voters = earlier.flat_map(Ensemble::voters);
+    let left_out: BTreeSet<_> = voters.filter(|sid| members.server(*sid).is_none()).collect();
+    if left_out.is_empty() {
+        return String::new();
+    }
+    let ids: Vec<_> = left_out.iter().map(|sid| format!("server {}", sid.0)).collect();
+    format!(
+        "left out: {}. Never start these again, because they could serve the old data as a second ensemble\n",
+        ids.join(", ")
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn voters_that_are_left_out_are_named() {
+        let of = |entries: &str| parse_members(&[entries.into()]).unwrap().unwrap();
+        let earlier = [of("1=a:1:2,2=b:1:2,3=c:1:2,4=d:1:2:observer"), of("1=a:1:2,3=c:1:2")];
+        assert!(warn_of_left_out(&of("1=a:1:2,5=e:1:2"), earlier.iter()).starts_with("left out: server 2, server 3. "));
+        assert_eq!(warn_of_left_out(&earlier[0], earlier.iter()), "");
+    }
 
     #[test]
     fn the_operator_decides_and_otherwise_the_last_reconfiguration() {

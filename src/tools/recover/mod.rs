@@ -12,7 +12,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 
 use self::backup::{LatestBackup, load_latest};
-use self::members::{describe, parse_members, recovered_members, refuse_secure_port};
+use self::members::{describe, parse_members, recovered_members, refuse_secure_port, warn_of_left_out};
 use super::backup::key_args::IdentityArgs;
 use super::backup::store::Location;
 use super::restore::{Existing, NewestProtections, RestoreTarget, TargetArgs, members_in, read_history, write_to_all};
@@ -24,7 +24,7 @@ use crate::database::storage::log_files::list_logs;
 use crate::database::storage::read_until::each_txn;
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::disk::{Directories, ReadOnlyDisk};
-use crate::replication::zab::{EpochHistory, EpochStart};
+use crate::replication::zab::{EnsembleId, EpochHistory, EpochStart};
 use crate::server::node::read_committed_zxid;
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
@@ -65,9 +65,9 @@ pub(crate) struct RecoverArgs {
     #[arg(long, conflicts_with_all = ["backup", "members", "old_protections", "dry_run", "receive"])]
     send: bool,
     /// Read the output of --send from standard input, and make it the database of the member with this ID. Creates myid.
-    #[arg(long, value_name = "ID", conflicts_with_all = ["backup", "members", "old_protections", "dry_run"])]
+    #[arg(long, value_name = "ID", conflicts_with_all = ["backup", "members", "dry_run"])]
     receive: Option<i64>,
-    /// Do not ask for confirmation. With --receive: replace this member's database even if it has newer transactions.
+    /// Do not ask for confirmation. With --receive: replace this member's database even if it is newer, or of another ensemble.
     #[arg(long)]
     yes: bool,
 }
@@ -85,6 +85,7 @@ struct Survivor {
     /// What its own files say about a missing log.
     missing_log: Option<String>,
     newest_epoch: Epoch,
+    ensemble: Option<EnsembleId>,
     /// The last backup that was reported to the member.
     reported: Option<BackupEnd>,
 }
@@ -122,6 +123,7 @@ impl Survivor {
             known: last_txn_at(logged.max(read_committed_zxid(&disk)?), &epochs),
             missing_log,
             newest_epoch: Existing::of(&disk)?.epoch,
+            ensemble: epochs.ensemble_id(),
             reported: BackupEnd::read(&disk),
         })
     }
@@ -168,7 +170,7 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
             bail!("--send and --receive take one --config or one --data-dir")
         };
         match args.receive {
-            Some(id) => hand_out::receive(target, Sid(id), args.yes, &interrupt)?,
+            Some(id) => hand_out::receive(target, Sid(id), args, &interrupt)?,
             None => hand_out::send(&target, &interrupt)?,
         }
         return Ok(ExitCode::SUCCESS);
@@ -231,8 +233,11 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         .iter()
         .filter(|target| !(target.is_template && has_version))
         .filter_map(|target| target.members.as_ref());
-    let members = recovered_members(named, configured, in_data.as_ref(), zxid);
-    members.iter().for_each(|members| print_text(&describe(members, in_data.as_ref())));
+    let members = recovered_members(named, configured.clone(), in_data.as_ref(), zxid);
+    if let Some(members) = &members {
+        print_text(&describe(members, in_data.as_ref()));
+        print_text(&warn_of_left_out(members, configured.chain(&in_data)));
+    }
     let mut found = NewestProtections::default();
     found.read_copies(&targets);
     let (protections, changes) = found.compare(&database, !args.old_protections);
@@ -244,7 +249,7 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         print_text("nothing was changed\n");
         return Ok(ExitCode::FAILURE);
     }
-    let next_steps = hand_out::next_steps(&newest.target, members.as_ref())?;
+    let next_steps = hand_out::next_steps(&newest.target, members.as_ref(), args)?;
     let kept = write_to_all(&targets, &mut database, zxid, members, (&history, Some(end), protections), &interrupt)?;
     for old in kept {
         print_text(&format!("the old files are in {}\n", old.display()));

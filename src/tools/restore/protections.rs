@@ -60,11 +60,13 @@ impl NewestProtections {
             Some((target.directories.data_dir.display().to_string(), disk))
         };
         let disks: Vec<_> = targets.iter().filter_map(open).collect();
-        for (_, disk) in &disks {
-            let file = read_if_exists(disk, Dir::Snapshots, SavedSettings::FILE).ok().flatten();
-            self.consider(file.and_then(|file| SavedSettings::parse(&file)));
-        }
+        disks.iter().for_each(|(_, disk)| self.read_copy(disk));
         disks
+    }
+
+    pub(crate) fn read_copy(&mut self, disk: &dyn Disk) {
+        let file = read_if_exists(disk, Dir::Snapshots, SavedSettings::FILE).ok().flatten();
+        self.consider(file.and_then(|file| SavedSettings::parse(&file)));
     }
 
     /// The same, and at the newest of their databases: 0.3.0 saves no copy.
