@@ -186,8 +186,9 @@ fn a_command_changes_only_what_it_names_and_report_covers_the_limits() {
     assert_eq!(client.get("/etl").expect(&imported).0.len(), 2001);
 
     assert_eq!(client.create("/jobs/large", &"x".repeat(5000)), Err(ErrorCode::QUOTA_EXCEEDED));
-    eventually("status names it", || run("status --json").contains("whose quota").then_some(()));
-    assert!(run("app list").contains("etl cannot write below /jobs"));
+    // Until the server measures again, it may name /etl, which was full a moment ago.
+    eventually("the list names it", || run("app list").contains("etl cannot write below /jobs").then_some(()));
+    assert!(run("status --json").contains("whose quota"));
     run("config unset appRule.etl");
     client.create("/jobs/large", &"x".repeat(5000)).unwrap();
 }
