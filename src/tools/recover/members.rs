@@ -72,7 +72,7 @@ pub(super) fn describe(members: &Ensemble, in_data: Option<&Ensemble>) -> String
     format!("{}the members of the recovered ensemble are:\n{}{effect}\n", earlier.unwrap_or_default(), list(members))
 }
 
-/// Names the voters of the `earlier` ensembles that are no longer members. Nothing can tell those that they have been replaced.
+/// Names the voters of the `earlier` ensembles that are no longer members. They never learn that they were removed.
 pub(super) fn warn_of_left_out<'a>(members: &Ensemble, earlier: impl Iterator<Item = &'a Ensemble>) -> String {
     let voters = earlier.flat_map(Ensemble::voters);
     let left_out: BTreeSet<_> = voters.filter(|sid| members.server(*sid).is_none()).collect();

@@ -69,7 +69,7 @@ impl NewestProtections {
         self.consider(file.and_then(|file| SavedSettings::parse(&file)));
     }
 
-    /// The same, and at the newest of their databases: 0.3.0 saves no copy.
+    /// Looks at the copies of these servers, and at the newest of their databases: 0.3.0 saves no copy.
     pub(crate) fn read_servers(&mut self, targets: &[RestoreTarget], interrupt: &Interrupt) {
         let disks = self
             .read_copies(targets)
