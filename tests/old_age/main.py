@@ -16,10 +16,10 @@ from old_age import counters, seed, zxid_rollover
 from old_age.backups import Backups
 from old_age.elections import Elections, move_leader
 from old_age.load import Load
-from old_age.measurements import Sample, measure_files, measure_latency, measure_processes
+from old_age.measurements import Sample, measure_files, measure_latency, measure_memory, measure_processes
 from old_age.servers import Servers
 from old_age.tenants import Tenants
-from old_age.verdict import FULL_MINUTES, Verdict
+from old_age.verdict import FULL_MINUTES, Verdict, required_amounts
 
 ROOT = Path(__file__).resolve().parents[2]
 # No epoch comes after 2^31 - 1, in Apache either. This leaves room for the elections of a day.
@@ -67,7 +67,7 @@ class Life:
         with self.phase("sessions"):
             self.load.open_sessions()
         with self.phase("measuring"):
-            return sample | measure_latency(self.servers, self.control) | measure_processes(self.servers)
+            return sample | measure_latency(self.servers, self.control) | measure_processes(self.servers) | measure_memory(self.servers)
 
     def print_progress(self, minute: float, sample: Sample) -> None:
         amounts = ", ".join(f"{self.amounts[name]:,} {name}" for name in ("writes", "sessions", "elections"))
@@ -98,7 +98,8 @@ def main(doc: str) -> int:
         life = Life(servers, control, Path(backups))
         samples: list[tuple[float, Sample]] = []
         longest = 0.0
-        while len(samples) < 2 or time.monotonic() - began + longest < options.minutes * 60:
+        required = required_amounts(options.minutes)
+        while len(samples) < 2 or (required - life.amounts and time.monotonic() - began + longest < options.minutes * 60):
             sample = life.run_cycle(len(samples))
             longest = max(longest, sum(life.seconds.values()))
             samples.append(((time.monotonic() - began) / 60, sample))
@@ -112,9 +113,9 @@ def main(doc: str) -> int:
         ends.append(SESSION_ID_END)
     if first_session >> 16 != last_session >> 16:
         seen.add(SESSION_ID_END)
-    verdict = Verdict(options.minutes)
+    verdict = Verdict()
     print()
-    verdict.check_amounts(life.amounts, seconds)
+    verdict.check_amounts(required, life.amounts, seconds)
     print()
     verdict.check_ends(ends, seen | life.counters.seen)
     print()

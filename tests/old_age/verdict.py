@@ -20,11 +20,14 @@ WINDOW = 5
 UNCHECKED_UNIT = "µs"
 
 
+def required_amounts(minutes: int) -> Counter[str]:
+    return Counter({name: math.ceil(full * minutes / FULL_MINUTES) for name, full in FULL_AMOUNTS.items()})
+
+
 class Verdict:
     """Prints the final table. `failures` names the rows that have failed."""
 
-    def __init__(self, minutes: int) -> None:
-        self.minutes = minutes
+    def __init__(self) -> None:
         self.failures: list[str] = []
 
     def row(self, name: str, cells: Iterable[str], is_good: bool | None = None) -> None:
@@ -32,11 +35,11 @@ class Verdict:
         if is_good is False:
             self.failures.append(name)
 
-    def check_amounts(self, amounts: Counter[str], seconds: float) -> None:
+    def check_amounts(self, required: Counter[str], amounts: Counter[str], seconds: float) -> None:
         self.row("Amount", ("required", "reached", "per minute"))
-        for name, full in FULL_AMOUNTS.items():
-            required, reached = math.ceil(full * self.minutes / FULL_MINUTES), amounts[name]
-            self.row(name, (f"{required:,}", f"{reached:,}", f"{reached * 60 / seconds:,.1f}"), reached >= required)
+        for name, least in required.items():
+            reached = amounts[name]
+            self.row(name, (f"{least:,}", f"{reached:,}", f"{reached * 60 / seconds:,.1f}"), reached >= least)
 
     def check_ends(self, ends: Iterable[str], seen: set[str]) -> None:
         self.row("Counter that ran over", ())
@@ -45,7 +48,7 @@ class Verdict:
 
     def check_growth(self, samples: list[tuple[float, Sample]]) -> None:
         """`samples` has the minute in which each cycle ended. There must be at least two."""
-        minute = min(BASELINE_MINUTE, self.minutes / 2)
+        minute = min(BASELINE_MINUTE, samples[-1][0] / 2)
         early = min(max(sum(at <= minute for at, _ in samples), 1), len(samples) - 1)
         windows = samples[:early][-WINDOW:], samples[early:][-WINDOW:]
         self.row("Figure", (*(f"minute {window[-1][0]:.0f}" for window in windows), "change"))
