@@ -56,7 +56,7 @@ def measure_processes(servers: Servers) -> Sample:
 
 
 def measure_memory(servers: Servers) -> Sample:
-    """Waits until the servers have stopped returning memory. Until then it depends on the moment, by more than 10%."""
+    """Waits until the servers have stopped returning memory. Free space in pages that are still in use counts."""
     def read() -> Sample:
         statuses = {name: process_status(member) for name, member in named(servers).items()}
         # The pages of the binary are left out, because the kernel drops them when it likes.
