@@ -1,7 +1,7 @@
 """The test of scripts/test-old-age.
 
-It repeats one cycle of work until it has the amounts, or the time is over. Each cycle leaves the same live state and the same
-leader, and is then measured, so whatever has grown since an earlier cycle has grown with the history.
+It repeats one cycle of work until it has made enough writes, sessions and elections, or the time is over. Each cycle leaves the
+same live state and the same leader, and is then measured, so whatever has grown since an earlier cycle has grown with the history.
 
 A restart would hide a leak, and so would a snapshot from the leader, which replaces the tree. So each member has its own fate:
 `steady` is neither stopped nor paused, `paused` keeps its process but gets a new tree in each cycle, and `restarted` gets a new

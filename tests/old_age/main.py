@@ -16,7 +16,7 @@ from old_age import counters, seed, zxid_rollover
 from old_age.backups import Backups
 from old_age.elections import Elections, move_leader
 from old_age.load import Load
-from old_age.measurements import Sample, measure_files, measure_latency, measure_memory, measure_processes
+from old_age.measurements import Sample, measure_files, measure_latency, measure_processes
 from old_age.servers import Servers
 from old_age.tenants import Tenants
 from old_age.verdict import FULL_MINUTES, Verdict, required_amounts
@@ -67,7 +67,7 @@ class Life:
         with self.phase("sessions"):
             self.load.open_sessions()
         with self.phase("measuring"):
-            return sample | measure_latency(self.servers, self.control) | measure_processes(self.servers) | measure_memory(self.servers)
+            return sample | measure_latency(self.servers, self.control) | measure_processes(self.servers)
 
     def print_progress(self, minute: float, sample: Sample) -> None:
         amounts = ", ".join(f"{self.amounts[name]:,} {name}" for name in ("writes", "sessions", "elections"))

@@ -21,9 +21,6 @@ LATENCY_REQUESTS = 1000
 PROBE = "/probe"
 # Gauges of `mntr` that must return to 0 after each cycle.
 TRANSIENT = ("global_sessions", "ephemerals_count", "watch_count", "watch_memory_bytes", "outstanding_requests")
-# A server keeps free memory for a second, and returns what is due once a second.
-SETTLING_SECONDS = 2.5
-SETTLED_MIB = 0.25
 
 
 def named(servers: Servers) -> dict[str, OperatedMember]:
@@ -47,32 +44,16 @@ def measure_processes(servers: Servers) -> Sample:
             return {gauge: value for gauge in TRANSIENT if (value := member.metric(gauge)) != 0}
 
         wait_until(lambda: not left(), lambda: f"all clients have gone, but server {member.number} reports {left()}")
+        status = Path(f"/proc/{member.server.pid}/status").read_text()
         expect(member.metric("digest_mismatches_count"), 0, f"digest mismatches on server {member.number}")
+        fields = dict(re.findall(r"^(\w+):\s+(\d+)", status, re.M))
+        # The pages of the binary are left out, because the kernel drops them when it likes.
+        sample[f"memory, MiB: {name}"] = (int(fields["RssAnon"]) + int(fields["VmSwap"])) * 1024 / MIB
         sample[f"file descriptors: {name}"] = len(os.listdir(f"/proc/{member.server.pid}/fd"))
-        sample[f"threads: {name}"] = process_status(member)["Threads"]
+        sample[f"threads: {name}"] = int(fields["Threads"])
         sample[f"metric series: {name}"] = len(member.metric_series())
         sample[f"znodes: {name}"] = float(member.mntr()["znode_count"])
     return sample
-
-
-def measure_memory(servers: Servers) -> Sample:
-    """Waits until the servers have stopped returning memory. Free space in pages that are still in use counts."""
-    def read() -> Sample:
-        statuses = {name: process_status(member) for name, member in named(servers).items()}
-        # The pages of the binary are left out, because the kernel drops them when it likes.
-        return {f"memory, MiB: {name}": (status["RssAnon"] + status["VmSwap"]) * 1024 / MIB for name, status in statuses.items()}
-
-    after = read()
-    while True:
-        time.sleep(SETTLING_SECONDS)
-        before, after = after, read()
-        if all(after[name] > before[name] - SETTLED_MIB for name in after):
-            return after
-
-
-def process_status(member: OperatedMember) -> dict[str, int]:
-    status = Path(f"/proc/{member.server.pid}/status").read_text()
-    return {name: int(value) for name, value in re.findall(r"^(\w+):\s+(\d+)", status, re.M)}
 
 
 def measure_latency(servers: Servers, control: Servers) -> Sample:
