@@ -8,6 +8,7 @@ pub mod apache;
 pub mod cli;
 pub mod client;
 pub mod disk;
+mod free_pages;
 pub mod net;
 mod platform;
 pub mod security;

@@ -8,6 +8,8 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
+use crate::free_pages;
+
 /// A thread ends after this time without work.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
@@ -91,6 +93,8 @@ impl WorkerPool {
                 state.idle += 1;
             } else if state.threads > 1 || !state.keeps_one {
                 break;
+            } else {
+                MutexGuard::unlocked(&mut state, free_pages::free_now);
             }
         }
         (state.threads, state.idle) = (state.threads - 1, state.idle - 1);

@@ -30,6 +30,7 @@ const LAYERS: &[&str] = &[
     "replication::peer",
     "operations",
     FIRST_WITH_IO,
+    "free_pages",
     "workers",
     "sockets",
     "security",

@@ -14,6 +14,7 @@ use super::reload::{ConfigSource, ServerReloader, socket};
 use super::temporary::TemporaryServer;
 use crate::config::Config;
 use crate::database::pipeline::audit_server;
+use crate::free_pages;
 use crate::platform;
 use crate::sockets::resolve::choose_families;
 use crate::terminal::signals::{self, HangUp, Signals, StartupSignals};
@@ -124,6 +125,7 @@ fn serve(
                 audit_server(&user_name(), "serverStart", "failure");
             }
         })?;
+    runtime.spawn(free_pages::free_on_request());
     runtime.block_on(async {
         socket::listen(server.view().clone());
         service_manager.started(server.view());

@@ -16,7 +16,6 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::yield_now;
 
 use super::clock::millis;
-use super::memory::return_free_memory;
 use super::output_executor::OutputExecutor;
 use super::restart_files::CommittedZxidFile;
 use super::ticker::Ticker;
@@ -258,7 +257,6 @@ impl EventLoop {
                 clients.database.read().fit_clients_beside_tree(&clients.statistics.unread, &mut wake);
                 clients.statistics.unread.close_stalled(&mut wake);
                 wake.into_iter().for_each(Waker::wake);
-                return_free_memory();
             }
             for query in inputs.queries {
                 query(&mut self.peer);

@@ -12,6 +12,7 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 
 use super::file_executor::FileExecutor;
+use crate::free_pages;
 use crate::metrics::Metrics;
 use crate::replication::peer::{FileWork, Input, Output};
 
@@ -54,6 +55,8 @@ impl FileQueue {
                 if queued.outputs == 0 {
                     files.idle.notify_all();
                     event_loop.send(Input::Tick);
+                    drop(queued);
+                    free_pages::free_now();
                 }
             }
         })?;

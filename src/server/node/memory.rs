@@ -2,13 +2,13 @@
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::{c_int, c_long};
-use std::hint::black_box;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use mimalloc::MiMalloc;
 
 use super::spare_blocks::SpareBlocks;
 use crate::config::{HostResources, ThreadPlan};
+use crate::free_pages;
 
 /// mimalloc's `mi_option_purge_delay`, and its default: how long free memory is kept, ms.
 const PURGE_DELAY: c_int = 15;
@@ -173,30 +173,12 @@ pub(super) fn fit_allocator_to(host: &HostResources, threads: ThreadPlan) {
     }
 }
 
-/// A block of this size is too large for the allocator's existing blocks: it asks the system for a new one.
-const BLOCK_BYTES: usize = 16 << 20;
-
-/// Frees the spare blocks that no request has needed since the last call.
-///
-/// mimalloc returns memory that has been free for a second, but checks for it only when a large block is allocated or freed.
-/// After many clients with large responses that may not happen for hours. So this function allocates and frees a large block,
-/// without writing to it.
-#[expect(unsafe_code, reason = "a `Vec` of this size may come from the other allocator")]
+/// Frees the spare blocks that no request has needed since the last call, and asks the threads to free their empty pages.
+#[expect(unsafe_code, reason = "it frees")]
 pub(super) fn return_free_memory() {
     // SAFETY: a spare block is from `System`, with the layout that it is kept with.
     SPARE.take_unused(|block, layout| unsafe { System.dealloc(block, layout) });
-    // Without arenas, mimalloc keeps no free memory.
-    if mi_option_get(ARENA_RESERVE) == 0 {
-        return;
-    }
-    const BLOCK: Layout = Layout::new::<[u8; BLOCK_BYTES]>();
-    // SAFETY: the layout is not empty, and the block goes back to its allocator.
-    unsafe {
-        let block = black_box(MiMalloc.alloc(BLOCK));
-        if !block.is_null() {
-            MiMalloc.dealloc(block, BLOCK);
-        }
-    }
+    free_pages::request();
 }
 
 #[cfg(test)]

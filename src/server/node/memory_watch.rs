@@ -1,11 +1,12 @@
-//! The thread that measures how much of its memory the server uses, and warns before a limit is reached. It also looks for full quotas,
-//! and for the metrics of deleted namespaces.
+//! The thread that measures how much of its memory the server uses, and warns before a limit is reached. It also returns free memory,
+//! and looks for full quotas and for the metrics of deleted namespaces.
 
 use std::io;
 use std::thread;
 use std::time::Duration;
 
 use super::event_loop::EventLoopHandle;
+use super::memory::return_free_memory;
 use super::quota_watch::QuotaWatch;
 use super::settings::ServerSettings;
 use crate::config::DataLimit;
@@ -58,6 +59,7 @@ pub(super) fn watch_memory(
                 watch.measure(data_max);
                 quotas.measure(&watch.view);
                 drop_deleted_namespaces(&watch.view);
+                return_free_memory();
                 thread::sleep(INTERVAL);
             }
             watch.view.metrics.overload.begin_period();

@@ -15,6 +15,7 @@ use crate::database::storage::log_files::{files_from, list_logs};
 use crate::database::storage::scrub::{find_damage, has_epochs};
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::disk::{BackgroundSpeed, RealDisk, ReportingDisk};
+use crate::free_pages;
 use crate::replication::peer::{ExpectedFiles, Input, QuorumPeer};
 use crate::replication::zab::EnsembleRecord;
 
@@ -62,6 +63,7 @@ impl Scrubber {
             if let Err(error) = self.scrub() {
                 tracing::warn!(%error, "cannot check the snapshot and the log for damage; trying again after scrubInterval");
             }
+            free_pages::free_now();
         }
     }
 

@@ -1,10 +1,11 @@
 //! The threads on which connections and the event loop run.
 
-use std::future::pending;
 use std::io;
 use std::thread;
 
 use tokio::runtime::{Builder, Handle};
+
+use crate::free_pages;
 
 /// A busy thread runs this many tasks before it checks its sockets, and before it checks for tasks that other threads have
 /// woken. One task may serve many connections (`net::carrier`), so both are smaller than tokio's defaults.
@@ -46,6 +47,6 @@ fn start(name: String) -> io::Result<Handle> {
     builder.enable_all().event_interval(EVENT_INTERVAL).global_queue_interval(GLOBAL_QUEUE_INTERVAL);
     let runtime = builder.build()?;
     let handle = runtime.handle().clone();
-    thread::Builder::new().name(name).spawn(move || runtime.block_on(pending::<()>()))?;
+    thread::Builder::new().name(name).spawn(move || runtime.block_on(free_pages::free_on_request()))?;
     Ok(handle)
 }

@@ -27,6 +27,7 @@ use tokio::time::{Sleep, sleep, timeout};
 use super::connection_slots::{BusySlot, ConnectionSlot, ConnectionSlots};
 use super::content::Content;
 use super::host_socket;
+use crate::free_pages;
 use crate::net::{DescriptorReserve, PortKind};
 use crate::security::tls::certificate_fault;
 use crate::security::{Stream, TlsMode};
@@ -143,6 +144,7 @@ impl HttpPort {
         if let Some(listener) = host_socket {
             runtime.spawn(host_socket::accept(listener, idle, Arc::clone(&handler)));
         }
+        runtime.spawn(free_pages::free_on_request());
         let serve = move || runtime.block_on(accept(&listener, &Arc::new(tls_mode), idle, &handler));
         thread::Builder::new().name(name.to_owned()).spawn(serve).map(drop)
     }
