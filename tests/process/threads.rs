@@ -5,6 +5,8 @@
 use std::thread;
 
 use serde_json::Value;
+#[cfg(target_os = "linux")]
+use zkd::wire::proto::ErrorCode;
 
 use crate::support::{ADMIN_SERVER, EPHEMERAL, Ensemble, Server, admin_address, ask_admin, eventually, succeed};
 
@@ -63,4 +65,20 @@ fn more_threads_than_the_memory_allows_are_started_with_a_warning() {
     let server = Server::standalone("memoryMaxBytes=256M\nnio.numSelectorThreads=64\n");
     assert_eq!(metric(&server, "client_threads"), 64);
     eventually("the warning", || server.log().contains("can make this server exceed its memory").then_some(()));
+}
+
+/// Each thread reads 2.75 MB of requests into blocks of ten sizes. If it kept their pages, the server would grow by about 70 MiB.
+#[test]
+#[cfg(target_os = "linux")]
+fn idle_threads_return_the_memory_of_their_last_requests() {
+    let server = Server::standalone("memoryMaxBytes=8G\nnio.numSelectorThreads=48\n");
+    let mut clients: Vec<_> = (0..48).map(|_| server.connect()).collect();
+    let before = server.anonymous_kib();
+    for client in &mut clients {
+        for path in (1..=10).map(|step| format!("/{}", "x".repeat(step * 50_000))) {
+            assert_eq!(client.get(&path).err(), Some(ErrorCode::NO_NODE));
+        }
+    }
+    drop(clients);
+    eventually("the memory is returned", || (server.anonymous_kib() < before + (24 << 10)).then_some(()));
 }

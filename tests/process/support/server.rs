@@ -145,8 +145,19 @@ impl Server {
     /// The most memory that the process has had.
     #[cfg(target_os = "linux")]
     pub(crate) fn peak_kib(&self) -> u64 {
+        self.status_kib("VmHWM:")
+    }
+
+    /// The memory that the process has now, without the pages of files.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn anonymous_kib(&self) -> u64 {
+        self.status_kib("RssAnon:")
+    }
+
+    #[cfg(target_os = "linux")]
+    fn status_kib(&self, field: &str) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid().as_raw_nonzero())).expect("a file");
-        status.split("VmHWM:").nth(1).and_then(|rest| rest.split_whitespace().next()?.parse().ok()).expect("a size")
+        status.split(field).nth(1).and_then(|rest| rest.split_whitespace().next()?.parse().ok()).expect("a size")
     }
 
     pub(crate) fn pid(&self) -> Pid {
