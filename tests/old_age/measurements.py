@@ -5,6 +5,7 @@ import re
 import statistics
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 from support.client import Client
@@ -30,7 +31,11 @@ def named(servers: Servers) -> dict[str, OperatedMember]:
 def measure_files(servers: Servers, backups: Path) -> Sample:
     sample = {}
     for name, directory in {**{name: Path(one.server.data_dir) for name, one in named(servers).items()}, "backups": backups}.items():
-        files = [path.stat() for path in directory.rglob("*")]
+        files = []
+        for path in directory.rglob("*"):
+            # A server writes its small files under a temporary name, and renames them.
+            with suppress(FileNotFoundError):
+                files.append(path.stat())
         sample[f"disk space, MiB: {name}"] = sum(file.st_blocks for file in files) * 512 / MIB
         sample[f"files: {name}"] = len(files)
     return sample
