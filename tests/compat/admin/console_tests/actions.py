@@ -114,6 +114,8 @@ def everything_works_with_tls_only(consoles: Consoles, plain: Ensemble) -> None:
             wait_until(lambda: all("the admin server is ready" in member.log_text() for member in ensemble), "no admin servers")
             console = consoles.open(ensemble[1], ALICE, scheme="https", ignore_https_errors=True, extra_http_headers=FROM_ELSEWHERE)
             expect(console.page.locator("#verdict")).to_contain_text("Healthy")
+            # On the first page, the warnings about the certificates take three of the six lines.
+            console.go("/events")
             expect(console.page.locator("#events")).to_contain_text("became the leader")
             # An invented login is no way around the client certificates.
             console.go("/data/zookeeper")
