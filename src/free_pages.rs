@@ -19,7 +19,7 @@ pub(crate) fn free_now() {
 }
 
 /// For the thread of a runtime: at each [`request`], frees its empty pages, and returns the memory that has been free for long enough.
-/// The last page of a size stays for up to 16 requests, so a busy thread does not get new ones all the time.
+/// The last page of a size outlasts up to 16 of these rounds, so a busy thread does not get new ones all the time.
 pub(crate) async fn free_on_request() {
     loop {
         REQUEST.notified().await;
