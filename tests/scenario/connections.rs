@@ -278,7 +278,7 @@ impl World {
 
     fn print_packet(&mut self, from: Node, to: Node, packet: &Packet) {
         if self.pings
-            || *packet != super::scripted_peers::PROBE
+            || !super::scripted_peers::is_probe(packet)
                 && !matches!(packet, Packet::Ping(_) | Packet::Pong { .. } | Packet::Heartbeat(_))
                 && *packet != Packet::Unleased(Vec::new())
         {

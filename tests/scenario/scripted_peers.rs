@@ -1,10 +1,10 @@
 //! Scripted peers take the place of an Apache server. They send only what the scenario tells them to send, and print
 //! what they receive. Only pings are sent and answered automatically.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use zkd_core::replication::zab::{LeaderMessage, Notification, Packet};
+use zkd_core::replication::zab::{LeaderMessage, LearnerRequest, Notification, Packet};
 use zkd_core::wire::ids::{SessionId, Zxid};
 use zkd_core::wire::proto::OpCode;
 
@@ -26,10 +26,16 @@ pub(crate) struct ScriptedPeer {
     quiet: bool,
     /// The last session that a learner has asked it to create.
     requested_session: Option<SessionId>,
+    /// The learners' requests that it has not responded to, oldest first, and whether each is a probe.
+    requests: VecDeque<(ConnId, bool)>,
+    /// How many of its proposals are not committed.
+    uncommitted: usize,
 }
 
 /// With this a learner finds out whether an Apache leader hears it. Scenarios treat it like a ping.
-pub(crate) const PROBE: Packet = Packet::Revalidate { session: SessionId::NONE, timeout_ms: 0 };
+pub(crate) fn is_probe(packet: &Packet) -> bool {
+    *packet == Packet::Request(LearnerRequest::probe())
+}
 
 impl World {
     /// Adds a scripted peer.
@@ -60,8 +66,16 @@ impl World {
             None if begins => self.connect(node, zkd_core::wire::ids::LinkId(0), to),
             None => return Err(format!("{node} and {to} are not connected")),
         };
-        if words[0] == "UPTODATE" {
-            self.scripted_peers.get_mut(&node).expect("a scripted peer").serve.push(id);
+        let peer = self.scripted_peers.get_mut(&node).expect("a scripted peer");
+        match words[0] {
+            "LEADERINFO" => (peer.requests, peer.uncommitted) = (VecDeque::new(), 0),
+            "UPTODATE" => peer.serve.push(id),
+            "PROPOSAL" => peer.uncommitted += 1,
+            "COMMIT" | "INFORM" | "SYNC" => {
+                peer.uncommitted = peer.uncommitted.saturating_sub(usize::from(words[0] == "COMMIT"));
+                peer.requests.pop_front_if(|(_, is_probe)| !*is_probe);
+            }
+            _ => {}
         }
         self.post(node, to, Message::Bytes(id, bytes));
         Ok(())
@@ -76,22 +90,20 @@ impl World {
         }
     }
 
-    /// A scripted leader notes which session it is asked to create, and answers probes.
+    /// A scripted leader notes which session it is asked to create, and answers probes when all before them is committed.
     pub(crate) fn scripted_leader_gets(&mut self, id: ConnId, node: Node, packets: &[Packet]) {
         let peer = self.scripted_peers.get_mut(&node).expect("a scripted peer");
         for packet in packets {
-            if let Packet::Request(request) = packet
-                && request.op == OpCode::CREATE_SESSION
-            {
+            let Packet::Request(request) = packet else { continue };
+            peer.requests.push_back((id, is_probe(packet)));
+            if request.op == OpCode::CREATE_SESSION {
                 peer.requested_session = Some(request.session);
             }
         }
-        if packets.contains(&PROBE) && !peer.quiet {
-            self.send(
-                id,
-                LEADER_END,
-                Packet::Revalidated { session: SessionId::NONE, valid: false }.to_bytes().to_vec(),
-            );
+        let is_idle = peer.uncommitted == 0 && !peer.quiet;
+        let probes = std::iter::from_fn(|| peer.requests.pop_front_if(|(_, is_probe)| *is_probe && is_idle));
+        for (id, _) in probes.collect::<Vec<_>>() {
+            self.send(id, LEADER_END, Packet::Sync.to_bytes().to_vec());
         }
     }
 

@@ -41,6 +41,8 @@ enum ForwardedRequest {
     Sync(SyncRequest),
     /// A sync of an observer that is connected to this server.
     Relayed(LinkId),
+    /// A sync that this server sent for itself at this time, ms.
+    Probe(u64),
     /// A response that needs no leader.
     Answer(ErrorCode, Origin),
 }
@@ -61,14 +63,14 @@ impl ForwardedRequest {
             Self::Write { origin, .. } | Self::Sync(SyncRequest { origin, .. }) | Self::Answer(_, origin) => {
                 Some(origin.connection()?.id)
             }
-            Self::Relayed(_) => None,
+            Self::Relayed(_) | Self::Probe(_) => None,
         }
     }
 
     fn into_origin(self) -> Origin {
         match self {
             Self::Write { origin, .. } | Self::Sync(SyncRequest { origin, .. }) | Self::Answer(_, origin) => origin,
-            Self::Relayed(_) => Origin::NoClientRecorded,
+            Self::Relayed(_) | Self::Probe(_) => Origin::NoClientRecorded,
         }
     }
 
@@ -77,7 +79,7 @@ impl ForwardedRequest {
         match self {
             Self::Sync(request) => request.answer(database, now, wake),
             Self::Answer(error, origin) => origin.answer(error, database, now, wake),
-            Self::Write { .. } | Self::Relayed(_) => {}
+            Self::Write { .. } | Self::Relayed(_) | Self::Probe(_) => {}
         }
     }
 }
@@ -89,6 +91,8 @@ pub enum SyncOutcome {
     Answered,
     /// It was requested by an observer, which has to be told.
     Relayed(LinkId),
+    /// This server sent it for itself at this time, ms.
+    Probe(u64),
     /// No sync was expected: another request is older.
     OutOfTurn,
 }
@@ -116,6 +120,11 @@ impl ForwardedRequests {
         self.queue.push_back(ForwardedRequest::Relayed(link));
     }
 
+    /// Adds a sync that this server has sent for itself.
+    pub fn push_probe(&mut self, sent_ms: u64) {
+        self.queue.push_back(ForwardedRequest::Probe(sent_ms));
+    }
+
     /// Answers a request without the leader, after everything that was sent before it.
     pub fn answer(&mut self, error: ErrorCode, origin: Origin, database: &Database, now: Now, wake: &mut Vec<Waker>) {
         self.push_answer(error, origin);
@@ -135,6 +144,7 @@ impl ForwardedRequests {
                 SyncOutcome::Answered
             }
             Some(ForwardedRequest::Relayed(link)) => SyncOutcome::Relayed(link),
+            Some(ForwardedRequest::Probe(sent_ms)) => SyncOutcome::Probe(sent_ms),
             Some(other) => {
                 self.queue.push_front(other);
                 return SyncOutcome::OutOfTurn;
@@ -161,7 +171,7 @@ impl ForwardedRequests {
         match self.queue.front() {
             None => "nothing".to_owned(),
             Some(ForwardedRequest::Write { session, cxid, .. }) => format!("a txn of session {session}, number {cxid}"),
-            Some(ForwardedRequest::Sync(_)) => "a sync".to_owned(),
+            Some(ForwardedRequest::Sync(_) | ForwardedRequest::Probe(_)) => "a sync".to_owned(),
             Some(ForwardedRequest::Relayed(_)) => "an observer's sync".to_owned(),
             Some(ForwardedRequest::Answer(error, _)) => format!("a response {error:?}"),
         }

@@ -26,7 +26,9 @@ const SILENCE_MS: u64 = 10_000;
 #[derive(Debug)]
 pub(super) struct Clients {
     pub(super) upstream: Upstream,
+    /// When the next probe may be sent, and when the leader last responded to one, ms.
     probe_at_ms: u64,
+    probe_answered_ms: u64,
     known: BTreeMap<SessionId, GlobalSession>,
     /// Disconnected sessions whose last activity has not been reported to the leader yet, with their timeouts, ms.
     departed: Vec<(SessionId, i32)>,
@@ -61,8 +63,6 @@ enum ClientPlace {
     Here(Arc<ClientConnection>, Option<bool>),
     /// At an observer that learns from this server.
     AtObserver(LinkId),
-    /// There is no client: see [`Clients::probe`].
-    Nowhere,
 }
 
 impl GlobalSession {
@@ -83,6 +83,7 @@ impl Clients {
         Self {
             upstream,
             probe_at_ms: 0,
+            probe_answered_ms: 0,
             known: BTreeMap::new(),
             departed: Vec::new(),
             local: core.take_local_sessions(),
@@ -104,14 +105,27 @@ impl Clients {
         }
     }
 
-    /// Finds out whether an older leader has received everything so far: its own packets do not show that. It responds to a
-    /// question about a session that does not exist.
+    /// Finds out whether an older leader has received everything so far, and has expired no session unnoticed: its own packets do
+    /// not show that. It responds to a sync when it has committed all that it had proposed.
     pub(super) fn probe(&mut self, core: &mut Core, now: Now) {
         if self.known.is_empty() || !core.quorum().keeps_connections {
-            self.upstream = Upstream::Older { reached_ms: now.steady_ms };
+            (self.upstream, self.probe_answered_ms) = (Upstream::Older { reached_ms: now.steady_ms }, now.steady_ms);
         } else if now.steady_ms >= self.probe_at_ms {
             self.probe_at_ms = now.steady_ms + core.config.settings.tick_ms / 4;
-            self.ask(core, now, (SessionId::NONE, 0), ClientPlace::Nowhere);
+            core.outbox.send_to_leader(&Packet::Request(LearnerRequest::probe()));
+            core.clients.forwarded.push_probe(now.steady_ms);
+        }
+    }
+
+    /// The leader responds to the probe of `sent_ms`. After a silence it may have expired sessions and not proposed that yet, so
+    /// a probe counts only if it was sent soon after a response.
+    pub(super) fn probe_answered(&mut self, core: &Core, now: Now, sent_ms: u64) {
+        let previous_ms = std::mem::replace(&mut self.probe_answered_ms, now.steady_ms);
+        if let Upstream::Older { reached_ms } = &mut self.upstream
+            && sent_ms >= previous_ms
+            && now.steady_ms - previous_ms <= core.config.settings.tick_ms
+        {
+            *reached_ms = sent_ms.max(*reached_ms);
         }
     }
 
@@ -233,10 +247,6 @@ impl Clients {
         }
         let (connection, read_only) = match place {
             ClientPlace::Here(connection, read_only) => (connection, read_only),
-            ClientPlace::Nowhere => {
-                self.upstream = Upstream::Older { reached_ms: asked_ms };
-                return None;
-            }
             ClientPlace::AtObserver(link) => {
                 // The client connected here briefly after it had connected there.
                 let old = if valid { self.known.remove(&session) } else { None };

@@ -229,6 +229,12 @@ impl LearnerRequest {
             identities: None,
         }
     }
+
+    /// The sync that a learner regularly sends to an older leader. Its cxid tells it from the barrier in a capture.
+    #[must_use]
+    pub fn probe() -> Self {
+        Self { cxid: 1, ..Self::barrier() }
+    }
 }
 
 /// What a learner says of itself: FOLLOWERINFO or OBSERVERINFO.

@@ -45,7 +45,8 @@ pub(crate) enum Upstream {
     Leader,
     /// Through an observer master to such a leader.
     ObserverMaster,
-    /// To an Apache server or zkd 0.1. It has responded to something that was sent at this time, ms.
+    /// To an Apache server or zkd 0.1. It had received everything that was sent until this time, ms, and the sessions that it had
+    /// expired by then have ended here.
     Older { reached_ms: u64 },
 }
 

@@ -214,6 +214,7 @@ impl Serving {
         match synced {
             SyncOutcome::Answered => {}
             SyncOutcome::Relayed(link) => core.outbox.send_to_learner(link, &Packet::Sync),
+            SyncOutcome::Probe(sent_ms) => self.clients.probe_answered(core, now, sent_ms),
             SyncOutcome::OutOfTurn => {
                 let oldest = core.clients.forwarded.oldest();
                 return Err(Leave::because(format!("the leader responded to a sync out of order: {oldest} is older")));
