@@ -7,10 +7,11 @@ pub(crate) mod socket;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{io, thread};
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 
 use super::admin::{ConfigReloader, store_kept_settings};
 use super::logging;
@@ -63,20 +64,28 @@ impl ServerReloader {
         let reloader = Arc::new(Self { source: Mutex::new(source), layers, reloaded: Condvar::new(), server });
         reloader.take_shared(&mut reloader.layers.lock());
         let follower = Arc::clone(&reloader);
-        thread::Builder::new().name("settings".to_owned()).spawn(move || {
-            let mut layers = follower.layers.lock();
-            loop {
-                let interval = if layers.own.sharing.is_enabled { POLL_INTERVAL } else { IDLE_INTERVAL };
-                follower.reloaded.wait_for(&mut layers, interval);
-                follower.take_shared(&mut layers);
-                let view = follower.server.view();
-                if layers.own.sharing.is_enabled && layers.shared.must_be_stored() && view.mode().has_quorum() {
-                    let (own, shared) = (layers.own.clone(), layers.shared.clone());
-                    MutexGuard::unlocked(&mut layers, || store_kept_settings(view, own, shared));
-                }
-            }
-        })?;
+        thread::Builder::new().name("settings".to_owned()).spawn(move || follower.follow_shared())?;
         Ok(reloader)
+    }
+
+    /// The server gives no session while its database has newer settings than those in force, not even to itself. So this thread
+    /// never waits for a write.
+    fn follow_shared(self: Arc<Self>) {
+        let mut layers = self.layers.lock();
+        let mut storing: Option<JoinHandle<()>> = None;
+        loop {
+            let interval = if layers.own.sharing.is_enabled { POLL_INTERVAL } else { IDLE_INTERVAL };
+            self.reloaded.wait_for(&mut layers, interval);
+            storing.take_if(|thread| thread.is_finished());
+            self.take_shared(&mut layers);
+            let must_store = layers.own.sharing.is_enabled && layers.shared.must_be_stored();
+            if must_store && storing.is_none() && self.server.view().mode().has_quorum() {
+                let (reloader, own, shared) = (Arc::clone(&self), layers.own.clone(), layers.shared.clone());
+                let store = move || store_kept_settings(reloader.server.view(), own, shared);
+                // If there is no thread to spare, the next round tries again.
+                storing = thread::Builder::new().name("store-settings".to_owned()).spawn(store).ok();
+            }
+        }
     }
 
     fn take_shared(&self, layers: &mut ConfigLayers) {
