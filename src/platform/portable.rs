@@ -48,7 +48,10 @@ pub(crate) fn without_unacknowledged_timeout(builder: reqwest::ClientBuilder) ->
     builder
 }
 
-pub(crate) fn keep_little_unsent(_: &socket2::Socket) {}
+/// A fixed buffer also limits what is in flight, which slows down distant clients.
+pub(crate) fn keep_little_unsent(socket: &socket2::Socket) {
+    let _if_supported = socket.set_send_buffer_size(64 << 10);
+}
 
 pub(crate) fn abstract_address(_: &[u8]) -> io::Result<SocketAddr> {
     Err(needs_linux())
