@@ -20,6 +20,7 @@
 //! lose log.100000005 of N · lose logs of N       one log file · all files in dataLogDir are removed
 //! lose text files of N                  only Apache's files are left, as after a migration or in a copy
 //! record epoch 3 after 0x… on N         N's ensembleRecord has an epoch that was never established
+//! record epoch 3 after 0x… on N by Apache       or one without a mark
 //! committed 0x… on N                   the content of N's committedZxid
 //! lines of N 1 2=host 3o                the members in N's files from its next start on: 2 on another host, 3 an observer
 //! next lines of N 0x200000000 3 4       the version and the members in N's file `zoo.cfg.dynamic.next`
@@ -195,10 +196,11 @@ impl World {
                 self.alter(node(id)?, path);
                 Ok(())
             }
-            ["record", "epoch", epoch, "after", after, "on", id] => {
+            ["record", "epoch", epoch, "after", after, "on", id, ref by @ ..] => {
                 let (disk, epoch) = (self.disk(node(id)?), epoch.parse().map_err(|_| "an epoch is a number")?);
                 let mut record = EnsembleRecord::load(&*disk).map_err(|error| error.to_string())??;
-                record.epochs.begin(EpochStart { epoch, after: zxid(after), mark: 99 });
+                let mark = if by == ["by", "Apache"] { 0 } else { 99 };
+                record.epochs.begin(EpochStart { epoch, after: zxid(after), mark });
                 record.save(&*disk).map_err(|error| error.to_string())
             }
             ["committed", upto, "on", id] => {

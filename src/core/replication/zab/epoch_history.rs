@@ -127,6 +127,12 @@ impl EpochHistory {
         epoch == 0 || is_standalone(self.mark_of(epoch))
     }
 
+    /// Whether one of the epochs had a leader without a mark.
+    #[must_use]
+    pub fn was_led_by_apache(&self) -> bool {
+        self.starts.iter().any(|start| start.mark == 0)
+    }
+
     /// Whether both lists have an epoch with the same mark, which proves that the histories have one origin.
     #[must_use]
     pub fn has_common_epoch(&self, other: &Self) -> bool {

@@ -26,25 +26,28 @@ const CHANGES_COMPARED: usize = 20;
 /// A server that refuses a leader passes it over in elections. With each further refusal this time doubles, up to this factor.
 const AVOID_FACTOR_MAX: u64 = 16;
 
-/// The children of the root that clients have created, as sorted hashes of their path and of the zxid and time of their creation.
+/// The children of the root that clients have created, in order: a hash of the path and of the zxid and time of the creation, and
+/// that zxid.
 #[derive(Debug)]
-pub(super) struct TopZnodes(Vec<u64>);
+pub(super) struct TopZnodes(Vec<(u64, Zxid)>);
 
 impl TopZnodes {
     pub(super) fn of(tree: &Tree) -> Self {
         let names = tree.find("/").into_iter().flat_map(ZnodeRef::children).filter(|name| *name != "zookeeper");
         let hash = |name| {
             let stat = tree.find(&format!("/{name}"))?.stored_stat();
-            Some(FixedState::default().hash_one((name, stat.czxid, stat.ctime)))
+            Some((FixedState::default().hash_one((name, stat.czxid, stat.ctime)), Zxid(stat.czxid)))
         };
         let mut hashes: Vec<_> = names.filter_map(hash).collect();
         hashes.sort_unstable();
         Self(hashes)
     }
 
-    /// Whether their tree has znodes of clients, and `other` has none of them. No znode outlives its parent, so these tell.
-    fn is_unrelated_to(&self, other: &Tree) -> bool {
-        !self.0.is_empty() && Self::of(other).0.iter().all(|hash| self.0.binary_search(hash).is_err())
+    /// Whether their tree has a znode of a client from the txns up to `upto`, and `other` has none of its znodes. No znode
+    /// outlives its parent, so these tell.
+    fn is_unrelated_to(&self, other: &Tree, upto: Zxid) -> bool {
+        self.0.iter().any(|(_, created)| *created <= upto)
+            && Self::of(other).0.iter().all(|znode| self.0.binary_search(znode).is_err())
     }
 }
 
@@ -205,14 +208,24 @@ impl Core {
         let Some(tree) = load.tree().filter(|_| self.has_history()) else { return false };
         let newest = self.log.history.back_from(self.provenance.known_committed).take(CHANGES_COMPARED);
         let mut committed = newest.filter_map(|(_, txn)| LogEntry::decode(txn).ok());
+        let upto = self.last_to_protect(epochs);
         self.has_committed_after(load.last_zxid())
             || !committed.all(|entry| shows(tree, entry.header.zxid, &entry.txn))
             || self.doubts_origin(epochs)
                 && match (&self.repairs.remains, &self.snapshots.unloaded) {
                     (Some(remains), _) => remains.is_unrelated_to(tree),
-                    (None, Some(top)) => top.is_unrelated_to(tree),
-                    (None, None) => TopZnodes::of(self.database.read().tree()).is_unrelated_to(tree),
+                    (None, Some(top)) => top.is_unrelated_to(tree, upto),
+                    (None, None) => TopZnodes::of(self.database.read().tree()).is_unrelated_to(tree, upto),
                 }
+    }
+
+    /// D3: the last txn whose znodes show that this server has data to lose. Related histories can lack a common mark if Apache has
+    /// led one of them. A member with `ensembleRecord` then goes by what it knows to be committed.
+    fn last_to_protect(&self, epochs: Option<&EpochHistory>) -> Zxid {
+        let own = &self.provenance.record.epochs;
+        let committed = self.provenance.known_committed.max(Zxid::new(self.log.last.epoch(), 0));
+        let has_lost_marks = own.was_led_by_apache() || epochs.is_some_and(EpochHistory::was_led_by_apache);
+        if has_lost_marks && !own.starts().is_empty() { committed } else { Zxid(i64::MAX) }
     }
 
     /// Whether this server has a history that a leader has to continue. The beginning of an epoch stands for all txns before it.
@@ -295,13 +308,15 @@ mod tests {
     #[test]
     fn trees_are_related_if_they_have_one_znode_in_common() {
         let unrelated = |own: &[(i64, Txn<'_>)], other: &[(i64, Txn<'_>)]| {
-            TopZnodes::of(load(own).tree().expect("a tree")).is_unrelated_to(load(other).tree().expect("a tree"))
+            let top = TopZnodes::of(load(own).tree().expect("a tree"));
+            top.is_unrelated_to(load(other).tree().expect("a tree"), Zxid(1))
         };
         let (own, session) = ([(1, create("/a")), (2, create("/b"))], [(1, Txn::CreateSession(1000))]);
         assert!(!unrelated(&own, &[(2, create("/b")), (3, create("/c"))]));
         assert!(unrelated(&own, &[(1, create("/b")), (2, create("/a"))]), "the same paths, created by other txns");
         assert!(unrelated(&own, &session));
         assert!(!unrelated(&session, &own), "there is nothing to lose");
+        assert!(!unrelated(&own[1..], &session), "its only znode may never have been committed");
     }
 
     #[test]
