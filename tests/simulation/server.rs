@@ -52,7 +52,7 @@ pub(crate) struct Server {
     pub(crate) old_disk: Option<(SimDisk, Zxid)>,
     /// Its own disk, while it runs on that of another ensemble.
     pub(crate) own_disk: Option<Rc<SimDisk>>,
-    /// It has lost its data, or never had any, and knows that.
+    /// It has lost its data, or never had any, or cannot vouch for them, and knows that.
     pub(crate) is_lost: bool,
     pub(crate) rot: Rot,
     /// It has found damage, and has not joined an epoch since.
@@ -248,8 +248,14 @@ impl World {
             purge: PurgeSteps::default(),
             installing: None,
         }));
+        let was_observer = self.servers[node].members.committed().is_observer(sid(node));
         self.announce_card(node);
         self.settle(node);
+        // Only its database says that it is a voter, so it cannot know whether it has stored the history of its last epoch.
+        if was_observer && !self.plan.observer_writes && epochs.current > last.epoch() {
+            let members = self.invariants.role_status[node].membership.as_ref();
+            self.servers[node].is_lost |= members.is_some_and(|members| members.committed().is_voter(sid(node)));
+        }
     }
 
     /// Schedules the handling of a server's inbox, unless that is scheduled already.
