@@ -1,5 +1,5 @@
 //! Scripted peers take the place of an Apache server. They send only what the scenario tells them to send, and print
-//! what they receive. Only pings are sent and answered automatically.
+//! what they receive. Only pings and a learner's probes are handled automatically.
 
 use std::collections::{BTreeMap, VecDeque};
 
