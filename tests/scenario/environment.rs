@@ -138,7 +138,7 @@ fn name_of(work: &Work) -> Option<&'static str> {
         Work::Flush | Work::File => Some("flush"),
         Work::SnapshotStep(_) => Some("snapshot"),
         Work::ReadLog { .. } => Some("read"),
-        Work::RetryLog | Work::DatabaseStep(_) => None,
+        Work::RetryLog | Work::RetrySnapshot | Work::DatabaseStep(_) => None,
     }
 }
 

@@ -15,6 +15,7 @@
 //! crash N with a hole                  a held flush returns; a power cut then loses only the first sector of the next batch
 //! spoil snapshot.100000005 of N         the disk has damaged a file
 //! flip log.100000001 of N at 150 · at -5        a bit flips in this byte of a file, or in this one from its end
+//! fill disk of N · free disk of N      no snapshot and no txn fits · there is space again
 //! scrub N · set selfRepair false       N checks its files, and replaces what is damaged · members do not repair themselves
 //! alter /a of N                         the data of a znode change in N's memory
 //! lose log.100000005 of N · lose logs of N       one log file · all files in dataLogDir are removed
@@ -191,6 +192,10 @@ impl World {
                 self.disk(node(id)?).write_at(dir, file, at, b"rubbish", false).map_err(|error| error.to_string())
             }
             ["flip", file, "of", id, "at", at] => self.flip(node(id)?, file, at),
+            [what @ ("fill" | "free"), "disk", "of", id] => {
+                self.disk(node(id)?).set_full(what == "fill");
+                Ok(())
+            }
             ["scrub", id] => self.scrub(node(id)?),
             ["alter", path, "of", id] => {
                 self.alter(node(id)?, path);

@@ -47,7 +47,7 @@ impl Environment for World {
         let flush = self.plan.flush;
         let mut takes = match work {
             Work::Flush | Work::File => flush / 2 + self.random.u64(0..=flush) + 20,
-            Work::RetryLog => FULL_RETRY,
+            Work::RetryLog | Work::RetrySnapshot => FULL_RETRY,
             Work::SnapshotStep(_) => self.random.u64(50..=flush.max(100)),
             Work::DatabaseStep(_) => self.random.u64(20..ms(3)),
             Work::ReadLog { .. } => self.random.u64(100..ms(20)),
@@ -61,7 +61,7 @@ impl Environment for World {
             takes += match work {
                 Work::Flush | Work::File => tick * self.random.u64(1..15) + hangs,
                 Work::SnapshotStep(_) => tick * self.random.u64(1..5),
-                Work::RetryLog | Work::DatabaseStep(_) | Work::ReadLog { .. } => 0,
+                Work::RetryLog | Work::RetrySnapshot | Work::DatabaseStep(_) | Work::ReadLog { .. } => 0,
             };
             self.stalls_until = self.stalls_until.max(self.now + takes);
         }

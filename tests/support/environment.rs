@@ -17,6 +17,8 @@ pub(crate) enum Work {
     File,
     /// Try again to write the log: the disk was full.
     RetryLog,
+    /// The same for the snapshot that waits for space.
+    RetrySnapshot,
     /// Write the next part of the snapshot file with this walk number.
     SnapshotStep(u64),
     /// Send the next part of the database to a learner.

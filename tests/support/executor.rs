@@ -148,6 +148,7 @@ pub(crate) trait OutputExecutor: Environment {
             Work::Flush => self.flush_log(node),
             Work::File => self.continue_files(node),
             Work::RetryLog => self.retry_log(node),
+            Work::RetrySnapshot => self.retry_snapshot(node),
             Work::SnapshotStep(walk) => self.continue_snapshot(node, walk),
             Work::DatabaseStep(link) => self.continue_database(node, link),
             Work::ReadLog { link, after, before } => self.read_log(node, link, after, before),
@@ -323,11 +324,32 @@ pub(crate) trait OutputExecutor: Environment {
                 storage.snapshots.remove(at);
                 self.give(node, Input::SnapshotWritten(walk, None));
             }
+            WalkProgress::Done if job.start.waits_for_space && storage.disk.is_full() => {
+                storage.unwritten_snapshot = Some(storage.snapshots.remove(at));
+                self.retry_snapshot(node);
+            }
             WalkProgress::Done => {
                 let SnapshotJob { start, body } = storage.snapshots.remove(at);
                 self.write_snapshot(node, &start, &body);
             }
         }
+    }
+
+    fn retry_snapshot(&mut self, node: Self::Node) {
+        let storage = self.storage(node);
+        if storage.disk.is_full() {
+            self.give(node, Input::DiskFull(true));
+            return self.plan(node, Work::RetrySnapshot);
+        }
+        let SnapshotJob { start, body } = storage.unwritten_snapshot.take().expect("a snapshot that waits");
+        // A real server walks its tree again.
+        assert_eq!(
+            storage.database.read().last_zxid(),
+            start.zxid,
+            "the database has changed while its snapshot waited"
+        );
+        self.give(node, Input::DiskFull(false));
+        self.write_snapshot(node, &start, &body);
     }
 
     fn write_snapshot(&mut self, node: Self::Node, start: &SnapshotStart, body: &[u8]) {

@@ -38,6 +38,8 @@ pub(crate) struct Storage {
     pub(crate) log: LogWriter,
     /// The log waits for space.
     pub(super) log_full: bool,
+    /// The snapshot that waits for space.
+    pub(super) unwritten_snapshot: Option<SnapshotJob>,
     pub(super) snapshots: Vec<SnapshotJob>,
     /// The work on files that is under way, and what waits for it.
     pub(crate) file_queue: VecDeque<Output>,
@@ -64,6 +66,7 @@ impl Storage {
             database,
             log: LogWriter::new(options.log_files),
             log_full: false,
+            unwritten_snapshot: None,
             snapshots: Vec::new(),
             file_queue: VecDeque::new(),
             tree: options.tree,
@@ -102,7 +105,7 @@ impl Storage {
         if recovered.origin == DatabaseOrigin::New {
             let digest = database.snapshot_digest();
             let body = encode_database(&mut database);
-            let start = SnapshotStart { walk: 0, zxid: Zxid::ZERO, digest, head: Vec::new() };
+            let start = SnapshotStart { walk: 0, zxid: Zxid::ZERO, digest, head: Vec::new(), waits_for_space: false };
             write_snapshot_file(disk, &start, &body).map_err(|error| error.to_string())?;
             remove_initialize_marker(&**disk).map_err(|error| error.to_string())?;
         }

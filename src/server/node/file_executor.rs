@@ -2,8 +2,6 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
-use std::thread;
-use std::time::Duration;
 
 use anyhow::anyhow;
 use parking_lot::Mutex;
@@ -14,13 +12,11 @@ use super::kept_files::KeptFiles;
 use super::log_files::LogFiles;
 use super::member_files::MemberFiles;
 use super::snapshot_writer::SnapshotTask;
+use super::space_wait::SpaceWait;
 use crate::database::storage::disk::is_full;
 use crate::database::storage::epochs::{EpochError, EpochFile, write_epoch};
 use crate::replication::peer::{Input, Output};
 use crate::replication::zab::EnsembleRecord;
-
-/// How long the server waits before it writes an epoch to a full disk again.
-const FULL_DISK_RETRY: Duration = Duration::from_millis(500);
 
 pub(super) struct FileExecutor {
     pub(super) log: LogFiles,
@@ -94,25 +90,7 @@ impl FileExecutor {
         is_full: fn(&E) -> bool,
     ) -> Result<(), E> {
         let write = || self.kept.while_writing(self.log.disk.snapshot_dir().join(name), &write);
-        let mut written = write();
-        let Some(error) = written.as_ref().err().filter(|error| self.is_member && is_full(error)) else {
-            return written;
-        };
-        tracing::error!(
-            %error,
-            "the disk is full: this server has no role until it can write its epoch; make space on the disk"
-        );
-        while written.as_ref().is_err_and(is_full) {
-            self.report_full(true);
-            thread::sleep(FULL_DISK_RETRY);
-            written = write();
-        }
-        self.report_full(false);
-        written
-    }
-
-    fn report_full(&self, is_full: bool) {
-        self.snapshots.metrics.pulse.set_disk_full(is_full);
-        self.event_loop.send(Input::DiskFull(is_full));
+        SpaceWait { metrics: &self.snapshots.metrics, event_loop: &self.event_loop, what: name, may_fit: &|| true }
+            .repeat(write, |error| self.is_member && is_full(error))
     }
 }

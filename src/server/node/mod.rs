@@ -40,6 +40,7 @@ mod server_view;
 mod service_manager;
 mod settings;
 mod snapshot_writer;
+mod space_wait;
 mod spare_blocks;
 mod stored_backups;
 mod threads;

@@ -9,9 +9,11 @@ use std::time::Instant;
 use super::clock::millis;
 use super::event_loop::EventLoopHandle;
 use super::last_logged::LastLoggedFile;
+use super::space_wait::SpaceWait;
 use crate::database::pipeline::SharedDatabase;
 use crate::database::storage::Durable;
 use crate::database::storage::compression::Compression;
+use crate::database::storage::disk::is_full;
 use crate::database::storage::snapshot::Trailer;
 use crate::database::storage::snapshot_files::{SnapshotFile, write_snapshot};
 use crate::database::tree::WalkProgress;
@@ -45,7 +47,7 @@ impl SnapshotTask {
     pub(super) fn write_on_thread(&self, start: SnapshotStart, event_loop: &EventLoopHandle) {
         let (this, handle, walk) = (self.clone(), event_loop.clone(), start.walk);
         let work = move || {
-            let written = this.write_and_log(&start, BackgroundSpeed::Normal);
+            let written = this.log_result(&start, || this.write_or_wait(&start, &handle));
             if written.is_none() {
                 this.metrics.count(Counter::snapshot_error_count, 1);
             }
@@ -62,23 +64,43 @@ impl SnapshotTask {
     /// # Errors
     /// If the file cannot be written.
     pub(super) fn write_now(&self, zxid: Zxid) -> io::Result<()> {
+        self.write_unchanging(zxid).map(drop)
+    }
+
+    /// Writes a database that stays at `zxid`, with a tree walk of its own.
+    fn write_unchanging(&self, zxid: Zxid) -> io::Result<u64> {
         let mut head = Vec::new();
         let (walk, digest) = {
             let mut database = self.database.write();
-            let walk = database.begin_snapshot(&mut head);
-            (walk, database.snapshot_digest())
+            (database.begin_transfer(&mut head), database.snapshot_digest())
         };
-        let Some(walk) = walk else { return Err(io::Error::other("another snapshot is being written")) };
-        let written = self.write(&SnapshotStart { walk, zxid, digest, head }, BackgroundSpeed::Normal);
+        let start = SnapshotStart { walk, zxid, digest, head, waits_for_space: false };
+        let written = self.write(&start, BackgroundSpeed::Normal);
         self.database.write().end_snapshot(walk);
-        written.map(drop)
+        written
+    }
+
+    fn write_or_wait(&self, start: &SnapshotStart, event_loop: &EventLoopHandle) -> io::Result<u64> {
+        // A tree walk cannot be repeated.
+        let mut unused = Some(start);
+        let write = || match unused.take() {
+            Some(start) => self.write(start, BackgroundSpeed::Normal),
+            None => self.write_unchanging(start.zxid),
+        };
+        let may_fit = &|| !self.metrics.disk_space.lacks_snapshot_room.load(Relaxed);
+        SpaceWait { metrics: &self.metrics, event_loop, what: "a snapshot of its new database", may_fit }
+            .repeat(write, |error| start.waits_for_space && is_full(error))
     }
 
     /// Writes a snapshot and logs the result. Returns the proof that the file is complete and on stable storage, and its length
     /// in bytes; `None` if it could not be written.
     pub(super) fn write_and_log(&self, start: &SnapshotStart, speed: BackgroundSpeed) -> Option<(Durable, u64)> {
+        self.log_result(start, || self.write(start, speed))
+    }
+
+    fn log_result(&self, start: &SnapshotStart, write: impl FnOnce() -> io::Result<u64>) -> Option<(Durable, u64)> {
         let began = Instant::now();
-        match self.write(start, speed) {
+        match write() {
             Ok(bytes) => {
                 let ms = millis(began.elapsed());
                 self.metrics.sample(BasicSummary::snapshottime, ms);

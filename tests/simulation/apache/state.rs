@@ -122,7 +122,13 @@ impl ApacheState {
     pub(super) fn begin_walk(&self) -> SnapshotStart {
         let (mut database, mut head) = (self.database.write(), Vec::new());
         let walk = database.begin_transfer(&mut head);
-        SnapshotStart { walk, zxid: database.last_zxid(), digest: database.snapshot_digest(), head }
+        SnapshotStart {
+            walk,
+            zxid: database.last_zxid(),
+            digest: database.snapshot_digest(),
+            head,
+            waits_for_space: false,
+        }
     }
 
     pub(super) fn write_snapshot(&mut self) {

@@ -67,7 +67,7 @@ pub enum Input {
     Disconnected(ConnectionId),
     /// The log is synced up to this txn.
     Durable(Durable),
-    /// Whether the log's disk is full.
+    /// Whether the log, or another file that a role needs, waits for space on its disk.
     DiskFull(bool),
     /// [`Output::SnapshotToLearner`] is done: the number of its tree walk, and whether the snapshot was complete.
     SnapshotSent(u64, bool),
@@ -264,6 +264,9 @@ pub struct SnapshotStart {
     pub digest: Option<SnapshotDigest>,
     /// The encoded sessions and ACL table.
     pub head: Vec<u8>,
+    /// Whether the file must be tried again until the disk has space, because the log does not lead to this database. No
+    /// txn is applied until the file is written.
+    pub waits_for_space: bool,
 }
 
 /// The database that is left after the log was truncated.

@@ -91,7 +91,7 @@ impl QuorumPeer {
     fn why_no_service(&self, now: Now, election: &Election) -> String {
         let (core, refusal) = (&self.core, self.no_service.refusal.as_ref());
         match &self.role {
-            _ if core.disk_full => "the transaction log's disk is full; free some space on it".to_owned(),
+            _ if core.disk_full => "the disk of dataDir or dataLogDir is full; free some space on it".to_owned(),
             Role::Looking { .. } => {
                 let just_ended = self.no_service.just_ended(now);
                 let silent = election.silent(core.membership());

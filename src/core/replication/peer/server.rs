@@ -417,7 +417,7 @@ impl QuorumPeer {
         self.core.disk_full = full;
         self.core.database.write().timeline.interrupt();
         if full && matches!(self.role, Role::Leading(_) | Role::Following(_)) {
-            return Err(Leave::because("the transaction log's disk is full"));
+            return Err(Leave::because("the disk of dataDir or dataLogDir is full"));
         }
         Ok(())
     }

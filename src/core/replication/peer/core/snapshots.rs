@@ -66,7 +66,13 @@ impl Snapshots {
         let mut head = Vec::new();
         let walk = database.begin_snapshot(&mut head)?;
         self.file = Some(walk);
-        Some(SnapshotStart { walk, zxid: database.last_zxid(), digest: database.snapshot_digest(), head })
+        Some(SnapshotStart {
+            walk,
+            zxid: database.last_zxid(),
+            digest: database.snapshot_digest(),
+            head,
+            waits_for_space: false,
+        })
     }
 
     /// Begins to walk the tree for a learner. An input tells the end of the walk.
@@ -74,7 +80,13 @@ impl Snapshots {
         let mut head = Vec::new();
         let walk = database.begin_transfer(&mut head);
         self.transfers.insert(walk, link);
-        SnapshotStart { walk, zxid: database.last_zxid(), digest: database.snapshot_digest(), head }
+        SnapshotStart {
+            walk,
+            zxid: database.last_zxid(),
+            digest: database.snapshot_digest(),
+            head,
+            waits_for_space: false,
+        }
     }
 
     /// How many snapshots are being sent to learners.
@@ -109,11 +121,22 @@ impl Core {
     /// Begins to write a snapshot file. Returns the number of its tree walk; `None` while another one is being written.
     pub(crate) fn begin_file(&mut self, database: &mut Database) -> Option<u64> {
         let start = self.snapshots.begin_file_walk(database)?;
+        Some(self.write_file(start))
+    }
+
+    /// The same for a database that the log does not lead to. A standalone server does not wait for space, because a restart
+    /// brings back the database that the operator wanted to replace, and with it the service.
+    fn begin_installing(&mut self) -> Option<u64> {
+        let start = self.snapshots.begin_file_walk(&mut self.database.write())?;
+        Some(self.write_file(SnapshotStart { waits_for_space: self.members.membership.is_some(), ..start }))
+    }
+
+    fn write_file(&mut self, start: SnapshotStart) -> u64 {
         let walk = start.walk;
         self.snapshots.schedule.begun();
         self.outbox.after_log(Output::RollLog);
         self.outbox.after_log(Output::WriteSnapshot(start));
-        Some(walk)
+        walk
     }
 
     /// Begins a snapshot that the caller writes to a file.
@@ -172,8 +195,7 @@ impl Core {
         self.snapshots.has_unlogged &= self.wants_log();
         if self.snapshots.has_unlogged && self.snapshots.file.is_none() {
             self.apply_log(now);
-            let database = Arc::clone(&self.database);
-            let walk = self.begin_file(&mut database.write());
+            let walk = self.begin_installing();
             self.snapshots.installing =
                 walk.map(|walk| Installing { walk, logged_before: self.log.durable.zxid(), was_unlogged: true });
             self.snapshots.has_unlogged = self.snapshots.installing.is_none();
@@ -198,8 +220,7 @@ impl Core {
         if !self.keeps_log() {
             return;
         }
-        let database = Arc::clone(&self.database);
-        let walk = self.begin_file(&mut database.write());
+        let walk = self.begin_installing();
         self.snapshots.installing = walk.map(|walk| Installing { walk, logged_before, was_unlogged: false });
     }
 
