@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread;
@@ -11,6 +12,7 @@ use std::time::Duration;
 use super::event_loop::EventLoopHandle;
 use super::settings::ServerSettings;
 use super::snapshot_writer::SnapshotTask;
+use crate::database::storage::Disk;
 use crate::database::storage::log_files::{files_from, list_logs};
 use crate::database::storage::scrub::{find_damage, has_epochs};
 use crate::database::storage::snapshot_files::list_snapshots;
@@ -110,14 +112,11 @@ impl Scrubber {
     /// Checks the snapshot and the log. Files that are truncated or purged meanwhile look damaged, so then it begins again.
     fn find_damage(&self) -> io::Result<Option<String>> {
         let disk = &*self.snapshots.disk;
-        let slow_disk = ReportingDisk::new(disk, |bytes| {
-            thread::sleep(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND));
-            Ok(())
-        });
         let newest_snapshot = || list_snapshots(disk).map(|files| files.into_iter().next());
         loop {
             let (expected, snapshot) = (self.expected_files(), newest_snapshot()?);
             drop_cached_pages(disk)?;
+            let slow_disk = throttled(disk, snapshot.as_ref().map(|file| disk.snapshot_dir().join(&file.name)));
             match find_damage(&slow_disk, expected.durable, self.body_bytes_max) {
                 Ok(None) => return Ok(None),
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
@@ -163,6 +162,14 @@ impl Scrubber {
         }
         Ok(())
     }
+}
+
+/// Reads fail with `NotFound` once `snapshot` is purged. An open file keeps its space, which the next snapshot may need.
+fn throttled(disk: &dyn Disk, snapshot: Option<PathBuf>) -> ReportingDisk<'_> {
+    ReportingDisk::new(disk, move |bytes| {
+        thread::sleep(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND));
+        snapshot.as_ref().map_or(Ok(()), |path| path.metadata().map(drop))
+    })
 }
 
 /// Makes the next reads go to the disk: the page cache may still have the intact content.

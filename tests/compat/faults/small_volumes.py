@@ -3,7 +3,7 @@
     tests/compat/run faults/small_volumes.py --zkd target/release/zkd        (as root: it mounts small file systems)
 
 With autopurge, a flood of writes must cost no write, no election and no retained snapshot. Without it, the server must
-warn and delete nothing, and zkCleanup.sh must get writes going again. Takes about 30 seconds.
+warn and delete nothing, and zkCleanup.sh must get writes going again. Takes about a minute.
 """
 import contextlib
 import errno
@@ -203,6 +203,62 @@ def ensemble_without_autopurge(zkd: str) -> str:
     return "zkCleanup.sh brings back an ensemble whose volumes are all full"
 
 
+def leaders_snapshot(zkd: str) -> str:
+    with ensemble_on_volumes(zkd, 128, {**AUTOPURGE, "forceSnapshotSync": "true"}) as ensemble:
+        follower, client = ensemble.followers()[0], ensemble.leader().connect()
+        follower.stop()
+        create_tree(client, 16)
+        filler = os.path.join(follower.server.data_dir, "filler")
+        fill(follower.server.data_dir)
+        os.truncate(filler, os.path.getsize(filler) - (8 << 20))
+
+        def reports_full_disk(times: int) -> bool:
+            assert follower.is_running, "expected that the follower waits for space"
+            return follower.log_text().count("the disk is full") >= times
+
+        follower.launch()
+        wait_until(lambda: reports_full_disk(1), "expected that the follower reports its full disk")
+        follower.stop()
+        assert follower.server.process.returncode == 0, "expected that a waiting server can be stopped"
+        follower.launch()
+        wait_until(lambda: reports_full_disk(2), "expected that the follower reports its full disk after a restart")
+        flood(client, 1)
+        os.remove(filler)
+        ensemble.wait_for_roles()
+        assert follower.mntr()["disk_full"] == "0"
+        ensemble.assert_same_trees()
+    return "a member without room for its leader's snapshot waits, and joins once there is space"
+
+
+def read_positions(server: servers.Server, name: str) -> list[int]:
+    """The position of each descriptor that the server has for a file."""
+    positions = []
+    for number in os.listdir(f"/proc/{server.pid}/fd"):
+        with contextlib.suppress(FileNotFoundError), open(f"/proc/{server.pid}/fdinfo/{number}") as info:
+            if os.readlink(f"/proc/{server.pid}/fd/{number}").endswith("/" + name):
+                positions.append(int(info.readline().split()[1]))
+    return positions
+
+
+def purge_during_scrub(zkd: str) -> str:
+    with volume(1024) as path, servers.Zkd(zkd, data_dir=path, extra={"scrubInterval": "1s"}) as server:
+        create_tree(Client(server.port), 64)
+        server.stop()
+        before = set(files(server, "snapshot."))
+        server.start()
+        (name,) = wait_until(lambda: set(files(server, "snapshot.")) - before, "expected a snapshot after the start")
+        wait_until(lambda: any(1 << 20 < at < 16 << 20 for at in read_positions(server, name)), "expected that a scrub begins")
+        os.remove(os.path.join(path, "version-2", name))
+
+        def is_closed() -> bool:
+            positions = read_positions(server, name + " (deleted)")
+            assert all(at < 56 << 20 for at in positions), "the scrub reads a deleted snapshot to its end"
+            return not positions
+
+        wait_until(is_closed, "expected that the scrub closes the deleted snapshot")
+    return "a scrub does not keep the space of a snapshot that is removed"
+
+
 def btrfs(zkd: str) -> str:
     with open("/proc/filesystems") as known:
         if "btrfs" not in known.read() or not shutil.which("mkfs.btrfs") or not os.path.exists("/dev/loop-control"):
@@ -233,7 +289,8 @@ def btrfs(zkd: str) -> str:
 
 def main() -> int:
     args = argument_parser(__doc__, with_parts=True).parse_args()
-    parts = (flooded_ensemble, two_volumes, filled_by_others, large_tree, without_autopurge, ensemble_without_autopurge, btrfs)
+    parts = (flooded_ensemble, two_volumes, filled_by_others, large_tree, without_autopurge, ensemble_without_autopurge,
+             leaders_snapshot, purge_during_scrub, btrfs)
     run_parts({part.__name__: part for part in parts}, args.only, os.path.abspath(args.zkd))
     return 0
 

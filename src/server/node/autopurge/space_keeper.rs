@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use super::remove_files;
@@ -27,6 +28,9 @@ const SESSION_BYTES: u64 = 8 + 4;
 const EMPTY_LOG_MAX: Duration = Duration::from_millis(100);
 /// The time until the next check if the directories cannot be read, or the server keeps no log.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a removed file may keep its space. A scrub has it open until its next read.
+const FREEING_MAX: Duration = Duration::from_millis(250);
+const FREEING_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The event loop has stopped.
 struct ServerStopped;
@@ -136,10 +140,7 @@ impl SpaceKeeper {
             usage.unfinished_snapshot_bytes == 0 && newest.is_some_and(|zxid| !is_committed(zxid, known));
         self.yields_reserve &= awaits_commit;
         if is_short && facts.keep.is_some() && self.give_up_oldest(&usage, known) {
-            if let Ok((usage, facts)) = self.measure() {
-                let committed = usage.files.snapshots.iter().filter(|file| is_committed(file.zxid, known));
-                self.grow_reserve(&usage, &facts, committed.count() > 1);
-            }
+            self.reserve_freed_space(known);
             return Ok(Duration::ZERO);
         }
         self.yields_reserve |= awaits_commit && facts.keep.is_some() && log_waits && self.metrics.pulse.disk_is_full();
@@ -206,6 +207,19 @@ impl SpaceKeeper {
             self.warnings.note_given_up(old.snapshots.len(), usage.files.snapshots.len() - old.snapshots.len());
         }
         are_gone
+    }
+
+    /// Gives the space of removed files to the reserve as soon as it is free, before the log takes it.
+    fn reserve_freed_space(&self, known: (Zxid, Zxid)) {
+        let began = Instant::now();
+        while let Ok((usage, facts)) = self.measure() {
+            let can_give_up = usage.files.snapshots.iter().filter(|file| is_committed(file.zxid, known)).count() > 1;
+            self.grow_reserve(&usage, &facts, can_give_up);
+            if can_give_up || facts.snapshot_fits() || began.elapsed() >= FREEING_MAX {
+                break;
+            }
+            thread::sleep(FREEING_CHECK_INTERVAL);
+        }
     }
 
     /// Begins a snapshot if the database has changed since the newest one, so that the logs can be purged.
