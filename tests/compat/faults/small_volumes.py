@@ -2,8 +2,8 @@
 
     tests/compat/run faults/small_volumes.py --zkd target/release/zkd        (as root: it mounts small file systems)
 
-With autopurge, a flood of writes must cost no write, no election and no retained snapshot. Without it, the server must
-warn and delete nothing, and zkCleanup.sh must get writes going again. Takes about a minute.
+With autopurge, a flood of writes must cost no write and no election, and no retained snapshot as long as snapshots keep up with it.
+Without it, the server must warn and delete nothing, and zkCleanup.sh must get writes going again. Takes about a minute.
 """
 import contextlib
 import errno
@@ -141,10 +141,14 @@ def two_volumes(zkd: str) -> str:
     with volume(64) as data, volume(64) as logs, servers.Zkd(zkd, data_dir=data, extra={**AUTOPURGE, "dataLogDir": logs}) as server:
         client = Client(server.port)
         create_tree(client, 10)
-        flood(client, 200)
+        # A client can fill this volume in the time of two snapshots, and then writes take precedence over retention.
+        for _ in range(100):
+            flood(client, 2)
+            wait_until(lambda: not files(server, "tmp.snapshot."), "expected that the snapshot is finished")
         expect_retention(server)
+        flood(client, 200)
         server.kill()
-        expect_writes(server.start().port, 400, 1)
+        expect_writes(server.start().port, 800, 1)
     return "snapshots and logs fit on two volumes of 64 MiB"
 
 
