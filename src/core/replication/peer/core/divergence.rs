@@ -210,6 +210,7 @@ impl Core {
         let mut committed = newest.filter_map(|(_, txn)| LogEntry::decode(txn).ok());
         let upto = self.last_to_protect(epochs);
         self.has_committed_after(load.last_zxid())
+            || self.began_epoch_without(tree, load.last_zxid())
             || !committed.all(|entry| shows(tree, entry.header.zxid, &entry.txn))
             || self.doubts_origin(epochs)
                 && match (&self.repairs.remains, &self.snapshots.unloaded) {
@@ -217,6 +218,15 @@ impl Core {
                     (None, Some(top)) => top.is_unrelated_to(tree, upto),
                     (None, None) => TopZnodes::of(self.database.read().tree()).is_unrelated_to(tree, upto),
                 }
+    }
+
+    /// D4: whether this server's history has reached a later epoch than `last` without any of the client writes in `tree`. After a
+    /// crash, the txns of that epoch would seem to continue a snapshot of that tree.
+    fn began_epoch_without(&self, tree: &Tree, last: Zxid) -> bool {
+        self.provenance.state == HistoryState::Known
+            && last.epoch() < self.log.last.epoch()
+            && !tree.is_untouched()
+            && self.is_untouched()
     }
 
     /// D3: the last txn whose znodes show that this server has data to lose. Related histories can lack a common mark if Apache has
