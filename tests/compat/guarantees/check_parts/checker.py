@@ -57,6 +57,10 @@ def check(history: Path) -> tuple[int, list[Verdict]]:
     return report["operations"], [Verdict(**fields) for fields in report["verdicts"]]
 
 
+class NoWrites(AssertionError):
+    """The clients get no writes acknowledged."""
+
+
 class Clients:
     """The running clients."""
 
@@ -77,7 +81,10 @@ class Clients:
 
     def wait_for_writes(self) -> None:
         goal = self.note("") + WRITES_BETWEEN_FAULTS
-        wait_until(lambda: self.note("") >= goal, "the clients get no writes acknowledged")
+        try:
+            wait_until(lambda: self.note("") >= goal, "the clients get no writes acknowledged")
+        except AssertionError as error:
+            raise NoWrites(error) from None
 
 
 @contextlib.contextmanager

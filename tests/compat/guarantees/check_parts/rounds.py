@@ -8,7 +8,7 @@ from pathlib import Path
 
 from guarantees.check_parts import checker
 from guarantees.check_parts.checker import Verdict
-from guarantees.check_parts.cluster import running_cluster
+from guarantees.check_parts.cluster import Cluster, running_cluster
 from guarantees.check_parts.faults import SECONDS, Fault
 
 HISTORY = "history.jsonl"
@@ -81,23 +81,34 @@ class Campaign:
             # Apache may give a client that reuses request IDs the response to an older request.
             options = [f"-seed={self.rng.getrandbits(32)}", f"-restart-xids={self.tally.is_all_zkd}",
                        *(lock_outs.client_options if lock_outs else ())]
+            stall: checker.NoWrites | None = None
             with checker.running_clients(directory / HISTORY, addresses, options) as clients:
                 clients.wait_for_writes()
-                while True:
-                    cluster.flush_for_apache()
-                    fault = next(self.upcoming)
-                    victims = fault.choose_victims(cluster, cluster.wait_for_roles(), self.rng)
-                    clients.note(f"{fault.name}: servers {[victim.number for victim in victims]}")
-                    fault.action(cluster, victims, self.rng.uniform(*SECONDS))
-                    clients.note("the fault has ended")
-                    self.tally.faults[fault.kind] += 1
-                    cluster.wait_for_roles()
-                    clients.wait_for_writes()
-                    if lock_outs:
-                        lock_outs.lock_out(clients.note)
-                        lock_outs = None
-                    elif time.monotonic() >= until and self.has_had_each_kind_of_fault():
-                        break
+                try:
+                    self.inject_faults(cluster, clients, until)
+                except checker.NoWrites as error:
+                    # The servers may have lost the znodes that the clients write to, which the history then shows.
+                    stall = error
             self.tally.add(directory / HISTORY)
             if not self.tally.with_outcome("VIOLATED"):
                 cluster.assert_no_errors()
+                if stall:
+                    raise stall
+
+    def inject_faults(self, cluster: Cluster, clients: checker.Clients, until: float) -> None:
+        lock_outs = cluster.lock_outs
+        while True:
+            cluster.flush_for_apache()
+            fault = next(self.upcoming)
+            victims = fault.choose_victims(cluster, cluster.wait_for_roles(), self.rng)
+            clients.note(f"{fault.name}: servers {[victim.number for victim in victims]}")
+            fault.action(cluster, victims, self.rng.uniform(*SECONDS))
+            clients.note("the fault has ended")
+            self.tally.faults[fault.kind] += 1
+            cluster.wait_for_roles()
+            clients.wait_for_writes()
+            if lock_outs:
+                lock_outs.lock_out(clients.note)
+                lock_outs = None
+            elif time.monotonic() >= until and self.has_had_each_kind_of_fault():
+                break
