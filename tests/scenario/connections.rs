@@ -50,7 +50,7 @@ impl World {
     pub(crate) fn post(&mut self, from: Node, to: Node, message: Message) {
         match self.held.get_mut(&(from, to)) {
             Some(waiting) => waiting.push(message),
-            None => self.after(1, Event::Message(from, to, message)),
+            None => self.after(1 + self.settings.latency_ms, Event::Message(from, to, message)),
         }
     }
 

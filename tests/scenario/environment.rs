@@ -110,9 +110,13 @@ impl Environment for World {
         self.post_notification(node, to.0, bytes);
     }
 
-    fn dial(&mut self, node: Node, link: LinkId, to: Sid, door: LearnerPort) {
-        let boot = self.servers[&node].boot;
-        self.after(1, Event::DialLeader(node, boot, link, to.0, door));
+    fn dial(&mut self, node: Node, link: LinkId, to: Sid, door: LearnerPort, timeout_ms: u64) {
+        let (boot, connect_ms) = (self.servers[&node].boot, 1 + 2 * self.settings.latency_ms);
+        if connect_ms > timeout_ms {
+            self.after(timeout_ms, Event::Input(node, boot, Input::LeaderGone(link)));
+        } else {
+            self.after(connect_ms, Event::DialLeader(node, boot, link, to.0, door));
+        }
     }
 
     fn send(&mut self, conn: ConnId, end: usize, bytes: Vec<u8>) {

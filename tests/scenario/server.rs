@@ -45,6 +45,9 @@ pub(crate) struct Settings {
     pub(crate) keeps_connections: bool,
     pub(crate) commits_early: bool,
     pub(crate) connect_retry_ms: u64,
+    /// The delay of the network between the servers, one way.
+    pub(crate) latency_ms: u64,
+    pub(crate) peer_timeout_ms: u64,
     pub(crate) epoch_txns_max: u32,
     /// `observerMasterPort` is set on all servers.
     pub(crate) observer_masters: bool,
@@ -80,6 +83,8 @@ impl Default for Settings {
             keeps_connections: true,
             commits_early: false,
             connect_retry_ms: 100,
+            latency_ms: 0,
+            peer_timeout_ms: QuorumConfig::default().peer_timeout_ms,
             epoch_txns_max: u32::MAX - 1,
             observer_masters: false,
             autocreate: true,
@@ -189,6 +194,7 @@ impl World {
             keeps_connections: settings.keeps_connections,
             commits_early: settings.commits_early,
             connect_retry_ms: settings.connect_retry_ms,
+            peer_timeout_ms: settings.peer_timeout_ms,
             ..QuorumConfig::default()
         };
         PeerConfig {

@@ -8,7 +8,8 @@
 //! outside 4 [observer] · lose members of N     a server that is no member yet · N's files with the members are lost
 //! group 1 2 3 · weight 3 0             servers of one group · the weight of a server's vote
 //! set window 3 | snapshots 8 | leaderServes no | localSessions | masters | readonlymode | autocreate no | alone | together | pings | reconfig | standalone no
-//! set epochTxns 5 | keepClientConnections false | forceSnapshotSync | syncs 1 | memoryForOneTree | bootstrapOnce | syncEnabled false | earlyCommit true | retryMs 0
+//! set epochTxns 5 | keepClientConnections false | forceSnapshotSync | syncs 1 | memoryForOneTree | bootstrapOnce | syncEnabled false | earlyCommit true | retryMs 0 | peerTimeoutMs 5000
+//! set latencyMs 650                    delays all messages between servers; a learner needs twice that to connect
 //! times · watch N                      print the time of each line · print all that N sends, receives and writes
 //! start N.. · stop N · kill N · crash N          SIGTERM · SIGKILL · power cut, which loses unflushed data
 //! crash N before|behind W              a power cut right before or after W: flush, snapshot, acceptedEpoch, currentEpoch, truncate, forget, setAside, members
@@ -375,6 +376,8 @@ impl World {
             ["leaderServes", "no"] => settings.leader_serves = false,
             ["localSessions"] => settings.local_sessions = true,
             ["retryMs", _] => settings.connect_retry_ms = number()?,
+            ["latencyMs", _] => settings.latency_ms = number()?,
+            ["peerTimeoutMs", _] => settings.peer_timeout_ms = number()?,
             ["masters"] => settings.observer_masters = true,
             ["earlyCommit", "true"] => settings.commits_early = true,
             ["keepClientConnections", "false"] => settings.keeps_connections = false,

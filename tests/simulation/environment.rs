@@ -117,7 +117,6 @@ impl Environment for World {
                     self.process(node).installing = None;
                 }
             }
-            Output::Dial(.., timeout_ms) => self.process(node).dial_timeout = ms(*timeout_ms),
             Output::MembershipChanged(members) => self.invariants.members_stored(node, members.committed()),
             Output::ToLearner(link, bytes) => self.invariants.sent_to_learner(node, *link, bytes),
             Output::ToLeader(link, bytes) if self.quorum_port(node).leader_conn(*link).is_some() => {
@@ -179,7 +178,8 @@ impl Environment for World {
         self.send_notification(node, to, notification);
     }
 
-    fn dial(&mut self, node: usize, link: LinkId, to: Sid, door: LearnerPort) {
+    fn dial(&mut self, node: usize, link: LinkId, to: Sid, door: LearnerPort, timeout_ms: u64) {
+        self.process(node).dial_timeout = ms(timeout_ms);
         self.connect(node, node_of(to), Purpose::Follow(link, to, door));
     }
 

@@ -124,7 +124,7 @@ pub(crate) trait Environment: Sized {
     }
 
     /// Connects to another server's quorum port.
-    fn dial(&mut self, _node: Self::Node, _link: LinkId, _to: Sid, _door: LearnerPort) {
+    fn dial(&mut self, _node: Self::Node, _link: LinkId, _to: Sid, _door: LearnerPort, _timeout_ms: u64) {
         panic!("this server is no member of an ensemble");
     }
 

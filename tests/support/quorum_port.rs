@@ -196,13 +196,13 @@ pub(crate) trait QuorumPortExecutor: Environment {
     }
 
     /// Connects to a leader, or to an observer master, instead of any other.
-    fn dial_leader(&mut self, node: Self::Node, link: LinkId, to: Sid, port: LearnerPort) {
+    fn dial_leader(&mut self, node: Self::Node, link: LinkId, to: Sid, port: LearnerPort, timeout_ms: u64) {
         let stream = FromLeaderDecoder::new(FIELD_BYTES_MAX, self.storage(node).tree);
         let leader = LeaderLink { link, conn: None, stream, buffer: BytesMut::new() };
         if let Some(conn) = self.quorum_port(node).leader.replace(leader).and_then(|old| old.conn) {
             self.hang_up(conn, LEARNER_END);
         }
-        self.dial(node, link, to, port);
+        self.dial(node, link, to, port, timeout_ms);
     }
 
     /// The leader is reached. The learner may have given up on it already.

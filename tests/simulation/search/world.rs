@@ -456,7 +456,7 @@ impl Environment for World {
         }
     }
 
-    fn dial(&mut self, id: i64, link: LinkId, Sid(to): Sid, _port: LearnerPort) {
+    fn dial(&mut self, id: i64, link: LinkId, Sid(to): Sid, _port: LearnerPort, _timeout_ms: u64) {
         let boot = self.machine(id).boot;
         self.post((id, to), (id, boot), Event::DialLeader(to, link));
     }

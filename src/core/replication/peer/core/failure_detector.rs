@@ -41,7 +41,8 @@ pub(crate) struct FailureDetector {
     /// How many attempts to join a leader have timed out since this server last served.
     pub(crate) failed_joins: Backoff,
     search_began_ms: u64,
-    /// How long the last search for a leader took, ms; 0 after a hand-over.
+    /// How long the last search for a leader took, or the shortest round trip since then, ms. A hand-over can come before any
+    /// round trip has been measured.
     search_ms: u64,
     /// The end of the flushed log while txns wait for the disk, and since when it has been there, ms.
     flush: Option<(Zxid, u64)>,
@@ -73,9 +74,10 @@ impl FailureDetector {
     }
 
     /// A heartbeat or a round of PINGs that began at `sent_ms` was answered.
-    pub(crate) const fn note_round_trip(&mut self, sent_ms: u64, now: Now, pauses: &Pauses) {
+    pub(crate) fn note_round_trip(&mut self, sent_ms: u64, now: Now, pauses: &Pauses) {
         if sent_ms >= pauses.listening_since_ms() {
             self.round_trips.note(sent_ms, now);
+            self.search_ms = self.search_ms.min(now.steady_ms.saturating_sub(sent_ms));
         }
     }
 
@@ -131,7 +133,7 @@ impl Core {
         if detector.suspect.take().is_some_and(|(sid, at_ms)| sid == leader || now.steady_ms > at_ms + timeout_ms) {
             detector.needless_timeouts.fail(now.steady_ms);
         }
-        (detector.failed_joins, detector.search_ms, detector.has_overdue_session) = (Backoff::NONE, 0, false);
+        (detector.failed_joins, detector.has_overdue_session) = (Backoff::NONE, false);
         self.provenance.refusals = Backoff::NONE;
     }
 
