@@ -76,6 +76,12 @@ impl Vote {
         Self { leader, zxid: history.zxid, round, epoch: history.epoch }
     }
 
+    /// What makes an Apache server begin `round` with a vote for itself. It must name a voter and a zxid other than -1. With its
+    /// epoch it beats no vote and equals none.
+    pub(super) const fn restarting(apache: Sid, round: i64) -> Self {
+        Self { leader: apache.0, zxid: Zxid::ZERO, round, epoch: -1 }
+    }
+
     /// What an observer sends to ask who leads.
     pub(super) const fn of_observer(round: i64) -> Self {
         Self { leader: NO_SERVER, zxid: Zxid(NO_SERVER), round, epoch: NO_SERVER }

@@ -1,4 +1,4 @@
-//! The search for a leader while a server is LOOKING (rules E1 to E6 of docs/replication.md).
+//! The search for a leader while a server is LOOKING (rules E1 to E6 and E9 of docs/replication.md).
 //!
 //! Notifications are only stored. [`LeaderSearch::step`] derives the vote from the last notification of each server, so the result
 //! does not depend on the way in which they arrived.
@@ -63,6 +63,8 @@ pub(super) struct LeaderSearch {
     /// How often it was sent again since a vote changed.
     resends: Backoff,
     resend_at_ms: u64,
+    /// How often this server has made Apache servers vote again (E9).
+    restarts: Backoff,
     /// While a quorum agrees: when the election is decided.
     final_at_ms: Option<u64>,
 }
@@ -94,6 +96,7 @@ impl LeaderSearch {
             uninformed: BTreeSet::new(),
             resends: Backoff::NONE,
             resend_at_ms: now.steady_ms + config.resend_min_ms,
+            restarts: Backoff::NONE,
             final_at_ms: None,
         }
     }
@@ -303,6 +306,27 @@ impl LeaderSearch {
             to.append(&mut self.audience(membership));
         }
         context.send(to, PeerState::Looking, vote, membership);
+        if is_due && vote.leader == NO_SERVER && vote.history().is_valid() {
+            self.restart_apache_votes(context, now, membership);
+        }
+    }
+
+    /// E9: an Apache server keeps its vote for a dead server until it hears of a later round. This server's vote for nobody does
+    /// not tell it of one.
+    fn restart_apache_votes(&mut self, context: &mut Context, now: Now, membership: &Membership) {
+        let wait_ms = self.restarts.grow(self.candidacy.first_timeout_ms, CANDIDACY_TIMEOUT_MAX_MS);
+        let is_stuck = |sid: Sid, heard: &Heard| {
+            let names_another = heard.is_voting() && heard.vote.candidate().is_some_and(|named| named.sid != sid);
+            names_another && membership.is_voter(sid) && !context.features.get(&sid).is_some_and(|has| has.is_zkd())
+        };
+        let stuck: Vec<_> = self.heard.iter().filter(|(sid, heard)| is_stuck(**sid, heard)).collect();
+        if stuck.is_empty() || self.candidacy.is_withdrawn || now.steady_ms < self.candidacy.changed_ms + wait_ms {
+            return;
+        }
+        self.restarts.fail(now.steady_ms);
+        for (&sid, _) in stuck {
+            context.send([sid], PeerState::Looking, Vote::restarting(sid, context.round.saturating_add(1)), membership);
+        }
     }
 }
 
