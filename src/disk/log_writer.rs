@@ -346,9 +346,9 @@ impl LogThread {
             return Ok(());
         }
         self.rendezvous.complete(self.batch.txns());
-        let started = Instant::now();
+        let mut started = Instant::now();
         if let Err(error) = self.segments.append(&self.batch) {
-            self.wait_for_space(error)?;
+            started = self.wait_for_space(error)?;
         }
         let (took, size) = (started.elapsed(), self.segments.size());
         let begins_file = self.segments.began_with(&self.batch);
@@ -383,8 +383,9 @@ impl LogThread {
         Ok(())
     }
 
-    /// Tries the batch again until there is space, or the writer is stopped.
-    fn wait_for_space(&mut self, mut error: BatchError) -> Result<(), WriterEnds> {
+    /// Tries the batch again until there is space, or the writer is stopped. Returns when the last attempt began: a full disk is
+    /// not a slow one.
+    fn wait_for_space(&mut self, mut error: BatchError) -> Result<Instant, WriterEnds> {
         let (began, mut reported) = (Instant::now(), false);
         loop {
             let full = match error {
@@ -403,12 +404,13 @@ impl LogThread {
                 }
                 thread::park_timeout(self.full_retry);
             }
+            let attempt = Instant::now();
             match self.segments.append(&self.batch) {
                 Ok(()) => {
                     if reported {
                         (self.report)(LogReport::SpaceAgain);
                     }
-                    return Ok(());
+                    return Ok(attempt);
                 }
                 Err(again) => error = again,
             }
@@ -423,7 +425,7 @@ impl LogThread {
         }
     }
 
-    fn fail(&self, text: String) -> Result<(), WriterEnds> {
+    fn fail<T>(&self, text: String) -> Result<T, WriterEnds> {
         (self.report)(LogReport::Failed(text));
         Err(WriterEnds)
     }

@@ -524,8 +524,9 @@ fn a_disk_is_not_reported_as_full_if_a_purge_makes_room_in_time() {
     )
     .expect("a thread");
     writer.append(vec![txn(1)]).expect("room");
-    assert_eq!(until_durable(&reports, 1), []);
+    let Ok(LogReport::Durable { waited, .. }) = reports.recv() else { panic!("the first report is the flush") };
     assert!(faulty.state().room > Some(6000), "the batch has waited");
+    assert!(waited[0].time >= GRACE_RETRY, "the wait for space is no part of the flush");
 }
 
 #[test]
