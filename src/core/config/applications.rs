@@ -86,6 +86,13 @@ impl AppRule {
         if rule.paths.is_empty() && rule.read_paths.is_empty() { expected(RULE_SYNTAX) } else { Ok(rule) }
     }
 
+    /// Whether this rule names the identity of `other`, or admits its own to a subtree that is reserved for `other`.
+    pub(super) fn intrudes_on(&self, other: &Self) -> bool {
+        let is_reserved = |own: &String| other.paths.iter().any(|top| path::covers(top, own) || path::covers(own, top));
+        (&self.scheme, &self.id) == (&other.scheme, &other.id)
+            || self.paths.iter().chain(&self.read_paths).any(is_reserved)
+    }
+
     /// The identity without the hash of a password.
     #[must_use]
     pub fn user(&self) -> String {

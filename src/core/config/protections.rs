@@ -1,8 +1,8 @@
 //! The shared settings that keep somebody out, and how they outlast going back in time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::SharedSettings;
+use super::{AppRule, SharedSettings};
 
 /// A kind of shared setting that keeps somebody out.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -98,7 +98,24 @@ impl SharedSettings {
             Some(protection) => protection != ProtectionKind::Revocations,
             None => key.starts_with("rateLimit.app."),
         };
-        self.without_operators().overlaid(newer.filter(|key, _| is_kept(key))).with_revocations_of(newer)
+        let older = self.without_operators().without_applications_replaced_in(newer);
+        older.overlaid(newer.filter(|key, _| is_kept(key))).with_revocations_of(newer)
+    }
+
+    /// A deleted rule comes back with the data that it has protected, unless its identity or subtree now belongs to another.
+    fn without_applications_replaced_in(&self, newer: &Self) -> Self {
+        let current: BTreeMap<_, _> = newer.rules().collect();
+        let deleted = self.rules().filter(|(name, _)| !current.contains_key(name));
+        let replaced: BTreeMap<_, _> =
+            deleted.filter(|(_, old)| current.values().any(|rule| old.intrudes_on(rule))).collect();
+        self.filter(|key, _| {
+            let name = key.strip_prefix("appRule.").or_else(|| key.strip_prefix("rateLimit.app."));
+            !name.is_some_and(|name| replaced.contains_key(name))
+        })
+    }
+
+    fn rules(&self) -> impl Iterator<Item = (&str, AppRule)> {
+        self.iter().filter_map(|(key, value)| Some((key.strip_prefix("appRule.")?, AppRule::parse(value).ok()?)))
     }
 
     /// These settings with all revocations of `other` that reach further than their own.
@@ -128,6 +145,23 @@ mod tests {
         );
         let [old, new] = [old, new].map(|text| SharedSettings::parse(text.as_bytes()));
         assert_eq!(old.with_protections_of(&new).text(), kept);
+    }
+
+    #[test]
+    fn a_deleted_rule_comes_back_only_if_no_other_has_its_place() {
+        let new = "appRule.new=path=/a/b read=/ for sasl:new\n";
+        for (rule, comes_back) in [
+            ("path=/a/b for sasl:old", false),
+            ("path=/a for sasl:old", false),
+            ("path=/c read=/a/b/c for sasl:old", false),
+            ("path=/c removed for sasl:new", false),
+            ("path=/a/bc for sasl:old", true),
+        ] {
+            let old = format!("appRule.old={rule}\nrateLimit.app.old=1\n");
+            let kept =
+                SharedSettings::parse(old.as_bytes()).with_protections_of(&SharedSettings::parse(new.as_bytes()));
+            assert_eq!(kept.text(), if comes_back { format!("{new}{old}") } else { new.to_owned() }, "{rule}");
+        }
     }
 
     #[test]
