@@ -41,3 +41,4 @@ pub(crate) use real_disk::{VERSION_DIR, is_same};
 pub(crate) use reporting_disk::ReportingDisk;
 pub use snapshot_reserve::SnapshotReserve;
 pub use volume::Volume;
+pub(crate) use volume::is_out_of_space;

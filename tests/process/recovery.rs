@@ -162,6 +162,36 @@ fn a_recovery_does_not_make_a_survivor_newer_than_a_backup_or_another_survivor()
 }
 
 #[test]
+fn a_survivor_that_has_served_since_its_recovery_hides_no_newer_data() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let backups = folder.path().to_str().expect("UTF-8");
+    let back_up = |server: &Server| drop(succeed(&["backup", backups, "--server", &admin_address(server).to_string()]));
+    let mut ensemble = with_one_behind(back_up);
+    let dry_run = |server: &Server, option: &str, place: &str| {
+        let output = recover(server, &[option, place, "--dry-run"]);
+        let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        (output.status.success(), said.contains("and has served since"))
+    };
+    let serve_from = |ensemble: &mut Ensemble, id| {
+        assert!(recover(&ensemble[Sid(id)], &["--yes"]).status.success());
+        lose_disk(&ensemble[Sid(3)]);
+        hand_out(ensemble, id, &[3], &[]);
+        [id, 3].into_iter().for_each(|id| ensemble[Sid(id)].launch());
+        ensemble[Sid(id)].wait_until_serving();
+        ensemble[Sid(id)].connect().create("/since", "").expect("created");
+        [id, 3].into_iter().for_each(|id| assert!(ensemble[Sid(id)].stop().success()));
+    };
+    serve_from(&mut ensemble, 1);
+    let ahead = ensemble[Sid(2)].data_dir();
+    assert_eq!(dry_run(&ensemble[Sid(1)], "--backup", backups), (false, true));
+    assert_eq!(dry_run(&ensemble[Sid(1)], "--data-dir", ahead.to_str().expect("UTF-8")), (true, true));
+
+    // A recovery that has left out nothing is not in conflict with an earlier backup.
+    serve_from(&mut ensemble, 2);
+    assert_eq!(dry_run(&ensemble[Sid(2)], "--backup", backups), (true, false));
+}
+
+#[test]
 fn an_abandoned_recovery_does_not_replace_a_newer_one() {
     let mut ensemble = with_one_behind(|_| ());
     lose_disk(&ensemble[Sid(3)]);

@@ -23,6 +23,8 @@ const SAMPLE_ZNODES: usize = 10_000;
 pub(super) struct LatestBackup {
     pub(super) address: String,
     pub(super) disk: BackupDisk,
+    /// The address and the last txn of each backup in the location.
+    pub(super) ends: Vec<(String, Zxid)>,
     backup: Backup,
 }
 
@@ -30,7 +32,10 @@ impl LatestBackup {
     pub(super) fn find(location: &Location) -> anyhow::Result<Self> {
         let backup = location.backup_for(&PointInTime::Latest)?;
         location.check_key(&backup)?;
-        Ok(Self { address: location.address().to_owned(), disk: location.disk(&backup), backup })
+        let address = location.address().to_owned();
+        let end = |each: &Backup| (format!("{}/{}", address.trim_end_matches('/'), each.name()), each.last_zxid());
+        let ends = location.backups()?.iter().map(end).collect();
+        Ok(Self { address, disk: location.disk(&backup), ends, backup })
     }
 
     pub(super) fn last_zxid(&self) -> Zxid {

@@ -13,7 +13,7 @@ use crate::database::auth::SavedSettings;
 use crate::database::storage::epochs::{EpochFile, RESTORE_EPOCH_STEP};
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::database::storage::{Dir, Disk};
-use crate::disk::{Directories, ReadOnlyDisk, VERSION_DIR, sync_dir};
+use crate::disk::{Directories, ReadOnlyDisk, VERSION_DIR, is_out_of_space, sync_dir};
 use crate::replication::zab::{Ensemble, EnsembleRecord};
 use crate::server::config_files::read;
 use crate::server::node::write_committed_zxid;
@@ -110,11 +110,18 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interr
     let replacement = begin_replacement(&target.directories)?;
     let disk = replacement.disk();
     let incomplete = "nothing was changed: the input is not the complete output of zkd recover --send";
-    unpack(disk, interrupt).context(incomplete)?;
+    unpack(disk, interrupt).map_err(|error| {
+        if error.downcast_ref().is_some_and(is_out_of_space) {
+            error.context(format!("nothing was changed: the database does not fit into {}", data_dir.display()))
+        } else {
+            error.context(incomplete)
+        }
+    })?;
     let epochs = read_history(disk).context(incomplete)?.epochs;
     // No recovery could begin with a database that is missing or cannot be read.
     let own = Survivor::find(target.clone()).ok();
-    let is_foreign = own.as_ref().and_then(|own| own.ensemble).zip(epochs.ensemble_id()).is_some_and(|(a, b)| a != b);
+    let is_foreign =
+        own.as_ref().and_then(|own| own.epochs.ensemble_id()).zip(epochs.ensemble_id()).is_some_and(|(a, b)| a != b);
     let mut newest = NewestProtections::default();
     newest.read_copy(disk);
     if !is_foreign {

@@ -24,7 +24,7 @@ use crate::database::storage::log_files::list_logs;
 use crate::database::storage::read_until::each_txn;
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::disk::{Directories, ReadOnlyDisk};
-use crate::replication::zab::{EnsembleId, EpochHistory, EpochStart};
+use crate::replication::zab::{EpochHistory, EpochStart};
 use crate::server::node::read_committed_zxid;
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
@@ -85,7 +85,7 @@ struct Survivor {
     /// What its own files say about a missing log.
     missing_log: Option<String>,
     newest_epoch: Epoch,
-    ensemble: Option<EnsembleId>,
+    epochs: EpochHistory,
     /// The last backup that was reported to the member.
     reported: Option<BackupEnd>,
 }
@@ -123,7 +123,7 @@ impl Survivor {
             known: last_txn_at(logged.max(read_committed_zxid(&disk)?), &epochs),
             missing_log,
             newest_epoch: Existing::of(&disk)?.epoch,
-            ensemble: epochs.ensemble_id(),
+            epochs,
             reported: BackupEnd::read(&disk),
         })
     }
@@ -132,6 +132,14 @@ impl Survivor {
     fn lacks(&self, zxid: Zxid) -> bool {
         let (joined, last) = self.history;
         zxid > last && (zxid.counter() != 0 || zxid.epoch() > joined || self.missing_log.is_some())
+    }
+
+    /// If the member has served since a recovery or restore that left out this txn: the last txn which that one kept. A database
+    /// that ends with `zxid` is then neither older nor newer than the member's.
+    fn parted_before(&self, zxid: Zxid) -> Option<Zxid> {
+        let next = self.epochs.starts().iter().find(|start| start.epoch > zxid.epoch())?;
+        let is_left_out = is_epoch_of_restore(next.epoch) && next.after < zxid && zxid.counter() != 0;
+        (is_left_out && zxid < self.history.1).then_some(next.after)
     }
 
     fn data_dir(&self) -> &Path {
@@ -202,6 +210,7 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         print_text(&backup.describe());
         backup.check_history(&disk, newest.zxid, &interrupt)?;
     }
+    print_text(&left_out_earlier(newest, backup.as_ref(), &survivors)?);
     // A backup has only committed txns, so one that goes further has everything that the survivor has acknowledged.
     let backup = backup.filter(|backup| newest.lacks(backup.last_zxid()));
     print_text(&what_is_kept(newest, backup.as_ref(), &survivors));
@@ -256,6 +265,34 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     }
     print_text(&next_steps);
     Ok(ExitCode::SUCCESS)
+}
+
+/// Names the survivors and backups with txns that an earlier recovery has left out. Fails if the latest backup is among them,
+/// because only the operator knows which of the two histories matters.
+fn left_out_earlier(
+    newest: &Survivor,
+    backup: Option<&LatestBackup>,
+    survivors: &[Survivor],
+) -> anyhow::Result<String> {
+    let describe = |place: &str, last: Zxid| {
+        let (kept, data_dir) = (newest.parted_before(last)?, newest.data_dir().display());
+        Some(format!(
+            "{place} has transactions up to {last}, but {data_dir} was recovered or restored without those after {kept}, and has \
+             served since"
+        ))
+    };
+    if let Some(conflict) = backup.and_then(|backup| describe(&backup.address, backup.last_zxid())) {
+        bail!(
+            "nothing was changed: {conflict}. To keep what clients have written since, omit --backup. To give that up for the \
+             backup, run zkd restore with --force on every member"
+        );
+    }
+    let members = survivors.iter().map(|other| (other.data_dir().display().to_string(), other.history.1));
+    let others = members.chain(backup.into_iter().flat_map(|backup| backup.ends.clone()));
+    let conflicts = others.filter_map(|(place, last)| describe(&place, last));
+    Ok(conflicts
+        .map(|conflict| conflict + ": they stay lost, unless you run zkd restore from there instead\n")
+        .collect())
 }
 
 /// Describes which database is kept and what may be missing from it.
