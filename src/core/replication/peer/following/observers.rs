@@ -228,11 +228,7 @@ impl Observers {
             Packet::Cards(_) | Packet::Move(MoveMessage::Request(_)) if self.leader.has_cards() => {
                 core.outbox.send_to_leader(&packet)
             }
-            Packet::Pong { sessions, .. } => {
-                let database = core.database.read();
-                let known = |(session, _): &(SessionId, i32)| database.sessions().contains_key(session);
-                self.heard.extend(sessions.into_iter().filter(known));
-            }
+            Packet::Pong { sessions, .. } => self.heard.extend(sessions),
             other => debug!(?link, ?other, "ignored"),
         }
     }
@@ -262,7 +258,8 @@ impl Observers {
     /// Whether a session's client is at another server now. If its place is unknown, it is where its first write comes from.
     /// `from` is the observer that has sent a write, or `None` for this server's own client.
     pub(super) fn has_moved(&mut self, core: &Core, session: SessionId, from: Option<LinkId>) -> bool {
-        let is_known = core.database.read().sessions().contains_key(&session);
+        // The leader lets a session move as soon as its creation is proposed.
+        let is_known = self.locations.contains_key(&session) || core.database.read().sessions().contains_key(&session);
         is_known && *self.locations.entry(session).or_insert(from) != from
     }
 
