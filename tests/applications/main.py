@@ -84,9 +84,7 @@ def main(doc: str) -> int:
     if not failed:
         kept.rmdir()
     print(f"{runs - len(failed)} passed, {len(failed)} failed" + (f": {'; '.join(failed)}" if failed else ""))
-    # Beside zkd, Apache is only a comparison.
-    judged = KINDS["zkd" if "zkd" in kinds else kinds[0]]
-    return 1 if any(one.endswith(f" on {judged}") for one in failed) else 0
+    return 1 if failed else 0
 
 
 def build() -> Path:
