@@ -114,10 +114,12 @@ impl World {
         }
     }
 
-    /// All servers have applied the same txns, and no session is left.
+    /// All servers have a role and have applied the same txns, and no session is left. One without a role may have dropped its tree
+    /// for a leader's snapshot.
     fn is_same_everywhere(&self) -> bool {
         let mut zxids = self.servers.iter().map(|server| {
-            let process = server.process.as_ref()?;
+            let has_role = self.invariants.role_status[server.node].mode != Mode::Looking;
+            let process = server.process.as_ref().filter(|_| has_role)?;
             let database = process.storage.database.read();
             // A leader's last zxid changes when its epoch begins, that of a follower with the first txn of the epoch.
             (database.sessions().is_empty()).then(|| self.invariants.lineage.canonical(database.last_zxid()))
