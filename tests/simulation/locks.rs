@@ -2,11 +2,13 @@
 //!
 //! * By then the holder has timed out, as real clients do after two thirds of the session timeout, or its server has closed the
 //!   connection. No server can ensure that while its process is paused, or for a client whose pings do not reach it. A zkd leader
-//!   also has to ensure it for the clients of Apache members. An Apache leader promises nothing.
+//!   also has to ensure it for the clients of Apache members. An Apache leader promises nothing. If it was replaced during a pause, which
+//!   may last any time, it serves until it next checks its quorum.
 //! * While the leader stays and nothing is delayed, a dead client's session expires within two timeouts, however often its server
 //!   reconnects.
 
 use zkd_core::database::session::NO_LEASES;
+use zkd_core::replication::peer::Mode;
 use zkd_core::wire::ids::{Epoch, SessionId};
 
 use super::schedule::{Event, Us, ms};
@@ -51,7 +53,9 @@ impl World {
             let is_held = self.invariants.role_status[server.node].epoch == 0;
             // Under an older leader, a server must only do no worse than an Apache follower, which would hold nothing.
             let is_protected = if self.is_apache(server.node) {
-                !self.invariants.leaders.apache_epochs.contains(&expiry.epoch())
+                let leads_after_pause = self.invariants.role_status[server.node].mode == Mode::Leader
+                    && self.servers[server.node].resumed_at.is_some_and(|at| self.now <= at + ms(self.plan.tick_ms));
+                !leads_after_pause && !self.invariants.leaders.apache_epochs.contains(&expiry.epoch())
             } else {
                 self.has_leases(server.node) || is_held && client.epoch == Some(expiry.epoch())
             };

@@ -64,6 +64,8 @@ pub(crate) struct Server {
     pub(crate) boots: u32,
     pub(crate) powered: bool,
     pub(crate) paused: bool,
+    /// When its last pause ended.
+    pub(crate) resumed_at: Option<Us>,
     /// Those of its databases. They outlast restarts.
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) stalled: bool,
@@ -132,6 +134,7 @@ impl Server {
             boots: 0,
             powered: true,
             paused: false,
+            resumed_at: None,
             metrics: Arc::default(),
             stalled: false,
             wall_offset_ms: 0,
@@ -423,6 +426,7 @@ impl World {
             return;
         }
         self.trace(|world| format!("{} goes on", world.name(node)));
+        self.servers[node].resumed_at = Some(self.now);
         let process = self.process(node);
         process.stepping = false;
         process.tick_at_ms = 0;
