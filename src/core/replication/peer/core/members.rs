@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::{Core, OracleAnswer};
 use crate::config::ServerSpec;
+use crate::database::storage::epochs::is_epoch_of_restore;
 use crate::events::Event;
 use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
@@ -122,8 +123,8 @@ impl Core {
             && (members.server(self.me()).is_none() || known.next().is_some())
     }
 
-    /// Finds out the members at the start of the server. Committed members outrank the files, which configuration management
-    /// may have put back. But a database that was copied to other hosts must not lead this server to the original's members.
+    /// Finds out the members at the start of the server. A reconfiguration or recovery outranks the files, which configuration
+    /// management may have put back. But a database that was copied to other hosts must not lead this server to the original's members.
     pub(crate) fn recover_members(&mut self, now: Now) {
         if !self.reconfigures() {
             self.require_recorded_quorums();
@@ -167,6 +168,16 @@ impl Core {
     fn recover_committed(&mut self, members: Ensemble) {
         let configured = self.membership().newest();
         if members.version() > configured.version() && !members.same_members(configured) {
+            // A leader took these from its files. A later one may have taken others, of which no log knows. So they
+            // count only as proposed, which requires both quorums.
+            if members.zxid().counter() == 0 && !is_epoch_of_restore(members.zxid().epoch()) {
+                warn!(
+                    in_database = one_line(&members),
+                    "the server.N entries differ from the first members in the database; a majority of both is required until \
+                     another server tells the members, or a leader is established. Check them with `zkd member list`"
+                );
+                return;
+            }
             warn!(
                 configured = one_line(configured),
                 "the server.N entries are older than the committed members in the database; this server uses the committed \
