@@ -114,13 +114,13 @@ impl Core {
     }
 
     /// Whether these members are newer than all that this server knows, and share no address with the active ones. If they include
-    /// this server, an address must also differ: a wildcard fits any.
+    /// this server, an address must also differ. A wildcard shows neither.
     fn is_foreign(&self, members: &Ensemble) -> bool {
-        let mut known =
-            members.common(self.members()).filter(|(one, other)| !one.has_wildcard() && !other.has_wildcard());
+        let known =
+            || members.common(self.members()).filter(|(one, other)| !one.has_wildcard() && !other.has_wildcard());
         members.version() > self.membership().newest().version()
-            && !members.common(self.members()).any(|(one, other)| one.shares_address(other))
-            && (members.server(self.me()).is_none() || known.next().is_some())
+            && !known().any(|(one, other)| one.shares_address(other))
+            && (members.server(self.me()).is_none() || known().next().is_some())
     }
 
     /// Finds out the members at the start of the server. A reconfiguration or recovery outranks the files, which configuration
