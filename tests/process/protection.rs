@@ -4,7 +4,7 @@ use std::fs;
 
 use rustix::process::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use zkd::database::auth::AuthConfig;
+use zkd::database::auth::{AuthConfig, SavedSettings};
 use zkd::security::ClientTls;
 use zkd::wire::ids::SessionId;
 
@@ -186,6 +186,49 @@ fn a_survivor_that_gives_up_its_transactions_keeps_its_revocations() {
     [1, 2, 3].into_iter().for_each(|id| site.launch(id));
     site.wait_until_healthy();
     eventually("the key is refused", || [1, 2, 3].into_iter().all(|id| !is_admitted(&site, id)).then_some(()));
+}
+
+#[test]
+fn a_member_that_has_missed_changes_does_not_undo_them_after_a_restore() {
+    let mut site = Site::start("--setting secureClientPortAddress");
+    for line in ["backup early", "config password", "config set admin.operators=x509:CN=former"] {
+        site.succeed(line);
+    }
+    site.stop(1, Signal::TERM);
+    eventually("a leader", || site.run_as("admin", "cli sync /").status.success().then_some(()));
+    site.succeed("config password --force");
+    site.succeed("config unset admin.operators");
+    [2, 3].into_iter().for_each(|id| site.stop(id, Signal::TERM));
+    for id in [1, 2, 3] {
+        site.succeed(&format!("restore early --force --config installed/{id}/zoo.cfg"));
+        site.launch(id);
+    }
+    site.wait_until_healthy();
+    for id in [1, 2, 3] {
+        let file = site.path(&format!("data/{id}/version-2")).join(SavedSettings::FILE);
+        let saved = || SavedSettings::parse(&fs::read(&file).unwrap()).unwrap();
+        eventually("the member has stored what it kept", || saved().replaced_by.is_none().then_some(()));
+    }
+    eventually("the newest password and operators", || {
+        let output = site.run_as("admin", "config list");
+        (output.status.success() && !said(&output).contains("former")).then_some(())
+    });
+}
+
+#[test]
+fn a_restore_onto_rebuilt_hosts_keeps_the_protections_of_the_backup() {
+    let mut it = ProtectedSite::start();
+    it.site.succeed("backup late");
+    for id in [1, 2, 3] {
+        it.site.stop(id, Signal::KILL);
+        fs::remove_dir_all(it.site.path(&format!("data/{id}/version-2"))).unwrap();
+        fs::write(it.site.path(&format!("data/{id}/initialize")), "").unwrap();
+    }
+    [1, 2, 3].into_iter().for_each(|id| it.site.launch(id));
+    let set = format!("config set maxClientCnxns=200 --auth {}", it.first_login);
+    eventually("a setting", || it.site.run_as("admin", &set).status.success().then_some(()));
+    let printed = it.offline("restore late --force");
+    it.check("a restore", &printed, &[]);
 }
 
 #[test]

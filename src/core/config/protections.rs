@@ -68,6 +68,15 @@ impl ProtectionKind {
     }
 }
 
+/// Whether the newest value of a key outlasts a restore. Revocations add up instead.
+fn is_kept(key: &str) -> bool {
+    ProtectionKind::of(key).is_some_and(|kind| kind != ProtectionKind::Revocations) || application_of(key).is_some()
+}
+
+fn application_of(key: &str) -> Option<&str> {
+    key.strip_prefix("appRule.").or_else(|| key.strip_prefix("rateLimit.app."))
+}
+
 impl SharedSettings {
     /// The keys whose values refuse somebody, with their kinds.
     pub fn protections(&self) -> impl Iterator<Item = (&str, ProtectionKind)> {
@@ -91,15 +100,37 @@ impl SharedSettings {
         self.filter(|key, _| !ProtectionKind::of(key).is_some_and(ProtectionKind::names_operators))
     }
 
-    /// These settings with the protections of `newer` ones, and with the rates of its applications.
+    /// Records the time of the protections that differ from those `before`.
+    pub fn record_changes(&mut self, before: &Self, now_ms: i64) {
+        let mut times = before.times.clone();
+        self.differences(before).filter(|key| is_kept(key)).for_each(|key| times.record(key, now_ms));
+        times.forget_oldest(|key| application_of(key).is_some() && self.get(key).is_none());
+        self.times = times;
+    }
+
+    /// Whether this key outlasts a restore, and was set or unset later here than in `other`.
+    #[must_use]
+    pub fn has_later(&self, key: &str, other: &Self) -> bool {
+        is_kept(key) && self.times.of(key) > other.times.of(key)
+    }
+
+    /// These settings, except that the `chosen` keys are as in `other`.
+    #[must_use]
+    pub fn taking(&self, other: &Self, chosen: impl Fn(&str) -> bool) -> Self {
+        let mut result = self.filter(|key, _| !chosen(key)).overlaid(other.filter(|key, _| chosen(key)));
+        result.times = self.times.latest(&other.times);
+        result
+    }
+
+    /// These settings with the protections of `newer` ones, and with the rates of its applications. What was never set there, as on
+    /// rebuilt hosts, was not removed either.
     #[must_use]
     pub fn with_protections_of(&self, newer: &Self) -> Self {
-        let is_kept = |key: &str| match ProtectionKind::of(key) {
-            Some(protection) => protection != ProtectionKind::Revocations,
-            None => key.starts_with("rateLimit.app."),
+        let is_newer = |key: &str| {
+            let may_be_unset = ProtectionKind::of(key).is_some_and(ProtectionKind::names_operators);
+            is_kept(key) && !self.has_later(key, newer) && (may_be_unset || newer.get(key).is_some())
         };
-        let older = self.without_operators().without_applications_replaced_in(newer);
-        older.overlaid(newer.filter(|key, _| is_kept(key))).with_revocations_of(newer)
+        self.without_applications_replaced_in(newer).taking(newer, is_newer).with_revocations_of(newer)
     }
 
     /// A deleted rule comes back with the data that it has protected, unless its identity or subtree now belongs to another.
@@ -108,10 +139,7 @@ impl SharedSettings {
         let deleted = self.rules().filter(|(name, _)| !current.contains_key(name));
         let replaced: BTreeMap<_, _> =
             deleted.filter(|(_, old)| current.values().any(|rule| old.intrudes_on(rule))).collect();
-        self.filter(|key, _| {
-            let name = key.strip_prefix("appRule.").or_else(|| key.strip_prefix("rateLimit.app."));
-            !name.is_some_and(|name| replaced.contains_key(name))
-        })
+        self.filter(|key, _| !application_of(key).is_some_and(|name| replaced.contains_key(name)))
     }
 
     fn rules(&self) -> impl Iterator<Item = (&str, AppRule)> {

@@ -1,9 +1,11 @@
 //! Settings that an ensemble keeps in its database, and that take precedence over each member's own configuration.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::values::{ValueResult, ValueText, most_similar, names};
-use super::{CheckedValue, Config, Key, Secret, Setting, SettingSource, SharingConfig, ValueContext, keys};
+use super::{
+    ChangeTimes, CheckedValue, Config, Key, Secret, Setting, SettingSource, SharingConfig, ValueContext, keys,
+};
 
 /// Parses `sharedSettings.ignore`.
 pub(super) fn ignored_keys(value: &mut ValueText<'_>) -> ValueResult<Vec<String>> {
@@ -28,7 +30,11 @@ impl SharingConfig {
 
 /// The values by key. Their `Debug` output has no values.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct SharedSettings(BTreeMap<String, Secret>);
+pub struct SharedSettings {
+    values: BTreeMap<String, Secret>,
+    /// When the protections were changed. That is not part of the text.
+    pub times: ChangeTimes,
+}
 
 impl SharedSettings {
     /// The key of the superuser's password hash.
@@ -38,7 +44,8 @@ impl SharedSettings {
     #[must_use]
     pub fn parse(data: &[u8]) -> Self {
         let entry = |line: &str| line.split_once('=').map(|(key, value)| (key.to_owned(), Secret(value.to_owned())));
-        Self(String::from_utf8_lossy(data).lines().filter_map(entry).collect())
+        let text = String::from_utf8_lossy(data);
+        Self { values: text.lines().filter_map(entry).collect(), times: ChangeTimes::default() }
     }
 
     /// The text that [`SharedSettings::parse`] reads.
@@ -49,13 +56,19 @@ impl SharedSettings {
 
     /// The keys and values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(key, value)| (key.as_str(), value.0.as_str()))
+        self.values.iter().map(|(key, value)| (key.as_str(), value.0.as_str()))
     }
 
     /// The value of a key.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key).map(|value| &*value.0)
+        self.values.get(key).map(|value| &*value.0)
+    }
+
+    /// The keys whose values differ in `other`.
+    pub fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a str> {
+        let keys: BTreeSet<_> = self.iter().chain(other.iter()).map(|(key, _)| key).collect();
+        keys.into_iter().filter(|key| self.get(key) != other.get(key))
     }
 
     /// A key as it is stored.
@@ -88,7 +101,7 @@ impl SharedSettings {
 
     /// Adds or replaces a setting.
     pub fn set(&mut self, key: &str, value: &CheckedValue) {
-        self.0.insert(key.to_owned(), Secret(value.text.clone()));
+        self.values.insert(key.to_owned(), Secret(value.text.clone()));
     }
 
     /// Only the superuser's password.
@@ -100,19 +113,21 @@ impl SharedSettings {
     /// Only the settings for whose key and value `keeps` is true.
     #[must_use]
     pub fn filter(&self, keeps: impl Fn(&str, &str) -> bool) -> Self {
-        Self(self.0.clone().into_iter().filter(|(key, value)| keeps(key, &value.0)).collect())
+        let mut kept = self.clone();
+        kept.values.retain(|key, value| keeps(key, &value.0));
+        kept
     }
 
     /// These settings, and those `above` them.
     #[must_use]
     pub fn overlaid(mut self, above: Self) -> Self {
-        self.0.extend(above.0);
+        self.values.extend(above.values);
         self
     }
 
     /// Removes a setting. Returns whether there was one.
     pub fn unset(&mut self, key: &str) -> bool {
-        self.0.remove(key).is_some()
+        self.values.remove(key).is_some()
     }
 }
 

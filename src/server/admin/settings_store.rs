@@ -52,7 +52,7 @@ impl SettingsEdit {
                 Ok(_) => match self.plan(view, &edit) {
                     // An attempt whose response was lost may have succeeded.
                     Ok((edited, None)) => break Ok(sent.unwrap_or(edited)),
-                    Ok((edited, Some((place, text)))) => match store(&client, &place, &text) {
+                    Ok((edited, Some((place, new)))) => match store(&client, &place, &new) {
                         Ok(()) => break Ok(edited),
                         Err(error) => {
                             sent = Some(edited).filter(|_| error.is(ErrorCode::CONNECTION_LOSS)).or(sent);
@@ -78,7 +78,7 @@ impl SettingsEdit {
         &self,
         view: &ServerView,
         edit: impl Fn(&mut SharedSettings, bool) -> ApiResult<()>,
-    ) -> ApiResult<(EditedSettings, Option<(SettingsPlace, String)>)> {
+    ) -> ApiResult<(EditedSettings, Option<(SettingsPlace, SharedSettings)>)> {
         let (database, (own, known)) = (view.database.read(), &self.server);
         let current = known.follow(own, database.tree(), database.last_zxid()).unwrap_or_else(|| known.clone());
         let repaired = current.trust != SettingsTrust::Intact;
@@ -90,8 +90,11 @@ impl SettingsEdit {
         let mut new = current.values.clone();
         edit(&mut new, repaired)?;
         let changed = new != current.values;
+        if changed {
+            new.record_changes(&current.values, jiff::Timestamp::now().as_millisecond());
+        }
         let writes = !self.dry_run && (changed || repaired || current.must_be_stored());
-        Ok((EditedSettings { old: current.values, changed, trust: current.trust }, writes.then(|| (place, new.text()))))
+        Ok((EditedSettings { old: current.values, changed, trust: current.trust }, writes.then_some((place, new))))
     }
 }
 
@@ -138,16 +141,20 @@ fn znodes_in_the_way(tree: &Tree) -> Vec<String> {
     znodes.take(PLANTED_MAX).map(|znode| znode.path()).collect()
 }
 
-fn store(client: &Client, place: &SettingsPlace, text: &str) -> Result<(), ClientError> {
-    let data = Some(text.as_bytes());
+fn store(client: &Client, place: &SettingsPlace, settings: &SharedSettings) -> Result<(), ClientError> {
+    let texts = [settings.text(), settings.times.text()];
+    let [data, times] = texts.each_ref().map(|text| Some(text.as_bytes()));
     match place {
-        SettingsPlace::Taken(version) => client.set_data(SettingsZnode::PATH, data, *version).wait().map(drop),
+        SettingsPlace::Taken(version) => {
+            let set = |path, data, version| Op::SetData { path, data, version };
+            client.multi(&[set(SettingsZnode::PATH, data, *version), set(SettingsZnode::PARENT, times, -1)]).wait()
+        }
         SettingsPlace::Free(planted) => {
             let encoded = AclBytes::encode_list(&[SettingsZnode::ACL]);
             let acl = AclBytes::from_valid_bytes(&encoded);
             let create = |path, data| Op::Create { path, data, acl, mode: CreateMode::Persistent };
             let mut ops: Vec<_> = planted.iter().rev().map(|path| Op::Delete { path, version: -1 }).collect();
-            ops.extend([create(SettingsZnode::PARENT, None), create(SettingsZnode::PATH, data)]);
+            ops.extend([create(SettingsZnode::PARENT, times), create(SettingsZnode::PATH, data)]);
             client.multi(&ops).wait()
         }
     }

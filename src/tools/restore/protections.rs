@@ -3,7 +3,7 @@
 //! They do not go into the new database, which must be the same on all hosts, whatever each of them finds. Each server gets them in a
 //! file, applies them from its start, and stores them once there is a leader.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::RestoreTarget;
 use crate::config::{HIDDEN, SharedSettings, has_secret};
@@ -20,10 +20,10 @@ use crate::tools::load::load_database;
 use crate::tools::offline::{LogPosition, zoned_time};
 use crate::tools::watched_disk::watch_disk;
 
-/// The newest shared settings that were found, and the quotas of the last database that was read.
+/// The shared settings that were found, and the quotas of the last database that was read.
 #[derive(Default)]
 pub(crate) struct NewestProtections {
-    settings: Option<SavedSettings>,
+    settings: Vec<SavedSettings>,
     quotas: BTreeMap<String, String>,
 }
 
@@ -32,19 +32,21 @@ fn quotas_of(database: &Database) -> BTreeMap<String, String> {
 }
 
 impl NewestProtections {
-    fn consider(&mut self, found: Option<SavedSettings>) {
-        let mut both: Vec<_> = self.settings.take().into_iter().chain(found).collect();
-        both.sort_by_key(|settings| settings.time_ms);
-        self.settings = both
-            .into_iter()
-            .reduce(|older, newer| SavedSettings { values: newer.values.with_revocations_of(&older.values), ..newer });
+    /// The newest settings since `time_ms`, with the last change of each protection, and with all revocations.
+    fn newest_since(&self, time_ms: i64) -> Option<SavedSettings> {
+        let since = || self.settings.iter().filter(|found| found.time_ms >= time_ms);
+        let newest = since().max_by_key(|found| found.time_ms)?.clone();
+        let values = since()
+            .fold(newest.values, |all, found| all.taking(&found.values, |key| found.values.has_later(key, &all)));
+        let values = self.settings.iter().fold(values, |all, found| all.with_revocations_of(&found.values));
+        Some(SavedSettings { values, ..newest })
     }
 
     /// Looks at the latest state on a disk. That it cannot be read may be the reason for the restore.
     pub(crate) fn read_database(&mut self, place: &str, disk: &dyn Disk, interrupt: &Interrupt) {
         match load_database(&watch_disk(disk, "looking for newer settings", interrupt), &LogPosition::LATEST) {
             Ok((database, _)) => {
-                self.consider(SavedSettings::in_tree(database.tree()));
+                self.settings.extend(SavedSettings::in_tree(database.tree()));
                 self.quotas = quotas_of(&database);
             }
             Err(error) => print_error_line(
@@ -66,7 +68,7 @@ impl NewestProtections {
 
     pub(crate) fn read_copy(&mut self, disk: &dyn Disk) {
         let file = read_if_exists(disk, Dir::Snapshots, SavedSettings::FILE).ok().flatten();
-        self.consider(file.and_then(|file| SavedSettings::parse(&file)));
+        self.settings.extend(file.and_then(|file| SavedSettings::parse(&file)));
     }
 
     /// Looks at the copies of these servers, and at the newest of their databases: 0.3.0 saves no copy.
@@ -85,7 +87,7 @@ impl NewestProtections {
     pub(crate) fn compare(self, database: &Database, keeps: bool) -> (Option<SavedSettings>, String) {
         let own = SavedSettings::in_tree(database.tree());
         let (restored, time_ms) = own.clone().map(|own| (own.values, own.time_ms)).unwrap_or_default();
-        let newest = self.settings.filter(|newest| newest.time_ms >= time_ms && newest.values != restored);
+        let newest = self.newest_since(time_ms).filter(|newest| newest.values != restored);
         let mut lines = Vec::new();
         let result = newest
             .as_ref()
@@ -93,8 +95,11 @@ impl NewestProtections {
             .map_or_else(|| restored.clone(), |newest| restored.with_protections_of(&newest.values));
         if let Some(newest) = &newest {
             lines.push(format!("the newest shared settings are of {}", zoned_time(newest.time_ms)));
-            lines.extend(differences(&restored, &result).map(|key| format!("  {key} stays as it is there")));
-            lines.extend(differences(&newest.values, &result).map(|key| {
+            lines.extend(restored.differences(&result).map(|key| match result.get(key) {
+                Some(_) => format!("  {key} stays as it is there"),
+                None => format!("  {key} stays unset"),
+            }));
+            lines.extend(newest.values.differences(&result).map(|key| {
                 let warning = if key.starts_with("revokedClient.") { "; this revocation is undone" } else { "" };
                 format!("  {key} goes back: {} -> {}{warning}", shown(&newest.values, key), shown(&result, key))
             }));
@@ -118,11 +123,6 @@ impl NewestProtections {
             lines.iter().map(|line| Safe(line).to_string() + "\n").collect(),
         )
     }
-}
-
-fn differences<'a>(one: &'a SharedSettings, other: &'a SharedSettings) -> impl Iterator<Item = &'a str> {
-    let keys: BTreeSet<_> = one.iter().chain(other.iter()).map(|(key, _)| key).collect();
-    keys.into_iter().filter(|key| one.get(key) != other.get(key))
 }
 
 fn shown<'a>(settings: &'a SharedSettings, key: &str) -> &'a str {

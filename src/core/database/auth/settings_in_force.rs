@@ -1,6 +1,6 @@
 //! Which shared settings a server applies: those in the tree, unless they are damaged or have gone back in time.
 
-use crate::config::{Config, ProtectionKind, SharedSettings};
+use crate::config::{ChangeTimes, Config, ProtectionKind, SharedSettings};
 use crate::database::tree::{SettingsZnode, Tree};
 use crate::metrics::{SettingsHealth, SettingsTrust};
 use crate::wire::ids::Zxid;
@@ -25,17 +25,21 @@ impl SavedSettings {
     /// The settings in a tree, if it has intact ones.
     #[must_use]
     pub fn in_tree(tree: &Tree) -> Option<Self> {
-        let SettingsZnode { data, zxid, time_ms, .. } = SettingsZnode::find(tree).filter(|znode| znode.is_sealed)?;
+        let SettingsZnode { data, times, zxid, time_ms, .. } =
+            SettingsZnode::find(tree).filter(|znode| znode.is_sealed)?;
         let is_text = std::str::from_utf8(data).is_ok_and(|text| text.lines().all(|line| line.contains('=')));
-        is_text.then(|| Self { values: SharedSettings::parse(data), zxid, time_ms, replaced_by: None })
+        let mut values = SharedSettings::parse(data);
+        values.times = ChangeTimes::parse(&String::from_utf8_lossy(times)).unwrap_or(ChangeTimes::all_at(time_ms));
+        is_text.then_some(Self { values, zxid, time_ms, replaced_by: None })
     }
 
     /// The content of the file: a line with the version of the format, the zxid and the time, the settings, perhaps a line `-` and those
-    /// that have replaced them, and a checksum.
+    /// that have replaced them, and a checksum. Settings are followed by their times.
     #[must_use]
     pub fn text(&self) -> String {
-        let replacement = self.replaced_by.as_ref().map(|values| format!("-\n{}", values.text())).unwrap_or_default();
-        let text = format!("1 {} {}\n{}{replacement}", self.zxid, self.time_ms, self.values.text());
+        let lines = |values: &SharedSettings| values.text() + &values.times.text();
+        let replacement = self.replaced_by.as_ref().map(|values| format!("-\n{}", lines(values))).unwrap_or_default();
+        let text = format!("1 {} {}\n{}{replacement}", self.zxid, self.time_ms, lines(&self.values));
         format!("{text}{:08x}\n", crc32fast::hash(text.as_bytes()))
     }
 
@@ -45,7 +49,11 @@ impl SavedSettings {
         let text = std::str::from_utf8(file).ok()?;
         let (first, replacement) = text.split_once("\n-\n").map_or((text, None), |(first, rest)| (first, Some(rest)));
         let ["1", zxid, time_ms] = *first.lines().next()?.split(' ').collect::<Vec<_>>() else { return None };
-        let parse = |text: &str| SharedSettings::parse(text.as_bytes());
+        let parse = |text: &str| {
+            let mut values = SharedSettings::parse(text.as_bytes());
+            values.times = ChangeTimes::parse(text).unwrap_or_default();
+            values
+        };
         Some(Self {
             values: parse(first),
             zxid: zxid.parse().ok()?,
@@ -55,12 +63,16 @@ impl SavedSettings {
         .filter(|saved| saved.text().as_bytes() == file)
     }
 
-    /// The `stored` settings with the protections of these, except for the keys that were changed after the replacement.
-    fn added_to(&self, stored: &SharedSettings) -> SharedSettings {
-        let Some(base) = &self.replaced_by else { return stored.clone() };
-        let is_unchanged = |key: &str| stored.get(key) == base.get(key);
-        let kept = base.with_protections_of(&self.values).filter(|key, _| is_unchanged(key));
-        stored.filter(|key, _| !is_unchanged(key)).overlaid(kept).with_revocations_of(&self.values)
+    /// The `stored` settings with the protections of these, except where an operator or another host has stored a later change.
+    fn added_to(&self, stored: &Self) -> SharedSettings {
+        let Some(base) = &self.replaced_by else { return stored.values.clone() };
+        let (has_times, stored) = (stored.values.times != ChangeTimes::all_at(stored.time_ms), &stored.values);
+        let kept = base.with_protections_of(&self.values);
+        let is_outdated = |key: &str| match has_times && stored.has_later(key, base) {
+            true => kept.has_later(key, stored),
+            false => stored.get(key) == base.get(key),
+        };
+        stored.taking(&kept, is_outdated).with_revocations_of(&self.values)
     }
 }
 
@@ -116,8 +128,7 @@ impl SettingsInForce {
         }
         let (values, trust) = match (stored, &saved) {
             (Some(stored), _) => {
-                let values =
-                    saved.as_ref().map_or_else(|| stored.values.clone(), |saved| saved.added_to(&stored.values));
+                let values = saved.as_ref().map_or_else(|| stored.values.clone(), |saved| saved.added_to(&stored));
                 if values == stored.values {
                     saved = znode.map(|_| stored);
                 }
@@ -174,8 +185,12 @@ mod tests {
     }
 
     fn tree_with(text: &str, zxid: i64) -> Tree {
+        tree_with_times(text, "", zxid)
+    }
+
+    fn tree_with_times(text: &str, times: &str, zxid: i64) -> Tree {
         let (mut tree, seal) = (Tree::new(TreeOptions::default()), AclBytes::encode_list(&[SettingsZnode::ACL]));
-        for (path, text) in [(SettingsZnode::PARENT, ""), (SettingsZnode::PATH, text)] {
+        for (path, text) in [(SettingsZnode::PARENT, times), (SettingsZnode::PATH, text)] {
             let (data, acl) = (Some(text.as_bytes()), AclBytes::from_valid_bytes(&seal));
             let create = CreateTxn { path: path.into(), data, acl, kind: CreateKind::Persistent, parent_cversion: 1 };
             apply(&mut tree, zxid, OpCode::CREATE, &Txn::Create(create));
@@ -231,6 +246,52 @@ mod tests {
             let stored = follow(&changed, &tree_with(&changed.values.text(), 11), false);
             assert!(!stored.must_be_stored());
             assert_eq!(follow(&stored, &tree_with("", 12), false).values.text(), "");
+        }
+    }
+
+    /// The hosts have missed changes, have gone on alone, or were rebuilt. An operator changes more while they start one by one.
+    #[test]
+    fn after_a_restore_each_key_has_its_last_change_on_any_host() {
+        for seed in 0..300 {
+            let (mut random, mut now_ms, mut expected) =
+                (fastrand::Rng::with_seed(seed), 10, SharedSettings::default());
+            let mut change = |values: &mut SharedSettings, random: &mut fastrand::Rng| {
+                now_ms += 1;
+                let (key, before) = (format!("superUser.{}", random.u8(..4)), values.clone());
+                let line = if values.get(&key).is_some() && random.bool() {
+                    String::new()
+                } else {
+                    format!("{key}=u{now_ms}")
+                };
+                for values in [&mut *values, &mut expected] {
+                    *values = values.taking(&SharedSettings::parse(line.as_bytes()), |other| other == key);
+                }
+                values.record_changes(&before, now_ms);
+            };
+            let mut stored = SharedSettings::default();
+            (0..random.u8(..3)).for_each(|_| change(&mut stored, &mut random));
+            let mut hosts = vec![SharedSettings::default(), stored.clone()];
+            for _ in 0..random.u8(..6) {
+                let mut values = hosts[random.usize(..hosts.len())].clone();
+                change(&mut values, &mut random);
+                hosts.push(values);
+            }
+            random.shuffle(&mut hosts);
+            let replaced_by = Some(stored.clone());
+            let tree = |values: &SharedSettings| tree_with_times(&values.text(), &values.times.text(), 99);
+            for values in hosts {
+                let file =
+                    SavedSettings { values, replaced_by: replaced_by.clone(), ..SavedSettings::default() }.text();
+                let start = |stored: &SharedSettings| {
+                    follow(&SettingsInForce::new(SavedSettings::parse(file.as_bytes())), &tree(stored), true)
+                };
+                stored = start(&stored).values;
+                assert!(!start(&stored).must_be_stored(), "seed {seed}");
+                if random.u8(..4) == 0 {
+                    change(&mut stored, &mut random);
+                }
+            }
+            assert_eq!(stored.text(), expected.text(), "seed {seed}");
         }
     }
 

@@ -15,6 +15,8 @@ use crate::wire::proto::{Acl, Perms};
 pub struct SettingsZnode<'a> {
     /// Their text.
     pub data: &'a [u8],
+    /// The parent's data, if the same txn has written them: when each protection was changed.
+    pub times: &'a [u8],
     /// The txn that has written it.
     pub zxid: Zxid,
     /// When that was, ms since 1970.
@@ -49,6 +51,7 @@ impl<'a> SettingsZnode<'a> {
         let (stat, data) = (znode.stored_stat(), znode.data().unwrap_or_default());
         Some(Self {
             data,
+            times: parent.data().filter(|_| parent.stored_stat().mzxid == stat.mzxid).unwrap_or_default(),
             zxid: Zxid(stat.mzxid),
             time_ms: stat.mtime,
             version: stat.version,
