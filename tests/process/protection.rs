@@ -232,6 +232,16 @@ fn a_restore_onto_rebuilt_hosts_keeps_the_protections_of_the_backup() {
 }
 
 #[test]
+fn the_check_says_whether_sessions_outlast_a_rollback() {
+    let site = Site::start("--setting secureClientPortAddress");
+    let warns =
+        || said(&site.run_as("admin", "migrate check --config installed/1/zoo.cfg")).contains("sessions expire");
+    assert!(warns());
+    site.succeed("config set sessionSecret=none --force");
+    eventually("no warning", || (!warns()).then_some(()));
+}
+
+#[test]
 fn an_operator_gets_in_on_the_host_and_past_a_full_client_port() {
     let ProtectedSite { site, .. } = ProtectedSite::start();
     site.succeed("config set maxCnxns=1 --force");
