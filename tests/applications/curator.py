@@ -26,6 +26,9 @@ ARTIFACTS = (
 )
 # Puts a class of its own into the server.
 EXCLUDED = {"org.apache.curator.framework.recipes.leader.TestLeaderSelectorEdges"}
+# Expires its session inside the client, and then races with the thread that opens the next one. No server has a part in that,
+# and on a busy machine it fails as often on Apache.
+IGNORED = {"org.apache.curator.TestRetryLoop#testRetryForeverWithSessionFailed"}
 # The tests mostly wait, so several Java processes run at a time, with a few classes each.
 PROCESSES = 6
 CLASSES_MAX = 4
@@ -58,7 +61,7 @@ class Curator(Application):
 
         with ThreadPoolExecutor(PROCESSES) as pool:
             results = {name: failure for found in pool.map(run_classes, range(0, len(names), CLASSES_MAX))
-                       for name, failure in found.items()}
+                       for name, failure in found.items() if name not in IGNORED}
         failed = {name: failure for name, failure in results.items() if failure}
         assert results, "no test ran"
         run.step(f"{len(results)} tests ran, {len(failed)} failed")
