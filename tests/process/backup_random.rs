@@ -257,6 +257,10 @@ impl World {
     }
 
     fn step(&mut self) {
+        // These clients send no pings, and many steps do not use them.
+        for client in [&mut self.client, &mut self.other.2] {
+            client.get("/").expect("the session lives");
+        }
         match self.random.u32(0..24) {
             0..=4 => self.write(),
             5..=6 => self.back_up(),
