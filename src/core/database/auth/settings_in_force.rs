@@ -29,15 +29,19 @@ impl SavedSettings {
             SettingsZnode::find(tree).filter(|znode| znode.is_sealed)?;
         let is_text = std::str::from_utf8(data).is_ok_and(|text| text.lines().all(|line| line.contains('=')));
         let mut values = SharedSettings::parse(data);
-        values.times = ChangeTimes::parse(&String::from_utf8_lossy(times)).unwrap_or(ChangeTimes::all_at(time_ms));
+        values.times =
+            ChangeTimes::parse(&String::from_utf8_lossy(times)).unwrap_or_else(|| ChangeTimes::all_at(time_ms));
         is_text.then_some(Self { values, zxid, time_ms, replaced_by: None })
     }
 
     /// The content of the file: a line with the version of the format, the zxid and the time, the settings, perhaps a line `-` and those
-    /// that have replaced them, and a checksum. Settings are followed by their times.
+    /// that have replaced them, and a checksum. Settings are followed by their times, unless the first line has the only one.
     #[must_use]
     pub fn text(&self) -> String {
-        let lines = |values: &SharedSettings| values.text() + &values.times.text();
+        let lines = |values: &SharedSettings| match values.times == ChangeTimes::all_at(self.time_ms) {
+            true => values.text(),
+            false => values.text() + &values.times.text(),
+        };
         let replacement = self.replaced_by.as_ref().map(|values| format!("-\n{}", lines(values))).unwrap_or_default();
         let text = format!("1 {} {}\n{}{replacement}", self.zxid, self.time_ms, lines(&self.values));
         format!("{text}{:08x}\n", crc32fast::hash(text.as_bytes()))
@@ -49,18 +53,14 @@ impl SavedSettings {
         let text = std::str::from_utf8(file).ok()?;
         let (first, replacement) = text.split_once("\n-\n").map_or((text, None), |(first, rest)| (first, Some(rest)));
         let ["1", zxid, time_ms] = *first.lines().next()?.split(' ').collect::<Vec<_>>() else { return None };
+        let time_ms = time_ms.parse().ok()?;
         let parse = |text: &str| {
             let mut values = SharedSettings::parse(text.as_bytes());
-            values.times = ChangeTimes::parse(text).unwrap_or_default();
+            values.times = ChangeTimes::parse(text).unwrap_or_else(|| ChangeTimes::all_at(time_ms));
             values
         };
-        Some(Self {
-            values: parse(first),
-            zxid: zxid.parse().ok()?,
-            time_ms: time_ms.parse().ok()?,
-            replaced_by: replacement.map(parse),
-        })
-        .filter(|saved| saved.text().as_bytes() == file)
+        Some(Self { values: parse(first), zxid: zxid.parse().ok()?, time_ms, replaced_by: replacement.map(parse) })
+            .filter(|saved| saved.text().as_bytes() == file)
     }
 
     /// The `stored` settings with the protections of these, except where an operator or another host has stored a later change.
@@ -293,6 +293,16 @@ mod tests {
             }
             assert_eq!(stored.text(), expected.text(), "seed {seed}");
         }
+    }
+
+    #[test]
+    fn a_file_without_times_is_read_like_a_znode_without_them() {
+        let text = format!("1 0x4 4\n{TEXT}");
+        let file = format!("{text}{:08x}\n", crc32fast::hash(text.as_bytes()));
+        assert_eq!(
+            SavedSettings::parse(file.as_bytes()).unwrap(),
+            SavedSettings::in_tree(&tree_with(TEXT, 4)).unwrap()
+        );
     }
 
     #[test]
