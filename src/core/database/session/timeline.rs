@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::database::tree::CatchUpWindow;
-use crate::wire::ids::{SessionId, Zxid};
+use crate::wire::ids::{Epoch, SessionId, Zxid};
 use crate::wire::txn::{LogEntry, Txn};
 
 /// A client hears nothing for up to two thirds of its session timeout, and then has one timeout and a tick to reconnect.
@@ -61,6 +61,11 @@ impl TxnTimeline {
         self.marks.push_back(TimeMark { last, from_ms: time_ms, until_ms: time_ms, is_first });
     }
 
+    /// The server serves in this epoch. If that has no txn yet, no mark shows the time without a leader before it.
+    pub fn note_epoch(&mut self, epoch: Epoch) {
+        self.is_interrupted |= self.marks.back().is_some_and(|mark| mark.last.epoch() < epoch);
+    }
+
     /// The time until the next txn does not count.
     pub const fn interrupt(&mut self) {
         self.is_interrupted = true;
@@ -106,7 +111,10 @@ mod tests {
     fn the_time_without_a_leader_or_a_process_does_not_count() {
         let mut timeline = TxnTimeline::default();
         (1..=60).for_each(|second| timeline.note_time(Zxid::new(1, second), 1000 * i64::from(second)));
+        timeline.note_epoch(1);
         assert_eq!(timeline.last_before(65_000, 10_000), Some(Zxid::new(1, 54)));
+        timeline.note_epoch(2);
+        assert_eq!(timeline.last_before(499_000, 10_000), Some(Zxid::new(1, 49)));
         timeline.note_time(Zxid::new(2, 1), 500_000);
         assert_eq!(timeline.last_before(505_000, 10_000), Some(Zxid::new(1, 49)));
         assert_eq!(timeline.last_before(511_000, 10_000), Some(Zxid::new(2, 1)));

@@ -208,6 +208,9 @@ impl Core {
         if role_status.epoch > 0 {
             self.forget_reported();
         }
+        if role_status.epoch > self.role_status.epoch {
+            self.database.write().timeline.note_epoch(role_status.epoch);
+        }
         self.role_status = RoleStatus {
             membership: self.members.membership.clone(),
             ensemble_id: self.provenance.record.epochs.ensemble_id(),
