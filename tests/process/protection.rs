@@ -211,7 +211,7 @@ fn a_member_that_has_missed_changes_does_not_undo_them_after_a_restore() {
     }
     eventually("the newest password and operators", || {
         let output = site.run_as("admin", "config list");
-        (output.status.success() && !said(&output).contains("former")).then_some(())
+        (output.status.success() && !said(&output).contains("admin.operators")).then_some(())
     });
 }
 
