@@ -116,6 +116,7 @@ pub(crate) fn packet_bytes(from: Node, words: &[&str], requested: Option<Session
         "ACKEPOCH" => Packet::AckEpoch { zxid: place()?, epoch: number(words, "epoch", -1)? },
         "DIFF" => Packet::Diff(place()?),
         "TRUNC" => Packet::Trunc(place()?),
+        "SNAP" if words.contains(&"unfinished") => Packet::Snap(place()?),
         "SNAP" => {
             let mut bytes = Packet::Snap(place()?).to_bytes().to_vec();
             let history = zxids(value(words, "holds").unwrap_or(words[1]));

@@ -79,8 +79,12 @@ impl World {
             Some(process) => format!("tree {}", znodes(&process.storage.database.read())),
             None => "down".to_owned(),
         };
+        let backlog = match server.process.as_ref().map(|process| process.peer.sync_backlog_bytes()) {
+            None | Some(0) => String::new(),
+            Some(bytes) => format!(", backlog of {bytes} bytes"),
+        };
         format!(
-            "epochs {}/{}, snapshot {}, log {}, {tree}",
+            "epochs {}/{}, snapshot {}, log {}, {tree}{backlog}",
             epoch(EpochFile::Accepted),
             epoch(EpochFile::Current),
             if snapshots.is_empty() { "none".to_owned() } else { snapshots.join(" ") },

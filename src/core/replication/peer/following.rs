@@ -70,7 +70,7 @@ pub(super) struct Learner {
     speaks_until_ms: u64,
     /// What the leader has sent, and this server cannot handle yet.
     inbox: VecDeque<LeaderMessage>,
-    /// The size of the txns that have arrived before UPTODATE, bytes.
+    /// The size of the txns that have arrived on this link before UPTODATE, bytes.
     early_bytes: usize,
     /// What this server has connected again to ask for, because it could not accept what the leader sent.
     asked: Option<SyncWish>,
@@ -295,6 +295,7 @@ impl Learner {
         core.outbox.close_leader();
         self.asked = Some(wish);
         self.inbox.clear();
+        self.early_bytes = 0;
         self.phase = LearnerPhase::Connecting;
         self.link = self.dialling.again(core, now);
         Ok(())
