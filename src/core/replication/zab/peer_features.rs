@@ -59,6 +59,12 @@ impl PeerFeatures {
         self >= Self::V0_3
     }
 
+    /// Whether it turns an observer master's REQUEST of type -1 into a txn with SessionMoved.
+    #[must_use]
+    pub fn logs_moved_writes(self) -> bool {
+        self >= Self::V0_3
+    }
+
     /// Whether it understands UNLEASED.
     #[must_use]
     pub fn tracks_unleased(self) -> bool {

@@ -34,11 +34,31 @@ pub(crate) struct Observers {
     heartbeats: VecDeque<(u64, LinkId, Packet)>,
     /// The sessions of which observers have heard since the last PING to the leader, with their timeouts, ms.
     heard: BTreeMap<SessionId, i32>,
-    /// The observer to which each session's client last connected; `None` means this server.
+    /// Where each session's client last connected.
     ///
     /// The leader attributes all these sessions to this server. So only this server can notice that a session has moved from
     /// one observer to another (CL-58).
-    locations: BTreeMap<SessionId, Option<LinkId>>,
+    locations: BTreeMap<SessionId, Location>,
+}
+
+#[derive(Debug)]
+struct Location {
+    /// `None` means this server.
+    observer: Option<LinkId>,
+    /// The last cxid that has come from there.
+    cxid: Option<i32>,
+}
+
+impl Location {
+    const fn new(observer: Option<LinkId>) -> Self {
+        Self { observer, cxid: None }
+    }
+
+    /// Whether a new txn with this cxid could be taken for the response to a write there. Until the first request has come, the
+    /// connection's claim prevents that (rule C2 of docs/replication.md).
+    fn may_await(&self, cxid: i32) -> bool {
+        self.cxid.is_some_and(|last| last < cxid)
+    }
 }
 
 impl Observers {
@@ -133,7 +153,7 @@ impl Observers {
                 (LearnerStage::Serving, Packet::Revalidate { session, timeout_ms }) => {
                     core.config.metrics.count(Counter::revalidate_count, 1);
                     // The client is there now. Requests that it has sent elsewhere come too late.
-                    self.locations.insert(session, Some(link));
+                    self.locations.insert(session, Location::new(Some(link)));
                     wanted.push((session, timeout_ms));
                 }
                 (LearnerStage::Serving, packet) => self.request(core, now, link, packet),
@@ -245,10 +265,16 @@ impl Observers {
                 request
             }
             // A client may end its session at any server where it was.
-            op if op != OpCode::CLOSE_SESSION && self.has_moved(core, request.session, Some(link)) => {
-                // The observer waits for a txn, which only the leader can make. A zkd leader answers this op code with SessionMoved.
+            op if op != OpCode::CLOSE_SESSION && self.has_moved(core, request.session, request.cxid, Some(link)) => {
+                // The observer waits for a txn, which only the leader can make.
                 let failing = LearnerRequest::failing(request.session, request.cxid);
-                LearnerRequest { op: if self.leader.has_leases() { OpCode::ERROR } else { failing.op }, ..failing }
+                if self.leader.logs_moved_writes() {
+                    LearnerRequest { op: OpCode::ERROR, ..failing }
+                } else if self.locations.get(&request.session).is_some_and(|new| new.may_await(request.cxid)) {
+                    return self.close(core, link, "it sent a late write of a client that now writes elsewhere");
+                } else {
+                    failing
+                }
             }
             _ => request,
         };
@@ -257,15 +283,21 @@ impl Observers {
 
     /// Whether a session's client is at another server now. If its place is unknown, it is where its first write comes from.
     /// `from` is the observer that has sent a write, or `None` for this server's own client.
-    pub(super) fn has_moved(&mut self, core: &Core, session: SessionId, from: Option<LinkId>) -> bool {
+    pub(super) fn has_moved(&mut self, core: &Core, session: SessionId, cxid: i32, from: Option<LinkId>) -> bool {
         // The leader lets a session move as soon as its creation is proposed.
-        let is_known = self.locations.contains_key(&session) || core.database.read().sessions().contains_key(&session);
-        is_known && *self.locations.entry(session).or_insert(from) != from
+        if !self.locations.contains_key(&session) && !core.database.read().sessions().contains_key(&session) {
+            return false;
+        }
+        let location = self.locations.entry(session).or_insert(Location::new(from));
+        if location.observer == from {
+            location.cxid = Some(cxid);
+        }
+        location.observer != from
     }
 
     /// A session's client has connected to this server.
     pub(super) fn session_is_here(&mut self, session: SessionId) {
-        self.locations.insert(session, None);
+        self.locations.insert(session, Location::new(None));
     }
 
     /// A session has ended.

@@ -181,7 +181,9 @@ impl Serving {
     pub(super) fn writes(&mut self, core: &mut Core, now: Now, requests: Vec<WriteRequest>) {
         core.outbox.expect_requests(&requests);
         for request in requests {
-            if core.stopping || self.observers.as_mut().is_some_and(|all| all.has_moved(core, request.session, None)) {
+            if core.stopping
+                || self.observers.as_mut().is_some_and(|all| all.has_moved(core, request.session, request.xid, None))
+            {
                 core.outbox.drop_request(&request.connection);
             } else {
                 self.clients.write(core, now, request);
