@@ -107,14 +107,14 @@ impl SettingsInForce {
             return None;
         }
         let mut saved = self.saved.clone();
-        let is_usable = |stored: &SavedSettings| {
-            own.with_shared(&stored.values.filter(|key, _| ProtectionKind::of(key).is_some())).1.is_empty()
+        let is_usable = |values: &SharedSettings| {
+            own.with_shared(&values.filter(|key, _| ProtectionKind::of(key).is_some())).1.is_empty()
         };
         // Only a restore takes a standalone server back. A member also drops txns that were not committed.
         let may_go_back = !own.is_distributed();
         let may_be_absent = may_go_back || saved.as_ref().is_none_or(|saved| saved.replaced_by.is_some());
         let stored = match znode {
-            Some(_) => SavedSettings::in_tree(tree).filter(is_usable),
+            Some(_) => SavedSettings::in_tree(tree).filter(|stored| is_usable(&stored.values)),
             None => may_be_absent.then(SavedSettings::default),
         };
         if let Some((saved, stored)) = saved.as_mut().filter(|saved| saved.replaced_by.is_none()).zip(stored.as_ref()) {
@@ -134,7 +134,12 @@ impl SettingsInForce {
                 }
                 (values, SettingsTrust::Intact)
             }
-            (None, Some(saved)) => (saved.values.clone(), SettingsTrust::LastIntact),
+            (None, Some(saved)) => {
+                // The copy lacks what was revoked while this server was down, or ran an earlier release.
+                let newer = znode.filter(|znode| znode.zxid > saved.zxid).unwrap_or_default();
+                let values = Some(saved.values.with_revocations_of(&SharedSettings::parse(newer.data)));
+                (values.filter(is_usable).unwrap_or_else(|| saved.values.clone()), SettingsTrust::LastIntact)
+            }
             (None, None) if self.trust != SettingsTrust::Intact => (self.values.clone(), self.trust),
             (None, None) => {
                 let SettingsZnode { data, is_sealed, .. } = znode.unwrap_or_default();
@@ -233,6 +238,18 @@ mod tests {
             assert_eq!((new.trust, new.values.get("superUser")), (without_file, None));
             assert_eq!(follow(&new, &tree_with(TEXT, 7), true).trust, SettingsTrust::Intact);
         }
+    }
+
+    #[test]
+    fn an_outdated_copy_takes_only_valid_revocations_from_damaged_settings() {
+        let revoked = "revokedClient.a=2026-01-01T00:00:00Z for x509:CN=a\n";
+        let applied = |copy_zxid, text: &str| {
+            let copy = SettingsInForce::new(SavedSettings::in_tree(&tree_with(TEXT, copy_zxid)));
+            follow(&copy, &opened(text), true).values.text()
+        };
+        assert_eq!(applied(4, &format!("{revoked}superUser=eve\n")), TEXT.replace("super", &format!("{revoked}super")));
+        assert_eq!(applied(4, &revoked.replace("for", "of")), TEXT);
+        assert_eq!(applied(8, revoked), TEXT);
     }
 
     #[test]
