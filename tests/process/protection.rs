@@ -228,6 +228,7 @@ fn a_restore_onto_rebuilt_hosts_keeps_the_protections_of_the_backup() {
     let set = format!("config set maxClientCnxns=200 --auth {}", it.first_login);
     eventually("a setting", || it.site.run_as("admin", &set).status.success().then_some(()));
     let printed = it.offline("restore late --force");
+    assert!(!printed.contains("undone"), "{printed}");
     it.check("a restore", &printed, &[]);
 }
 

@@ -99,8 +99,9 @@ impl NewestProtections {
                 Some(_) => format!("  {key} stays as it is there"),
                 None => format!("  {key} stays unset"),
             }));
+            let strictest = result.with_revocations_of(&newest.values);
             lines.extend(newest.values.differences(&result).map(|key| {
-                let warning = if key.starts_with("revokedClient.") { "; this revocation is undone" } else { "" };
+                let warning = if strictest.get(key) != result.get(key) { "; this revocation is undone" } else { "" };
                 format!("  {key} goes back: {} -> {}{warning}", shown(&newest.values, key), shown(&result, key))
             }));
         } else if own.is_some() {
