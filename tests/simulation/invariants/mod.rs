@@ -194,6 +194,9 @@ impl Invariants {
     }
 
     pub(crate) fn epoch_written(&mut self, node: usize, file: EpochFile, epoch: Epoch) {
+        if file == EpochFile::Current && !(self.observers_forget && self.observes[node]) {
+            self.promises.joins(node, epoch, &self.lineage, self.durability.durable[node]);
+        }
         self.promises.written(node, file, epoch);
         if file == EpochFile::Current {
             self.durability.replacement_ended(node);

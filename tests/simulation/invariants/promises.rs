@@ -54,6 +54,16 @@ impl Promises {
         self.invited[node] = epoch;
     }
 
+    /// A server writes `currentEpoch`. After a crash it would vote with that epoch, so the history must be on disk already.
+    pub(super) fn joins(&self, node: usize, epoch: Epoch, lineage: &Lineage, durable: Zxid) {
+        let base = lineage.base(epoch).filter(|_| epoch > self.joined[node]);
+        assert!(
+            base.is_none_or(|base| lineage.holds(durable, base)),
+            "[promises] server {} joins epoch {epoch}, which begins after {base:?}, but has flushed only {durable}",
+            node + 1
+        );
+    }
+
     /// A server has written an epoch to disk.
     pub(super) fn written(&mut self, node: usize, file: EpochFile, epoch: Epoch) {
         let known = match file {
