@@ -288,7 +288,7 @@ impl Observers {
         if !self.locations.contains_key(&session) && !core.database.read().sessions().contains_key(&session) {
             return false;
         }
-        let location = self.locations.entry(session).or_insert(Location::new(from));
+        let location = self.locations.entry(session).or_insert_with(|| Location::new(from));
         if location.observer == from {
             location.cxid = Some(cxid);
         }
