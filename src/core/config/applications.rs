@@ -10,14 +10,14 @@ use crate::wire::path;
 const RULE_SYNTAX: &str = "subtrees and who may use them, for example `path=/kafka read=/shared for x509:CN=kafka`";
 const SECRET_CHARS_MIN: usize = 32;
 
-/// What happens to a request that a rule forbids.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+/// What happens to a request that a rule forbids. A greater mode is stricter.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum AppMode {
+    /// It is counted and logged.
+    Report,
     /// It is refused.
     #[default]
     Enforce,
-    /// It is counted and logged.
-    Report,
     /// It is refused, and the application is locked out.
     Removed,
 }

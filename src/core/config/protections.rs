@@ -146,6 +146,26 @@ impl SharedSettings {
         self.iter().filter_map(|(key, value)| Some((key.strip_prefix("appRule.")?, AppRule::parse(value).ok()?)))
     }
 
+    /// These settings with the revocations and rules of a text that anybody may have written, as far as they only refuse more.
+    #[must_use]
+    pub fn with_refusals_of(&self, untrusted: &Self) -> Self {
+        let known: BTreeMap<_, _> = self.rules().collect();
+        let stricter = untrusted.rules().filter_map(|(name, rule)| {
+            let rule = match known.get(name) {
+                Some(old) => (rule.mode > old.mode).then(|| AppRule { mode: rule.mode, ..old.clone() }),
+                None => Some(rule).filter(|rule| !known.values().any(|old| rule.intrudes_on(old))),
+            };
+            Some(format!("appRule.{name}={}\n", rule?))
+        });
+        self.with_revocations_of(untrusted).overlaid(Self::parse(stricter.collect::<String>().as_bytes()))
+    }
+
+    /// Whether a key that makes somebody an operator has another value in `other`, or none.
+    #[must_use]
+    pub fn has_other_operators_than(&self, other: &Self) -> bool {
+        self.differences(other).any(|key| ProtectionKind::of(key).is_some_and(ProtectionKind::names_operators))
+    }
+
     /// These settings with all revocations of `other` that reach further than their own.
     #[must_use]
     pub fn with_revocations_of(&self, other: &Self) -> Self {
@@ -189,6 +209,23 @@ mod tests {
             let kept =
                 SharedSettings::parse(old.as_bytes()).with_protections_of(&SharedSettings::parse(new.as_bytes()));
             assert_eq!(kept.text(), if comes_back { format!("{new}{old}") } else { new.to_owned() }, "{rule}");
+        }
+    }
+
+    #[test]
+    fn an_untrusted_rule_can_only_refuse_more() {
+        let known = "appRule.a=path=/a enforce for sasl:a\n";
+        let added = "appRule.b=path=/b enforce for sasl:b\n";
+        for (untrusted, expected) in [
+            ("appRule.a=path=/a report for sasl:a", known),
+            ("appRule.a=path=/a path=/b enforce for sasl:eve", known),
+            ("appRule.a=path=/c removed for sasl:eve", &known.replace("enforce", "removed")),
+            ("appRule.b=read=/a enforce for sasl:eve", known),
+            ("appRule.b=path=/b enforce for sasl:a", known),
+            (added, &format!("{known}{added}")),
+        ] {
+            let [known, untrusted] = [known, untrusted].map(|text| SharedSettings::parse(text.as_bytes()));
+            assert_eq!(known.with_refusals_of(&untrusted).text(), expected);
         }
     }
 

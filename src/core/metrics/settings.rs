@@ -16,7 +16,7 @@ pub enum SettingsTrust {
     Intact,
     /// The znode is damaged, and these are the last intact ones.
     LastIntact,
-    /// The znode's ACL was changed, and the server knows no earlier state. So its text applies, but makes nobody an operator.
+    /// The znode's ACL was changed, and the server knows no earlier state, or one with other operators. So nobody is an operator.
     Salvaged,
     /// The znode cannot be read, and the server knows no earlier state. So it serves no clients.
     Lost,

@@ -66,14 +66,26 @@ impl SavedSettings {
     /// The `stored` settings with the protections of these, except where an operator or another host has stored a later change.
     fn added_to(&self, stored: &Self) -> SharedSettings {
         let Some(base) = &self.replaced_by else { return stored.values.clone() };
-        let (has_times, stored) = (stored.values.times != ChangeTimes::all_at(stored.time_ms), &stored.values);
+        let has_times = stored.values.times != ChangeTimes::all_at(stored.time_ms);
+        // Releases before 0.4.0 record no times, so they leave no trace of an operator whom they have removed.
+        let (may_hide_removal, stored) = (!has_times && stored.time_ms > self.time_ms, &stored.values);
+        let may_be_removed = |key: &str| {
+            may_hide_removal && ProtectionKind::of(key) == Some(ProtectionKind::Operators) && stored.get(key).is_none()
+        };
         let kept = base.with_protections_of(&self.values);
         let is_outdated = |key: &str| match has_times && stored.has_later(key, base) {
             true => kept.has_later(key, stored),
-            false => stored.get(key) == base.get(key),
+            false => stored.get(key) == base.get(key) && !may_be_removed(key),
         };
         stored.taking(&kept, is_outdated).with_revocations_of(&self.values)
     }
+}
+
+/// The settings in a damaged znode, and whether only its ACL seems to have been changed.
+fn salvage(SettingsZnode { data, is_sealed, .. }: SettingsZnode<'_>) -> (SharedSettings, bool) {
+    let found = SharedSettings::parse(data);
+    let is_whole = !is_sealed && !data.is_empty() && found.text().as_bytes() == data;
+    (found, is_whole)
 }
 
 /// The shared settings that a server applies.
@@ -135,16 +147,19 @@ impl SettingsInForce {
                 (values, SettingsTrust::Intact)
             }
             (None, Some(saved)) => {
-                // The copy lacks what was revoked while this server was down, or ran an earlier release.
+                // The copy lacks what was changed while this server was down, or ran an earlier release.
                 let newer = znode.filter(|znode| znode.zxid > saved.zxid).unwrap_or_default();
-                let values = Some(saved.values.with_revocations_of(&SharedSettings::parse(newer.data)));
-                (values.filter(is_usable).unwrap_or_else(|| saved.values.clone()), SettingsTrust::LastIntact)
+                let (found, is_whole) = salvage(newer);
+                let stricter = [saved.values.with_refusals_of(&found), saved.values.with_revocations_of(&found)];
+                let values = stricter.into_iter().find(is_usable).unwrap_or_else(|| saved.values.clone());
+                match is_whole && values.has_other_operators_than(&found) {
+                    true => (values.without_operators(), SettingsTrust::Salvaged),
+                    false => (values, SettingsTrust::LastIntact),
+                }
             }
             (None, None) if self.trust != SettingsTrust::Intact => (self.values.clone(), self.trust),
             (None, None) => {
-                let SettingsZnode { data, is_sealed, .. } = znode.unwrap_or_default();
-                let found = SharedSettings::parse(data);
-                let is_whole = !is_sealed && !data.is_empty() && found.text().as_bytes() == data;
+                let (found, is_whole) = salvage(znode.unwrap_or_default());
                 (found.without_operators(), if is_whole { SettingsTrust::Salvaged } else { SettingsTrust::Lost })
             }
         };
@@ -247,9 +262,31 @@ mod tests {
             let copy = SettingsInForce::new(SavedSettings::in_tree(&tree_with(TEXT, copy_zxid)));
             follow(&copy, &opened(text), true).values.text()
         };
-        assert_eq!(applied(4, &format!("{revoked}superUser=eve\n")), TEXT.replace("super", &format!("{revoked}super")));
-        assert_eq!(applied(4, &revoked.replace("for", "of")), TEXT);
+        assert_eq!(applied(4, &format!("{revoked}superUser=ann\n")), TEXT.replace("super", &format!("{revoked}super")));
+        assert_eq!(applied(4, &(revoked.replace("for", "of") + "superUser=ann\n")), TEXT);
         assert_eq!(applied(8, revoked), TEXT);
+    }
+
+    #[test]
+    fn an_outdated_copy_readmits_no_application_and_no_operator() {
+        let copy = SettingsInForce::new(SavedSettings::in_tree(&tree_with(TEXT, 4)));
+        let removed = TEXT.replace("enforce", "removed");
+        let after = follow(&copy, &opened(&removed), true);
+        assert_eq!((after.trust, after.values.text()), (SettingsTrust::LastIntact, removed));
+        let after = follow(&copy, &opened("superUser=eve\n"), true);
+        assert_eq!((after.trust, after.values.text()), (SettingsTrust::Salvaged, TEXT.replace("superUser=ann\n", "")));
+    }
+
+    #[test]
+    fn a_kept_operator_does_not_return_after_an_older_release_has_written_the_settings() {
+        let restored = "maxCnxns=1\n";
+        let replaced_by = Some(SharedSettings::parse(restored.as_bytes()));
+        let kept = SavedSettings { replaced_by, ..SavedSettings::in_tree(&tree_with(TEXT, 6)).unwrap() };
+        for (written_at, operator) in [(4, Some("ann")), (8, None)] {
+            let values =
+                follow(&SettingsInForce::new(Some(kept.clone())), &tree_with(restored, written_at), true).values;
+            assert_eq!((values.get("superUser"), values.get("appRule.a").is_some()), (operator, true));
+        }
     }
 
     #[test]

@@ -186,7 +186,7 @@ pub(super) async fn change(
         let doubt = match trust {
             SettingsTrust::Intact | SettingsTrust::LastIntact => "",
             SettingsTrust::Salvaged | SettingsTrust::Lost => {
-                " This server had no intact copy: rules, revocations and operators may be missing, so that revoked clients get in again."
+                " This server had no current copy: rules, revocations and operators may be missing, so that revoked clients get in again."
             }
         };
         format!("The damaged settings are repaired.{doubt} Check them with `zkd config list`, and replace sessionSecret if it is among them.")
