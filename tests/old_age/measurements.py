@@ -20,6 +20,8 @@ Sample = dict[str, float]
 MIB = 1 << 20
 LATENCY_REQUESTS = 1000
 PROBE = "/probe"
+# A server finds its empty pages within a second, keeps them for another, and returns them in its next round. It does not report that.
+RETURN_SECONDS = 3
 # Gauges of `mntr` that must return to 0 after each cycle.
 TRANSIENT = ("global_sessions", "ephemerals_count", "watch_count", "watch_memory_bytes", "outstanding_requests")
 
@@ -41,6 +43,11 @@ def measure_files(servers: Servers, backups: Path) -> Sample:
     return sample
 
 
+def process_status(member: OperatedMember) -> dict[str, int]:
+    text = Path(f"/proc/{member.server.pid}/status").read_text()
+    return {name: int(value) for name, value in re.findall(r"^(\w+):\s+(\d+)", text, re.M)}
+
+
 def measure_processes(servers: Servers) -> Sample:
     """Waits until the clients' traces are gone."""
     sample: Sample = {}
@@ -49,15 +56,16 @@ def measure_processes(servers: Servers) -> Sample:
             return {gauge: value for gauge in TRANSIENT if (value := member.metric(gauge)) != 0}
 
         wait_until(lambda: not left(), lambda: f"all clients have gone, but server {member.number} reports {left()}")
-        status = Path(f"/proc/{member.server.pid}/status").read_text()
         expect(member.metric("digest_mismatches_count"), 0, f"digest mismatches on server {member.number}")
-        fields = dict(re.findall(r"^(\w+):\s+(\d+)", status, re.M))
-        # The pages of the binary are left out, because the kernel drops them when it likes.
-        sample[f"memory, MiB: {name}"] = (int(fields["RssAnon"]) + int(fields["VmSwap"])) * 1024 / MIB
         sample[f"file descriptors: {name}"] = len(os.listdir(f"/proc/{member.server.pid}/fd"))
-        sample[f"threads: {name}"] = int(fields["Threads"])
+        sample[f"threads: {name}"] = process_status(member)["Threads"]
         sample[f"metric series: {name}"] = len(member.metric_series())
         sample[f"znodes: {name}"] = float(member.mntr()["znode_count"])
+    time.sleep(RETURN_SECONDS)
+    for name, member in named(servers).items():
+        status = process_status(member)
+        # The pages of the binary are left out, because the kernel drops them when it likes.
+        sample[f"memory, MiB: {name}"] = (status["RssAnon"] + status["VmSwap"]) * 1024 / MIB
     return sample
 
 
