@@ -89,7 +89,10 @@ impl WorkerPool {
             self.has_work.wait_while_for(&mut state, |state| state.queue.is_empty(), IDLE_MAX);
             if let Some(work) = state.queue.pop_front() {
                 state.idle -= 1;
-                MutexGuard::unlocked(&mut state, work);
+                MutexGuard::unlocked(&mut state, || {
+                    work();
+                    free_pages::free_if_requested();
+                });
                 state.idle += 1;
             } else if state.threads > 1 || !state.keeps_one {
                 break;

@@ -23,6 +23,7 @@ use super::volume::is_out_of_space;
 use crate::config::Config;
 use crate::database::storage::Durable;
 use crate::database::storage::txns_after::RecordPosition;
+use crate::free_pages;
 use crate::wire::ids::Zxid;
 
 /// The settings of the log writer.
@@ -306,6 +307,7 @@ impl LogThread {
             if let Err(WriterEnds) = outcome {
                 return;
             }
+            free_pages::free_if_requested();
         }
     }
 

@@ -29,7 +29,12 @@ impl WordThread {
     /// When the system refuses to start a thread.
     pub(super) fn start() -> io::Result<Self> {
         let (work, waiting) = channel::<WordJob>();
-        let answer_all = move || waiting.iter().for_each(|job| job());
+        let answer_all = move || {
+            for job in waiting {
+                job();
+                crate::free_pages::free_if_requested();
+            }
+        };
         thread::Builder::new().name("words".to_owned()).spawn(answer_all)?;
         Ok(Self { work })
     }

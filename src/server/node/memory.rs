@@ -8,7 +8,7 @@ use mimalloc::MiMalloc;
 
 use super::spare_blocks::SpareBlocks;
 use crate::config::{HostResources, ThreadPlan};
-use crate::free_pages;
+use crate::free_pages::{self, mi_option_get};
 
 /// mimalloc's `mi_option_purge_delay`, and its default: how long free memory is kept, ms.
 const PURGE_DELAY: c_int = 15;
@@ -19,9 +19,6 @@ const SHORT_DELAY_MS: c_long = 10;
 const ARENA_RESERVE: c_int = 23;
 /// The default of that option.
 pub(super) const DEFAULT_ARENA_BYTES: u64 = 1 << 30;
-/// mimalloc's `mi_option_page_commit_on_demand`: with 1, only the used part of a page counts towards `RLIMIT_DATA`.
-#[cfg(target_os = "linux")]
-const PAGE_COMMIT_ON_DEMAND: c_int = 40;
 /// mimalloc keeps larger blocks in pages of 4 MiB. Each thread has such pages for a dozen sizes, and one block in use pins a page.
 const MEDIUM_BYTES_MAX: usize = 80 << 10;
 
@@ -31,11 +28,10 @@ static SPARE: SpareBlocks = SpareBlocks::new();
 /// The spare blocks take at most this fraction of the memory.
 const SPARE_FRACTION: u64 = 32;
 
-// SAFETY: these are the signatures in mimalloc.h and malloc.h. The functions for options check the number of the option, and read
-// or store one integer. `mi_is_in_heap_region` looks up any address in a table, and does not dereference it.
+// SAFETY: these are the signatures in mimalloc.h and malloc.h. The functions for options check the number of the option,
+// and store one integer. `mi_is_in_heap_region` looks up any address in a table, and does not dereference it.
 #[expect(unsafe_code, reason = "the allocators have no safe way to set an option")]
 unsafe extern "C" {
-    safe fn mi_option_get(option: c_int) -> c_long;
     safe fn mi_option_set(option: c_int, value: c_long);
     safe fn mi_is_in_heap_region(address: *const u8) -> bool;
     #[cfg(target_env = "gnu")]
@@ -135,7 +131,7 @@ static BEFORE_MAIN: extern "C" fn() = {
             set_arena_bytes(0);
         }
         if limits.forbid_arenas() {
-            mi_option_set(PAGE_COMMIT_ON_DEMAND, 1);
+            mi_option_set(free_pages::PAGE_COMMIT_ON_DEMAND, 1);
         }
     }
     postpone_arenas
@@ -179,6 +175,10 @@ pub(super) fn return_free_memory() {
     // SAFETY: a spare block is from `System`, with the layout that it is kept with.
     SPARE.take_unused(|block, layout| unsafe { System.dealloc(block, layout) });
     free_pages::request();
+    if !MAPS_LARGE_BLOCKS.load(Relaxed) {
+        free_pages::free_abandoned();
+    }
+    free_pages::free_if_requested();
 }
 
 #[cfg(test)]
