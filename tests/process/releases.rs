@@ -177,7 +177,7 @@ fn add_json_fields(value: &Value, path: &str, fields: &mut BTreeSet<String>) {
 
 #[test]
 fn reports_keep_their_fields() {
-    let server = Server::standalone("");
+    let server = Server::standalone(ADMIN_SERVER);
     let (config, address) = (server.config_file(), server.client_address().to_string());
     let fields_of = |command: &str| {
         let place = |word| match word {
