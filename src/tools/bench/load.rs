@@ -20,6 +20,7 @@ use super::znodes::Znodes;
 const SETTLE_MAX: Duration = Duration::from_secs(120);
 /// How long a run with `--count` may take.
 const COUNT_MAX: Duration = Duration::from_secs(3600);
+const RETRY: Duration = Duration::from_millis(100);
 
 /// Runs the load and reports it.
 ///
@@ -38,7 +39,14 @@ pub(super) fn run(args: &BenchArgs) -> anyhow::Result<BenchReport> {
     })?;
     let measured = measure(args, znodes.clone());
     let removed = runtime.block_on(async {
-        let mut connection = route.open_session(args.session_timeout_ms()).await?;
+        // A load can end during an election, in which servers keep their sessions but refuse new ones.
+        let began = Instant::now();
+        let mut connection = loop {
+            match route.open_session(args.session_timeout_ms()).await {
+                Err(_) if measured.is_ok() && began.elapsed() < route.timeout => tokio::time::sleep(RETRY).await,
+                opened => break opened?,
+            }
+        };
         znodes.clean_up(&mut connection).await?;
         connection.close().await?;
         anyhow::Ok(())
