@@ -23,7 +23,10 @@ use crate::config::{
     ApacheView, Config, DataLimit, HIDDEN, JavaProperties, MatchBy, NoteLevel, ServerRole, SettingEffect,
     SharedSettings, is_zookeeper_property, key_value, parse_size,
 };
-use crate::database::auth::AuthConfig;
+use crate::database::auth::{AuthConfig, SavedSettings, SettingsInForce};
+use crate::database::pipeline::Database;
+use crate::database::storage::Dir;
+use crate::database::storage::disk::read_if_exists;
 use crate::database::storage::epochs::{EpochFile, open_epochs, read_epoch};
 use crate::database::storage::log_files::list_logs;
 use crate::database::storage::recovery::{DatabaseOrigin, recover};
@@ -31,6 +34,7 @@ use crate::database::storage::snapshot_files::list_snapshots;
 use crate::database::tree::SettingsZnode;
 use crate::database::tree::TreeOptions;
 use crate::disk::{OpenError, ReadOnlyDisk};
+use crate::metrics::{SettingsTrust, Warning};
 use crate::platform::read_kernel_file;
 use crate::replication::peer::DatabaseLoader;
 use crate::replication::zab::EnsembleRecord;
@@ -390,6 +394,7 @@ fn check_data(
     }
     let shared = SharedSettings::parse(SettingsZnode::find(database.tree()).unwrap_or_default().data);
     report.notes.extend(config.with_shared(&shared).0.shared_doubts());
+    check_shared_settings(config, &disk, &database, report);
     let looks_like_ttl = |owner: u64| owner >> 56 == 0xff;
     if !config.extended_types && database.tree().ephemeral_sessions().any(|session| looks_like_ttl(session.0 as u64)) {
         let text = "the data contain TTL znodes, so the Apache server runs with extendedTypesEnabled=true; set it for zkd as well";
@@ -409,6 +414,24 @@ fn check_data(
     data.changes_at_start = disk.changes();
     report.data = Some(data);
     Ok(shared)
+}
+
+/// Reports damaged shared settings as a starting server would find them.
+fn check_shared_settings(config: &Config, disk: &ReadOnlyDisk, database: &Database, report: &mut MigrationReport) {
+    let copy = read_if_exists(disk, Dir::Snapshots, SavedSettings::FILE).ok().flatten();
+    let in_force = SettingsInForce::new(copy.and_then(|file| SavedSettings::parse(&file))).follow(
+        config,
+        database.tree(),
+        database.last_zxid(),
+    );
+    let Some(in_force) = in_force.filter(|_| config.sharing.is_enabled) else { return };
+    let trust = in_force.health(config).trust;
+    let findings = match trust {
+        SettingsTrust::Intact => return,
+        SettingsTrust::LastIntact | SettingsTrust::Salvaged => &mut report.notes,
+        SettingsTrust::Lost => &mut report.problems,
+    };
+    findings.push(format!("when zkd starts, it {}", Warning::DamagedSettings { trust }.text(|_| true)));
 }
 
 /// Compares the size of the tree with the data limit, and returns that.
