@@ -7,7 +7,9 @@ use std::process::{Command, Output};
 
 use zkd::wire::ids::Sid;
 
-use crate::support::{ADMIN_SERVER, Ensemble, Server, admin_address, binary, command, eventually, succeed, zkd};
+use crate::support::{
+    ADMIN_SERVER, Client, Ensemble, Server, admin_address, binary, command, eventually, succeed, zkd,
+};
 
 fn recover(server: &Server, options: &[&str]) -> Output {
     zkd(&[&["recover", "--config", server.config_file().to_str().expect("UTF-8")], options].concat())
@@ -222,4 +224,17 @@ fn the_data_of_another_ensemble_are_replaced_only_on_request() {
     assert_eq!(receive(&other[Sid(1)], &archive, &["1", "--yes"]), Ok(()));
     hand_out(&ensemble, 2, &[1, 3], &[]);
     assert_all_have(&mut ensemble, "new");
+}
+
+#[test]
+fn the_member_whose_copy_is_the_newest_gets_a_command_too() {
+    let mut ensemble = Ensemble::start(3, "");
+    assert!(ensemble[Sid(1)].stop().success());
+    eventually("a write", || Client::connect(ensemble[Sid(2)].client_address()).ok()?.set("/", "newer").ok());
+    [2, 3].into_iter().for_each(|id| assert!(ensemble[Sid(id)].stop().success()));
+    let copy = ensemble[Sid(2)].data_dir().display().to_string();
+    let printed = String::from_utf8(recover(&ensemble[Sid(1)], &["--data-dir", &copy, "--yes"]).stdout).expect("text");
+    assert!(printed.contains(&format!("the newest database is that of {copy}")), "{printed}");
+    let has_command = |id| printed.contains(&format!("{} --receive {id}", ensemble[Sid(1)].config_file().display()));
+    assert_eq!([1, 2, 3].map(has_command), [false, true, true], "{printed}");
 }

@@ -31,13 +31,17 @@ use crate::wire::ids::{Sid, Zxid};
 const SMALL_FILES: [&str; 4] =
     [EpochFile::Accepted.name(), EpochFile::Current.name(), EnsembleRecord::FILE, SavedSettings::FILE];
 
-/// What the operator does after the database has been written to `recovered`.
+/// What the operator does after the database has been written to all `survivors`.
 pub(super) fn next_steps(
-    recovered: &RestoreTarget,
+    newest: &RestoreTarget,
+    survivors: &[RestoreTarget],
     members: Option<&Ensemble>,
     args: &RecoverArgs,
 ) -> anyhow::Result<String> {
     const LAST: &str = "start this server, check the ensemble with zkd status --wait 60, and take a new backup";
+    // Among several survivors, a bare directory may be a copy. Its path then means nothing on the other hosts.
+    let local = [newest].into_iter().chain(survivors).find(|one| one.config_file.is_some() || survivors.len() == 1);
+    let recovered = local.unwrap_or(newest);
     let data_dir = &recovered.directories.data_dir;
     let (option, path) = recovered.config_file.as_ref().map_or(("--data-dir", data_dir), |file| ("--config", file));
     let path = quoted(&std::path::absolute(path)?.to_string_lossy());
@@ -55,8 +59,12 @@ pub(super) fn next_steps(
             format!("  {}\n", Safe(&format!("{recover} --send | ssh {} {}", quoted(host), quoted(&there))))
         })
         .collect();
-    Ok(match (members, commands.concat()) {
-        (None, _) => format!("give the database to any other members with --send and --receive; then {LAST}\n"),
+    Ok(match (local.and(members), commands.concat()) {
+        (None, _) => format!(
+            "give the database to any other members with --send and --receive, also to those whose directories you have copied:\n  \
+             {} --send | ssh HOST 'sudo zkd recover --config FILE --receive ID{protections}'\nthen {LAST}\n",
+            Safe(&recover)
+        ),
         (_, commands) if commands.is_empty() => format!("now {LAST}\n"),
         (_, commands) => format!(
             "now give the database to each other member; if a host has other paths or another service, adapt its command:\n\

@@ -258,7 +258,7 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         print_text("nothing was changed\n");
         return Ok(ExitCode::FAILURE);
     }
-    let next_steps = hand_out::next_steps(&newest.target, members.as_ref(), args)?;
+    let next_steps = hand_out::next_steps(&newest.target, &targets, members.as_ref(), args)?;
     let kept = write_to_all(&targets, &mut database, zxid, members, (&history, Some(end), protections), &interrupt)?;
     for old in kept {
         print_text(&format!("the old files are in {}\n", old.display()));
