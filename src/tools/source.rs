@@ -1,14 +1,17 @@
 //! The source of a database for offline commands: a data directory, a server's configuration file, or a backup location.
 
+pub(super) mod absent_log;
 pub(super) mod file_kind;
 
 use std::fs::{File, ReadDir};
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 
+use self::absent_log::{AbsentLog, kept_logs};
 use self::file_kind::{HEAD_BYTES, binary_kind, is_export};
 use crate::config::decode;
 use crate::database::storage::Disk;
@@ -17,6 +20,7 @@ use crate::database::storage::log_files::LogFile;
 use crate::database::storage::snapshot_files::SnapshotFile;
 use crate::disk::{ReadOnlyDisk, VERSION_DIR};
 use crate::server::config_files::load;
+use crate::terminal::print_error_line;
 use crate::tools::backup::key_args::IdentityArgs;
 use crate::tools::backup::store::{BackupDisk, BackupError, Location, MANIFEST};
 use crate::tools::offline::PointInTime;
@@ -82,9 +86,20 @@ impl SourceArgs {
         };
         let logs = match &self.data_log_dir {
             Some(dir) => files_of(dir).unwrap_or_else(|| dir.join(VERSION_DIR)),
-            None => snapshots.clone(),
+            None => kept_logs(&snapshots).unwrap_or_else(|| snapshots.clone()),
         };
+        if let Some(absent @ AbsentLog::Lost(_)) = self.absent_log() {
+            static WARNING: Once = Once::new();
+            WARNING.call_once(|| print_error_line(format!("zkd: warning: {absent}")));
+        }
         open_files(snapshots, logs)
+    }
+
+    /// Whether the source is a data directory without a log, and the user has not said where that is.
+    pub(super) fn absent_log(&self) -> Option<AbsentLog> {
+        let snapshots = files_of(Path::new(&self.source))?;
+        let is_found = self.data_log_dir.is_some() || kept_logs(&snapshots).is_some();
+        if is_found { None } else { AbsentLog::of(&snapshots) }
     }
 }
 

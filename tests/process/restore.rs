@@ -219,3 +219,50 @@ fn an_ensemble_goes_on_with_the_disk_of_one_survivor() {
     let stat = newest.set("/counter", "new").expect("written");
     assert!(Zxid(stat.mzxid) > Zxid::new(1 << 17, 0), "{}", Zxid(stat.mzxid));
 }
+
+#[test]
+fn a_separate_log_is_found_or_asked_for() {
+    let logs = tempfile::tempdir().expect("a directory");
+    let mut server = Server::standalone(&format!("dataLogDir={}\n", text(logs.path())));
+    server.connect().create("/logged", "").expect("created");
+    assert!(server.stop().success());
+    let (data, config) = (server.data_dir(), server.config_file());
+    let restore = ["restore", text(&data), "--config", text(&config), "--force"];
+    for (command, succeeds) in [(&restore[..], false), (&["export", text(&data), "/"], true)] {
+        let output = zkd(command);
+        assert_eq!(output.status.success(), succeeds, "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("name that log with --data-log-dir"), "{output:?}");
+    }
+
+    let without_log = succeed(&[&restore[..], &["--data-log-dir", text(&data)]].concat());
+    assert!(without_log.contains("and 0 transactions of the log"), "{without_log}");
+    let kept = without_log.lines().find_map(|line| line.strip_prefix("the old files are in ")).expect("they are kept");
+    succeed(&["restore", kept, "--config", text(&config), "--force"]);
+    server.start();
+    server.connect().get("/logged").expect("back");
+}
+
+#[test]
+fn a_repeated_restore_takes_a_new_epoch_only_if_the_first_has_been_used() {
+    let mut source = Server::standalone("");
+    source.connect().create("/old", "").expect("created");
+    assert!(source.stop().success());
+    let restore = |server: &Server| {
+        succeed(&["restore", text(&source.data_dir()), "--config", text(&server.config_file()), "--force"]);
+        fs::read_to_string(server.data_dir().join("version-2/currentEpoch")).expect("written")
+    };
+    let (mut ensemble, all) = (Ensemble::start(3, ""), [1, 2, 3].map(Sid));
+    all.into_iter().for_each(|sid| assert!(ensemble[sid].stop().success()));
+    let first = all.map(|sid| restore(&ensemble[sid]));
+    assert_eq!(restore(&ensemble[Sid(1)]), first[1]);
+
+    all[1..].iter().for_each(|sid| ensemble[*sid].launch());
+    ensemble[Sid(2)].wait_until_serving();
+    ensemble[Sid(2)].connect().create("/attempt", "").expect("created");
+    all[1..].iter().for_each(|sid| assert!(ensemble[*sid].stop().success()));
+    assert_eq!(all.map(|sid| restore(&ensemble[sid]) == first[0]), [true, false, false]);
+    all[..2].iter().for_each(|sid| ensemble[*sid].launch());
+    ensemble[Sid(1)].wait_until_serving();
+    let mut client = ensemble[Sid(1)].connect();
+    assert!(client.get("/old").is_ok() && client.get("/attempt").is_err());
+}

@@ -5,7 +5,7 @@ mod target;
 
 use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use clap::Args;
 
 pub(crate) use protections::NewestProtections;
@@ -17,6 +17,7 @@ pub(crate) use target::{
 use super::load::load_database;
 use super::point_in_time_args::PointInTimeArgs;
 use super::source::SourceArgs;
+use super::source::absent_log::AbsentLog;
 use super::watched_disk::watch_disk;
 use crate::database::pipeline::Database;
 use crate::database::storage::read_until::ReadDatabase;
@@ -24,8 +25,8 @@ use crate::disk::VERSION_DIR;
 use crate::replication::zab::{Ensemble, EnsembleRecord};
 use crate::server::process::keep_files_private;
 use crate::terminal::interrupt::Interrupt;
-use crate::terminal::print_text;
 use crate::terminal::safe_text::Safe;
+use crate::terminal::{print_error_line, print_text};
 use crate::tools::offline::{LogPosition, PointInTime, find_position, zoned_time, zxid_after_restore};
 use crate::wire::ids::Zxid;
 
@@ -66,11 +67,17 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
         refuse_existing(&targets)?;
     }
     let point = args.point.point();
+    match args.source.absent_log().filter(|_| point == PointInTime::Latest) {
+        Some(absent @ AbsentLog::Lost(_)) => {
+            bail!("nothing was changed: {absent}. If the log is gone for good, name the source there too")
+        }
+        Some(absent) => print_error_line(format!("zkd: warning: {absent}")),
+        None => {}
+    }
     let source = args.source.open_at(&point)?;
     let disk = watch_disk(&*source, "reading", &interrupt);
     let found = find_position(&disk, &point)?;
-    let epochs: Vec<_> = targets.iter().map(|(_, existing)| existing.epoch).collect();
-    let targets: Vec<_> = targets.into_iter().map(|(target, _)| target).collect();
+    let (targets, existing): (Vec<_>, Vec<_>) = targets.into_iter().unzip();
     // Only one database is in memory at a time.
     let mut newest = NewestProtections::default();
     if point != PointInTime::Latest
@@ -85,8 +92,9 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     let (protections, changes) = newest.compare(&database, !args.old_protections);
     print_text(&changes);
     // Clients may have seen everything that the whole source or the directories have.
-    let epoch = epochs
-        .into_iter()
+    let epoch = existing
+        .iter()
+        .map(|existing| existing.epoch_seen_before(read.last_zxid))
         .chain([Existing::of(&*args.source.open_names()?)?.epoch, read.last_zxid.epoch()])
         .max()
         .unwrap_or_default();

@@ -9,7 +9,7 @@ use jiff::Zoned;
 
 use crate::database::auth::SavedSettings;
 use crate::database::pipeline::Database;
-use crate::database::storage::epochs::{EpochFile, read_epoch};
+use crate::database::storage::epochs::{EpochFile, RESTORE_EPOCH_STEP, is_epoch_of_restore, read_epoch};
 use crate::database::storage::last_logged::read_last_logged;
 use crate::database::storage::log_files::list_logs;
 use crate::database::storage::snapshot_files::list_snapshots;
@@ -90,6 +90,8 @@ pub(crate) struct Existing {
     pub(crate) files: usize,
     /// The newest epoch that they show.
     pub(crate) epoch: Epoch,
+    /// If they are as a restore has left them: the last txn in its database.
+    unused_restore: Option<Zxid>,
 }
 
 impl Existing {
@@ -101,7 +103,18 @@ impl Existing {
         let epochs = [EpochFile::Accepted, EpochFile::Current].map(|file| read_epoch(disk, file).ok().flatten());
         let logged = read_last_logged(disk)?.last.map(|last| last.zxid);
         let epoch = zxids.iter().copied().chain(logged).map(Zxid::epoch).chain(epochs.into_iter().flatten()).max();
-        Ok(Self { files: zxids.len(), epoch: epoch.unwrap_or_default().max(0) })
+        let epoch = epoch.unwrap_or_default().max(0);
+        let is_unused =
+            is_epoch_of_restore(epoch) && zxids == [Zxid::new(epoch, 0)] && logged <= Some(Zxid::new(epoch, 0));
+        let history = is_unused.then(|| read_history(disk).ok()).flatten();
+        let unused_restore = history.and_then(|history| Some(history.epochs.starts().last()?.after));
+        Ok(Self { files: zxids.len(), epoch, unused_restore })
+    }
+
+    /// The epoch that a restore up to the txn `last` must surpass. One that is merely repeated chooses the same epoch again, or this
+    /// host would seem newer than the others even after they have served.
+    pub(super) fn epoch_seen_before(self, last: Zxid) -> Epoch {
+        if self.unused_restore == Some(last) { self.epoch - 2 * RESTORE_EPOCH_STEP } else { self.epoch }
     }
 
     /// The same for directories that may not exist.
