@@ -236,6 +236,8 @@ fn a_separate_log_is_found_or_asked_for() {
 
     let without_log = succeed(&[&restore[..], &["--data-log-dir", text(&data)]].concat());
     assert!(without_log.contains("and 0 transactions of the log"), "{without_log}");
+    // A directory whose snapshot has everything needs no log.
+    succeed(&[&restore[..], &["--dry-run"]].concat());
     let kept = without_log.lines().find_map(|line| line.strip_prefix("the old files are in ")).expect("they are kept");
     succeed(&["restore", kept, "--config", text(&config), "--force"]);
     server.start();

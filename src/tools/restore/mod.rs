@@ -69,7 +69,7 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     let point = args.point.point();
     match args.source.absent_log().filter(|_| point == PointInTime::Latest) {
         Some(absent @ AbsentLog::Lost(_)) => {
-            bail!("nothing was changed: {absent}. If the log is gone for good, name the source there too")
+            bail!("nothing was changed: {absent}. If the log is gone for good, give that option the source directory")
         }
         Some(absent) => print_error_line(format!("zkd: warning: {absent}")),
         None => {}
