@@ -5,6 +5,7 @@ about it. The volume is ext4 on a loop device, because the files of a tmpfs woul
 evicted. Without loop devices, it is a tmpfs and the limit is RLIMIT_DATA.
 """
 import contextlib
+import errno
 import os
 import re
 import subprocess
@@ -13,6 +14,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+from support.ensemble import wait_until
 from support.servers import Zkd
 
 MIB = 1 << 20
@@ -36,6 +38,19 @@ def cgroup_candidates() -> list[tuple[Path, str, str]]:
         elif not controllers:
             found.append((CGROUPS / path[1:], "memory.max", "memory.swap.max"))
     return [one for one in found if (one[0] / "cgroup.procs").exists()]
+
+
+def remove_cgroup(cgroup: Path) -> None:
+    """Waits for its last process. A tracer ends after its server, and is no child of the test."""
+    def try_to_remove() -> bool:
+        try:
+            cgroup.rmdir()
+        except OSError as error:
+            if error.errno != errno.EBUSY:
+                raise
+        return not cgroup.exists()
+
+    wait_until(try_to_remove, lambda: "%s still has the processes %s" % (cgroup, (cgroup / "cgroup.procs").read_text().split()))
 
 
 class SmallZkd(Zkd):
@@ -106,7 +121,7 @@ class SmallServers(contextlib.ExitStack):
             cgroup = parent / name
             with contextlib.suppress(OSError):
                 cgroup.mkdir()
-                self.callback(cgroup.rmdir)
+                self.callback(remove_cgroup, cgroup)
                 (cgroup / limit_file).write_text(str(self.memory_mib * MIB))
                 if (cgroup / swap_file).exists():
                     (cgroup / swap_file).write_text("0")
