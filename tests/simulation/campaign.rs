@@ -313,9 +313,10 @@ impl Campaign {
     fn report(&self) {
         let seconds = self.began.elapsed().as_secs_f64();
         let done = self.done.load(Relaxed);
+        let failed = self.failures.lock().map_or(0, |failures| failures.len());
         let mean = |sum: &AtomicU64| sum.load(Relaxed) as f64 / done.max(1) as f64;
         println!(
-            "{done} seeds in {seconds:.0} s: {:.1} seeds/s, {:.0} simulated seconds per second, per seed {:.0} events, {:.0} \
+            "{done} seeds in {seconds:.0} s, {failed} failed: {:.1} seeds/s, {:.0} simulated seconds per second, per seed {:.0} events, {:.0} \
              writes, {:.0} reads, {:.1} epochs; in all, {} connections and {} writes in flight outlasted an epoch, and {} repairs ended",
             done as f64 / seconds,
             self.simulated_us.load(Relaxed) as f64 / 1e6 / seconds,

@@ -94,7 +94,11 @@ impl Environment for World {
                 self.process(node).back_pressure.appended(txns);
                 self.invariants.appended(node, txns);
             }
-            Output::SnapshotToLearner(_, start) => self.invariants.snapshot_sent(node, start.zxid),
+            Output::SnapshotToLearner(_, start) => {
+                if start.zxid > self.storage(node).database.read().last_zxid() {
+                    self.invariants.snapshot_sent_ahead(node, start.zxid);
+                }
+            }
             Output::WriteSnapshot(start) => {
                 if self.process(node).installing.take_if(|zxid| *zxid == start.zxid).is_some() {
                     self.invariants.installed(node, start.zxid);
@@ -131,6 +135,10 @@ impl Environment for World {
             DiskChange::Flush => !self.flush_fails(node),
             DiskChange::Truncate(zxid) => {
                 self.invariants.truncating(node, zxid);
+                true
+            }
+            DiskChange::DiscardAbove(zxid) if !self.is_foreign(node) => {
+                self.invariants.forgetting(node, zxid);
                 true
             }
             DiskChange::Epoch(..) | DiskChange::Snapshot(_) | DiskChange::DiscardAbove(_) | DiskChange::SetAside => {

@@ -51,6 +51,13 @@ impl Durability {
         (self.logged[node], self.durable[node]) = (zxid, zxid);
     }
 
+    /// A txn that some logs may end with has turned out to stand for the one before it.
+    pub(super) fn make_canonical(&mut self, lineage: &Lineage) {
+        let ends = self.logged.iter_mut().chain(&mut self.durable).chain(&mut self.lost);
+        let cuts = self.cutting.iter_mut().chain(&mut self.replaced).flatten();
+        ends.chain(cuts).for_each(|zxid| *zxid = lineage.canonical(*zxid));
+    }
+
     /// The last txn that a server has flushed.
     pub(crate) fn flushed_on(&self, node: usize) -> Zxid {
         self.durable[node]

@@ -19,7 +19,7 @@ pub(crate) struct Lineage {
     /// that changes nothing. A history that has only such txns is still empty, and D4 discards it. `None` without a standalone
     /// server.
     blank: Option<HashSet<Zxid>>,
-    /// The first txns of epochs whose zxids have named a snapshot before they were proposed. Such a txn must change nothing, so a
+    /// The first txns of epochs whose zxids have named a snapshot before they were applied. Such a txn must change nothing, so a
     /// history is the same with and without it.
     anticipated: HashSet<Zxid>,
 }
@@ -40,12 +40,20 @@ impl Lineage {
     }
 
     /// A leader whose log ends with `last` sends a snapshot with this zxid. An Apache learner that is ahead gets the first zxid of
-    /// the epoch, even if that is not established yet.
-    pub(super) fn snapshot_sent(&mut self, zxid: Zxid, last: Zxid) {
-        if zxid.counter() == 1 && zxid.epoch() > 0 && !self.bases.contains_key(&zxid.epoch()) {
-            self.begin(zxid.epoch(), last);
+    /// the epoch, even if that epoch is not established yet, or that txn is not committed.
+    pub(super) fn anticipate(&mut self, zxid: Zxid, last: Zxid) {
+        if zxid.counter() == 1 && zxid.epoch() > 0 {
+            self.bases.entry(zxid.epoch()).or_insert(last);
             self.anticipated.insert(zxid);
+            self.check_anticipated(zxid);
         }
+    }
+
+    fn check_anticipated(&self, zxid: Zxid) {
+        assert!(
+            !self.anticipated.contains(&zxid) || self.bodies.get(&zxid).is_none_or(changes_nothing),
+            "[integrity] {zxid} changes the tree, and a snapshot without that change has its zxid"
+        );
     }
 
     /// A standalone server begins after the txn `last`. It gives the zxids of txns that a crash has removed to others.
@@ -114,11 +122,8 @@ impl Lineage {
             Some(known) => assert!(known == body, "[integrity] {name} has another {zxid} than was proposed"),
             None => {
                 assert!(leads, "[integrity] {name} has {zxid}, which its leader has not");
-                assert!(
-                    !self.anticipated.contains(&zxid) || changes_nothing(body),
-                    "[integrity] {zxid} changes the tree, and a snapshot without that change has its zxid"
-                );
                 self.bodies.insert(zxid, body.clone());
+                self.check_anticipated(zxid);
                 if self.blank.is_some() && changes_nothing(body) && self.before(zxid) == Zxid::ZERO {
                     self.blank.get_or_insert_default().insert(zxid);
                 }

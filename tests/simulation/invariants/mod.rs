@@ -185,8 +185,11 @@ impl Invariants {
         }
     }
 
-    pub(crate) fn snapshot_sent(&mut self, node: usize, zxid: Zxid) {
-        self.lineage.snapshot_sent(zxid, self.durability.logged[node]);
+    /// A server sends a snapshot with a zxid that it has not applied.
+    pub(crate) fn snapshot_sent_ahead(&mut self, node: usize, zxid: Zxid) {
+        self.lineage.anticipate(zxid, self.durability.logged[node]);
+        self.durability.make_canonical(&self.lineage);
+        self.agreement.committed = self.lineage.canonical(self.agreement.committed);
     }
 
     pub(crate) fn durable(&mut self, node: usize, zxid: Zxid) {
@@ -257,6 +260,14 @@ impl Invariants {
 
     pub(crate) fn snapshot_written(&mut self, node: usize, zxid: Zxid) {
         self.durability.snapshot(&self.lineage, node, self.lineage.canonical(zxid));
+    }
+
+    /// A server begins to remove everything after `zxid` from its disk. A crash may now leave or remove any of that.
+    pub(crate) fn forgetting(&mut self, node: usize, zxid: Zxid) {
+        let zxid = self.lineage.canonical(zxid);
+        if self.lineage.holds(self.durability.durable[node], zxid) {
+            self.durability.durable[node] = zxid;
+        }
     }
 
     /// A server has removed everything after `zxid` from its disk.
