@@ -11,6 +11,7 @@ use zkd_core::wire::proto::{
     RequestHeader,
 };
 
+use super::initial_files::zxid;
 use super::support::environment::Environment;
 use super::world::{Event, Node, World};
 
@@ -90,6 +91,13 @@ pub(crate) fn request(words: &[&str]) -> Result<(OpCode, Vec<u8>), String> {
             body.ustring(path(1)?);
             body.int(i32::from(words.contains(&"recursive")));
             OpCode::ADD_WATCH
+        }
+        "resumeWatch" => {
+            body.long(zxid(words.get(3).ok_or("a zxid is missing")?).0);
+            // Only the last of the five lists, that of the recursive watches, has a path.
+            [0, 0, 0, 0, 1].into_iter().for_each(|paths| body.int(paths));
+            body.ustring(path(1)?);
+            OpCode::SET_WATCHES2
         }
         "malformed" => {
             body.ustring("/only-a-path");

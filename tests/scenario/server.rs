@@ -48,6 +48,7 @@ pub(crate) struct Settings {
     /// The delay of the network between the servers, one way.
     pub(crate) latency_ms: u64,
     pub(crate) peer_timeout_ms: u64,
+    pub(crate) sync_limit: u32,
     pub(crate) epoch_txns_max: u32,
     /// `observerMasterPort` is set on all servers.
     pub(crate) observer_masters: bool,
@@ -85,6 +86,7 @@ impl Default for Settings {
             connect_retry_ms: 100,
             latency_ms: 0,
             peer_timeout_ms: QuorumConfig::default().peer_timeout_ms,
+            sync_limit: 5,
             epoch_txns_max: u32::MAX - 1,
             observer_masters: false,
             autocreate: true,
@@ -178,8 +180,8 @@ impl World {
     fn rules(&self, node: Node, auth: &Arc<AuthConfig>) -> PeerConfig {
         let settings = &self.settings;
         let quorum = QuorumConfig {
-            init_limit: 10,
-            sync_limit: 5,
+            init_limit: 2 * settings.sync_limit,
+            sync_limit: settings.sync_limit,
             leader_serves: settings.leader_serves,
             commit_log_count: settings.history_txns,
             force_snapshot_sync: settings.force_snapshot,

@@ -10,6 +10,7 @@
 //! set window 3 | snapshots 8 | leaderServes no | localSessions | masters | readonlymode | autocreate no | alone | together | pings | reconfig | standalone no
 //! set epochTxns 5 | keepClientConnections false | forceSnapshotSync | syncs 1 | memoryForOneTree | bootstrapOnce | syncEnabled false | earlyCommit true | retryMs 0 | peerTimeoutMs 5000
 //! set latencyMs 650                    delays all messages between servers; a learner needs twice that to connect
+//! set syncLimit 15                     in ticks; initLimit is twice that
 //! times · watch N                      print the time of each line · print all that N sends, receives and writes
 //! start N.. · stop N · kill N · crash N          SIGTERM · SIGKILL · power cut, which loses unflushed data
 //! crash N before|behind W              a power cut right before or after W: flush, snapshot, acceptedEpoch, currentEpoch, truncate, forget, setAside, members
@@ -40,6 +41,7 @@
 //! A connects to N [3000ms] [read-only] [unnoticed] [renumbered]      its old server is not told; its xids begin again
 //! A leaves · A falls silent · A ping   only this ping's response is printed, not those of the automatic ones
 //! A exists|children /path [watch] · A addWatch /path [recursive] · A malformed       a create that does not decode
+//! A resumeWatch /path since 0x…        restores a recursive watch after a reconnection
 //! A reconfig +4 +5o +6@ -1 | =1 =2 =3o [version=0x…]      joins, as an observer, at another address, leaves | all members
 //! A create|set|get|delete|check /path [data] [ephemeral] [watch] · A multi create /a , set /b 1 · A sync · A close
 //! N -> M PACKET …                      a scripted peer sends a packet to the quorum port; FOLLOWERINFO connects
@@ -379,6 +381,7 @@ impl World {
             ["retryMs", _] => settings.connect_retry_ms = number()?,
             ["latencyMs", _] => settings.latency_ms = number()?,
             ["peerTimeoutMs", _] => settings.peer_timeout_ms = number()?,
+            ["syncLimit", _] => settings.sync_limit = u32::try_from(number()?).map_err(|error| error.to_string())?,
             ["masters"] => settings.observer_masters = true,
             ["earlyCommit", "true"] => settings.commits_early = true,
             ["keepClientConnections", "false"] => settings.keeps_connections = false,

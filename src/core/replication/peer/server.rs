@@ -86,10 +86,11 @@ impl QuorumPeer {
     /// A server with the state that was recovered from disk.
     #[must_use]
     pub fn new(config: PeerConfig, recovered_state: RecoveredState, now: Now) -> Self {
-        let observer_writes = config.settings.quorum.observer_writes;
-        let election = config.ensemble.as_ref().map(|ensemble| ElectionConfig { observer_writes, ..ensemble.election });
-        let election = election.map(|election| Election::new(config.sid, election));
         let core = Core::new(config, recovered_state, now);
+        let (observer_writes, sync_limit_ms) = (core.quorum().observer_writes, core.sync_limit_ms());
+        let election = core.config.ensemble.as_ref().map(|ensemble| {
+            Election::new(core.me(), ElectionConfig { observer_writes, sync_limit_ms, ..ensemble.election })
+        });
         let mut peer = Self {
             core,
             election,

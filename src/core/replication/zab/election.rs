@@ -21,7 +21,7 @@ use crate::wire::ids::{Epoch, Now, Sid};
 
 /// A vote with a higher round is ignored: the next round must fit into the number as well.
 const ROUND_MAX: i64 = i64::MAX >> 1;
-/// Failed attempts raise [`Election::grace_ms`] up to this time, ms.
+/// Failed attempts raise [`Election::grace_ms`] up to this time, or [`ElectionConfig::sync_limit_ms`] if that is longer, ms.
 const GRACE_MAX_MS: u64 = 10_000;
 /// A missing voter is called this often within [`ElectionConfig::bootstrap_wait_ms`].
 const CALLS_PER_WAIT: u64 = 4;
@@ -39,6 +39,8 @@ pub struct ElectionConfig {
     pub bootstrap_wait_ms: Option<u64>,
     /// `syncEnabled`; see [`Membership::observes`].
     pub observer_writes: bool,
+    /// `syncLimit`, ms: the longest round trip with which an ensemble can work.
+    pub sync_limit_ms: u64,
 }
 
 impl Default for ElectionConfig {
@@ -49,6 +51,7 @@ impl Default for ElectionConfig {
             finalize_ms: 200,
             bootstrap_wait_ms: None,
             observer_writes: true,
+            sync_limit_ms: 0,
         }
     }
 }
@@ -279,8 +282,8 @@ impl Election {
 impl Context {
     fn grace_ms(&self) -> u64 {
         let finalize_ms = self.config.finalize_ms;
-        let grown_ms =
-            self.attempts.excusing(QUICK_ATTEMPTS).grow(finalize_ms, finalize_ms + GRACE_MAX_MS) - finalize_ms;
+        let max_ms = GRACE_MAX_MS.max(self.config.sync_limit_ms);
+        let grown_ms = self.attempts.excusing(QUICK_ATTEMPTS).grow(finalize_ms, finalize_ms + max_ms) - finalize_ms;
         grown_ms.max(2 * self.round_trip_ms)
     }
 
