@@ -61,6 +61,14 @@ impl TxnTimeline {
         self.marks.push_back(TimeMark { last, from_ms: time_ms, until_ms: time_ms, is_first });
     }
 
+    /// The txns after `last` count as applied with the next one.
+    pub fn forget_after(&mut self, last: Zxid) {
+        self.marks.truncate(self.marks.partition_point(|mark| mark.last < last) + 1);
+        if let Some(mark) = self.marks.back_mut() {
+            mark.last = mark.last.min(last);
+        }
+    }
+
     /// The server serves in this epoch. If that has no txn yet, no mark shows the time without a leader before it.
     pub fn note_epoch(&mut self, epoch: Epoch) {
         self.is_interrupted |= self.marks.back().is_some_and(|mark| mark.last.epoch() < epoch);

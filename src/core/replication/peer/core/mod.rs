@@ -125,6 +125,7 @@ impl Core {
         core.note_committed(committed);
         core.doubt_outdated_record();
         core.infer_committed();
+        core.forget_times_of_proposals();
         core.recover_members(now);
         core.fit_data_limit_to_tree();
         core
