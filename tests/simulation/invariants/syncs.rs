@@ -19,6 +19,8 @@ enum Forwarded {
         cxid: i32,
         after: Zxid,
         body: Bytes,
+        /// A client may number its requests anew on each connection. A txn's header then fits two writes, and identifies neither.
+        is_ambiguous: bool,
     },
 }
 
@@ -40,14 +42,21 @@ impl Syncs {
         if (request.op, request.cxid) == (OpCode::CLOSE_SESSION, 0) {
             return;
         }
-        // A client may number its requests anew on each connection. Then a txn's header no longer identifies the earlier write.
-        let is_namesake = |earlier: &Forwarded| matches!(earlier, Forwarded::Write { session, cxid, body, .. } if (*session, *cxid) == (request.session, request.cxid) && *body != request.body);
-        self.waiting.values_mut().for_each(|waiting| waiting.retain(|earlier| !is_namesake(earlier)));
+        let mut has_namesake = false;
+        for earlier in self.waiting.values_mut().flatten() {
+            if let Forwarded::Write { session, cxid, body, is_ambiguous, .. } = earlier
+                && (*session, *cxid) == (request.session, request.cxid)
+                && *body != request.body
+            {
+                (*is_ambiguous, has_namesake) = (true, true);
+            }
+        }
         let write = Forwarded::Write {
             session: request.session,
             cxid: request.cxid,
             after: logged,
             body: request.body.clone(),
+            is_ambiguous: has_namesake,
         };
         let forwarded = if request.op == OpCode::SYNC { Forwarded::Sync } else { write };
         self.waiting.entry((node, link)).or_default().push_back(forwarded);
@@ -62,7 +71,7 @@ impl Syncs {
                 let body = lineage.body(zxid);
                 let header = LogEntry::decode(&body).expect("a txn that was proposed").header;
                 let is_committed = |request: &Forwarded| {
-                    matches!(*request, Forwarded::Write { session, cxid, after, .. }
+                    matches!(*request, Forwarded::Write { session, cxid, after, is_ambiguous: false, .. }
                         if session == header.session && cxid == header.cxid && after < zxid)
                 };
                 let Some(at) = waiting.iter().position(is_committed) else { return };
