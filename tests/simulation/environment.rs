@@ -94,10 +94,8 @@ impl Environment for World {
                 self.process(node).back_pressure.appended(txns);
                 self.invariants.appended(node, txns);
             }
-            Output::SnapshotToLearner(_, start) => {
-                if start.zxid > self.storage(node).database.read().last_zxid() {
-                    self.invariants.snapshot_sent_ahead(node, start.zxid);
-                }
+            Output::SnapshotToLearner(_, start) if start.zxid > self.storage(node).database.read().last_zxid() => {
+                self.invariants.snapshot_sent_ahead(node, start.zxid);
             }
             Output::WriteSnapshot(start) => {
                 if self.process(node).installing.take_if(|zxid| *zxid == start.zxid).is_some() {
