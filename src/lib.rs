@@ -2,7 +2,7 @@
 //!
 //! The crate's modules are internal: they may change in every release. What stays is in CONTRIBUTING.md, "Promises".
 //!
-//! The modules are layers, and each imports only from the lower ones (`tests/tidy.rs` checks it). ARCHITECTURE.md has the map.
+//! The modules are layers, and each imports only from the lower ones (`tests/repo/tidy.rs` checks it). ARCHITECTURE.md has the map.
 
 pub mod apache;
 pub mod cli;

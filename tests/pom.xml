@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The Apache ZooKeeper servers that tests/compat compares zkd with. scripts/install-test-deps fetches their jars. -->
+<!-- The Apache ZooKeeper servers that tests/system compares zkd with. scripts/install-test-deps fetches their jars. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0" xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
          xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 http://maven.apache.org/xsd/maven-4.0.0.xsd">
   <modelVersion>4.0.0</modelVersion>

@@ -1,4 +1,4 @@
-# The quick part of .ci/run, for each change. nightly.yml runs all of it.
+# The parts of .ci/run that need no real clients or Apache servers, for each change. nightly.yml runs all of it.
 name: Check
 
 on:
@@ -25,10 +25,10 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - name: Lint
-            command: scripts/planted-bugs --check && scripts/lint && scripts/build-manual
+          - name: Quick
+            command: .ci/run quick
           - name: Test
-            command: cargo test --locked
+            command: cargo test --locked --no-fail-fast
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/set-up

@@ -5,7 +5,7 @@ use libfuzzer_sys::fuzz_target;
 use sha1::{Digest, Sha1};
 use zkd::security::Tls;
 
-/// As in scripts/fuzz-seeds-stores.
+/// As in scripts/lib/fuzz-seeds-stores.
 const PASSWORD: &str = "secret";
 
 fuzz_target!(|body: &[u8]| {

@@ -10,7 +10,7 @@ use zkd::wire::kerberos::{
     TicketRequest, Wanted,
 };
 
-const RECORDED: &str = include_str!("../../tests/golden/kerberos/logins.txt");
+const RECORDED: &str = include_str!("../../tests/data/vectors/kerberos/logins.txt");
 
 static KEYTAB: LazyLock<Arc<Keytab>> =
     LazyLock::new(|| Arc::new(Keytab::parse(&recorded("keytab")).expect("a good keytab")));

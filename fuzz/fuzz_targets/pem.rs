@@ -6,10 +6,10 @@ use base64::prelude::BASE64_STANDARD;
 use libfuzzer_sys::fuzz_target;
 use zkd::security::Tls;
 
-/// As in scripts/fuzz-seeds-stores.
+/// As in scripts/lib/fuzz-seeds-stores.
 const PASSWORD: &str = "secret";
 const ITERATIONS_MAX: u64 = 100;
-const CERTIFICATE: &str = include_str!("../../tests/tls/ca.pem");
+const CERTIFICATE: &str = include_str!("../../tests/data/tls/ca.pem");
 
 fuzz_target!(|bytes: &[u8]| {
     let _ = Tls::count_store_entries(bytes, PASSWORD, ITERATIONS_MAX);

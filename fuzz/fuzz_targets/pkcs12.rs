@@ -4,7 +4,7 @@
 use libfuzzer_sys::fuzz_target;
 use zkd::security::Tls;
 
-/// As in scripts/fuzz-seeds-stores.
+/// As in scripts/lib/fuzz-seeds-stores.
 const PASSWORD: &str = "secret";
 const ITERATIONS_MAX: u64 = 100;
 /// A `ContentInfo` of the type data up to the pieces of its string, with three indefinite lengths.

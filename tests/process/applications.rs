@@ -13,7 +13,7 @@ use crate::support::site::{Site, said};
 use crate::support::{ADMIN_SERVER, Server, eventually, zkd};
 
 fn site() -> Site {
-    Site::start("--setting audit.enable=true --setting secureClientPortAddress")
+    Site::start("--setting audit.enable=true")
 }
 
 fn logs(site: &Site) -> String {
@@ -28,7 +28,7 @@ fn an_application_is_set_up_listed_and_locked_out() {
     let mut add =
         site.command_as("admin", "app add orders --path /apps/orders/ --max-znodes 2 --max-bytes 1K --rate 500");
     let added = said(&add.env_remove("ZKD_CLIENT_CONFIGURATION").output().unwrap());
-    assert!(added.contains(&format!("{}/apps/orders\n", site.client_address(3))), "{added}");
+    assert!(added.contains(&format!("{}/apps/orders\n", site.client_endpoint(3))), "{added}");
     assert!(said(&site.run_as("admin", "app add reports --path /apps")).contains("orders has /apps/orders"));
     assert!(
         said(&site.run_as("admin", "app add ann --path /ann --identity x509:CN=ann,OU=operators"))

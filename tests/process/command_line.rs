@@ -21,7 +21,7 @@ use crate::support::{
 const SHORT_LOAD: &str = "--connections 2 --count 5 --znodes 2 --warmup 0";
 
 fn tls_file(name: &str) -> String {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls").join(name).display().to_string()
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/tls").join(name).display().to_string()
 }
 
 /// The path of a file next to a server's configuration.

@@ -1,4 +1,4 @@
-//! How a server uses the space on its volume. `tests/compat/faults/small_volumes.py` fills real volumes, which needs root.
+//! How a server uses the space on its volume. `tests/system/faults/small_volumes.py` fills real volumes, which needs root.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -17,7 +17,7 @@ use zkd::wire::proto::ErrorCode;
 use crate::support::site::{Site, StopFlag, said};
 use crate::support::{Client, Server, eventually};
 
-const PLAIN_CLIENTS: &str = "--plain-clients --setting clientPortAddress";
+const PLAIN_CLIENTS: &str = "--plain-clients";
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -78,9 +78,10 @@ impl Site {
 
     /// Starts a new server, and returns its entry.
     fn prepare_member(&mut self) -> String {
-        let steps = self.install(&format!("cert server {}", self.address));
+        let id = self.servers.keys().max().expect("a server") + 1;
+        let steps = self.install(&format!("cert server {}", self.host(id).name()));
         let entry = steps.lines().find_map(|line| line.trim().strip_prefix("zkd member add ")).expect("a step");
-        self.launch(entry[..1].parse().expect("an ID"));
+        self.launch(id);
         entry.to_owned()
     }
 
@@ -252,7 +253,7 @@ fn commands_that_run_for_long_outlive_all_first_members() {
     let _running = ["backup copy --continuous", "status --watch", "trace /probe --duration 1h"].map(|line| {
         let name = line.split(' ').next().expect("a command");
         let output = fs::File::create(site.path(name)).expect("created");
-        let mut command = site.command_as("admin", &format!("{line} --server {}", site.client_address(1)));
+        let mut command = site.command_as("admin", &format!("{line} --server {}", site.client_endpoint(1)));
         Background(command.stdout(output.try_clone().expect("a handle")).stderr(output).spawn().expect("zkd starts"))
     });
     let follow = |site: &Site, id: u8| {
@@ -261,7 +262,7 @@ fn commands_that_run_for_long_outlive_all_first_members() {
         let mut client = Client::connect(address).expect("a session");
         let zxid = client.set("/", "").expect("written").mzxid;
         eventually("trace", || client.get(&path).err().and_then(|_| shows("trace", &path)));
-        eventually("status", || shows("status", &address.to_string()));
+        eventually("status", || shows("status", &format!(":{}", address.port())));
         eventually("backup", || {
             let list: Value = serde_json::from_slice(&site.run_as("admin", "backup list copy --json").stdout).ok()?;
             let last: Zxid = list[0]["last_zxid"].as_str()?.parse().ok()?;

@@ -13,27 +13,26 @@ use zkd::wire::proto::ErrorCode;
 use crate::support::site::{Site, StopFlag, copy_files, said};
 use crate::support::{self, eventually};
 
-const TLS_CLIENTS: &str = "--setting secureClientPortAddress";
-
 #[test]
 fn only_the_superuser_operates_and_only_members_join() {
-    let mut site = Site::start(TLS_CLIENTS);
+    let mut site = Site::start("");
     site.succeed("cli create /secret text x509:CN=nobody:r");
     for line in ["member list", "leader move", "session list", "reload", "backup copy", "export /secret"] {
         site.succeed(line);
     }
     assert!(support::Client::connect(site.client_address(1)).is_err(), "a client without TLS");
 
-    // A client whose certificate has the superuser's common name, and the members' addresses.
-    site.succeed(&format!("cert client super --alt-name 127.0.0.1,{}", site.address));
+    // A client whose certificate has the superuser's common name, and the name and address of a member's host.
+    let host = site.host(4);
+    site.succeed(&format!("cert client super --alt-name 127.0.0.1,{},{}", host.name(), host.address));
     assert!(said(&site.run_as("super", "cli whoami")).contains("x509: CN=super\n"));
     assert!(said(&site.run_as("super", "cli get /secret")).contains("Insufficient permission"));
     let refused = said(&site.run_as("super", "leader move"));
     assert!(refused.contains("does not trust this client's certificate"), "{refused}");
 
-    let steps = site.install(&format!("cert server {}", site.address));
+    let steps = site.install(&format!("cert server {}", host.name()));
     let own = site.path("installed/4/server.pem");
-    for (client, refusal) in [("super", "not signed by any authority"), ("admin", "certificate is not for 127.0.0.1")] {
+    for (client, refusal) in [("super", "not signed by any authority"), ("admin", "certificate is not for 127.")] {
         fs::copy(site.client_file(client).with_file_name("client.pem"), &own).expect("copied");
         site.launch(4);
         eventually(refusal, || site.log(1).contains(refusal).then_some(()));
@@ -44,12 +43,12 @@ fn only_the_superuser_operates_and_only_members_join() {
     let add = steps.lines().find_map(|line| line.trim().strip_prefix("zkd member add")).expect("a step");
     assert!(site.succeed(&format!("member add{add}")).contains("Voters: 1, 2, 3, 4;"));
     site.wait_until_healthy();
-    assert!(site.succeed(&format!("cli -server {} get /secret", site.client_address(4))).contains("text"));
+    assert!(site.succeed(&format!("cli -server {} get /secret", site.client_endpoint(4))).contains("text"));
 }
 
 #[test]
 fn plain_clients_need_no_certificate_and_the_superuser_keeps_tls() {
-    let site = Site::start("--plain-clients --setting clientPortAddress");
+    let site = Site::start("--plain-clients");
     let mut client = support::Client::connect(site.client_address(2)).expect("a session");
     site.succeed("cli create /secret text x509:CN=nobody:r");
     client.sync().expect("synchronised");
@@ -64,7 +63,7 @@ fn plain_clients_need_no_certificate_and_the_superuser_keeps_tls() {
 
 #[test]
 fn all_certificates_are_renewed_under_load_without_a_lost_session() {
-    let mut site = Site::start(TLS_CLIENTS);
+    let mut site = Site::start("");
     site.succeed("cert client app");
     let writers = ["/a", "/b", "/c"].map(|path| (path, site.connect("app"), AtomicI32::new(0)));
     for (path, session, _) in &writers {

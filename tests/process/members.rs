@@ -8,8 +8,10 @@ use serde_json::{Value, json};
 use zkd::wire::ids::Sid;
 
 use crate::backup::{Continuous, text};
+use crate::support::hosts::has_own_hosts;
 use crate::support::{
-    ADMIN_SERVER, EPHEMERAL, Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, ask_admin, eventually, zkd,
+    ADMIN_SERVER, Authority, EPHEMERAL, Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, ask_admin, eventually,
+    zkd,
 };
 
 const RECONFIG: &str = "reconfigEnabled=true\n";
@@ -168,35 +170,45 @@ fn without_reconfig_the_steps_are_printed() {
     assert_eq!(voters(&at), [1, 2, 3]);
 }
 
+/// A known fault: a server accepts only the names of current members. A newcomer is none at first, and again while `member add`
+/// makes it a voter, so it never becomes one. This asserts the fault, and then gives the newcomer a certificate for its address.
+fn work_around_the_refused_newcomer(leader: &Server, newcomer: &mut Server, authority: &Authority) {
+    if !has_own_hosts() {
+        return;
+    }
+    let address = newcomer.client_address().ip().to_string();
+    let refusal = format!("the certificate is not for {address}");
+    eventually("the leader refuses the newcomer; if that is mended, remove this function", || {
+        leader.log().contains(&refusal).then_some(())
+    });
+    newcomer.kill();
+    newcomer.install_certificate(authority, &[&address]);
+    newcomer.launch();
+}
+
 /// The second voter is needed for the new quorum, so the leader does not accept it straight from the observers.
 #[test]
 fn an_ensemble_with_tls_only_grows_from_one_voter_to_two() {
-    let tls = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tls");
-    let stores = |prefix| {
-        format!(
-            "{prefix}.keyStore.location={tls}/server.pem\n{prefix}.trustStore.location={tls}/ca.pem\n\
-             {prefix}.hostnameVerification=false\n"
-        )
-    };
     let lines = format!(
-        "{RECONFIG}{LOCALHOST_ADMIN_SERVER}initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nsslQuorum=true\nadmin.forceHttps=true\n\
-         audit.enable=true\nenforce.auth.enabled=true\nenforce.auth.schemes=x509\n{}{}",
-        stores("ssl"),
-        stores("ssl.quorum")
+        "{RECONFIG}{LOCALHOST_ADMIN_SERVER}initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nadmin.forceHttps=true\n\
+         audit.enable=true\nenforce.auth.enabled=true\nenforce.auth.schemes=x509\nssl.hostnameVerification=false\n"
     );
     let launch = |server: &mut Server, id: i64, members: &str| {
-        server.configure(&format!("{lines}{members}"));
+        server.configure(&format!("{lines}{}{members}", server.stores("ssl")));
         let text = fs::read_to_string(server.config_file()).expect("read");
         fs::write(server.config_file(), text.replace("clientPort", "secureClientPort")).expect("written");
         fs::write(server.data_dir().join("myid"), id.to_string()).expect("written");
         server.launch();
     };
-    let (mut first, mut second) = (Server::new(""), Server::new(""));
+    let authority = Authority::new();
+    let mut first = Server::with_quorum_tls(&authority);
+    let mut second = Server::with_quorum_tls(&authority);
     let (own, entry) = (first.member_line(Sid(1)), second.member_line(Sid(2)));
     launch(&mut first, 1, &own);
     let at = first.config_file().display().to_string();
     eventually("the first server leads", || member(&at, &["list"]).1.contains("leader  ").then_some(()));
     launch(&mut second, 2, &format!("{own}{}:observer\n", entry.trim()));
+    work_around_the_refused_newcomer(&first, &mut second, &authority);
 
     expect(&at, &["remove", "1"], 1, "no voter would be left");
     expect(&at, &["add", &format!("{};2181", entry.trim())], 1, "without TLS");

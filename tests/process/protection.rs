@@ -22,7 +22,7 @@ struct ProtectedSite {
 impl ProtectedSite {
     /// The backup `early` is older than all protections.
     fn start() -> Self {
-        let site = Site::start("--setting sessionSecret=none --setting secureClientPortAddress");
+        let site = Site::start("--setting sessionSecret=none");
         let first_login =
             fs::read_to_string(site.client_file("admin").with_file_name("super.auth")).unwrap().trim().to_owned();
         for line in [
@@ -48,7 +48,7 @@ impl ProtectedSite {
         (request[3], request[18], request[31]) = (45, 40, 16);
         let connect = async || {
             let socket = tokio::net::TcpStream::connect(address).await.ok()?;
-            let (mut stream, mut response) = (tls.connect(socket, &address.ip().to_string()).await.ok()?, [0; 40]);
+            let (mut stream, mut response) = (tls.connect(socket, &self.site.host(id).name()).await.ok()?, [0; 40]);
             stream.write_all(&request).await.and(stream.flush().await).ok()?;
             stream.read_exact(&mut response).await.ok().map(|_| response)
         };
@@ -59,7 +59,7 @@ impl ProtectedSite {
 
     /// Which of the `PROTECTIONS` hold at a member.
     fn holding(&self, id: u8) -> [bool; 5] {
-        let (site, address) = (&self.site, self.site.client_address(id));
+        let (site, address) = (&self.site, self.site.client_endpoint(id));
         let cli = |client, line| said(&site.run_as(client, &format!("cli -server {address} {line}")));
         let works = |client, more: &str| {
             site.run_as(client, &format!("config get maxCnxns --member {id} --server {address}{more}")).status.success()
@@ -140,7 +140,7 @@ fn each_protection_outlasts_each_maintenance_action_or_is_named() {
     it.check("a restore", &printed, &["quota"]);
     it.site.succeed("app add kafka --max-bytes 9B --force");
 
-    let steps = it.site.install(&format!("cert server {}", it.site.address));
+    let steps = it.site.install(&format!("cert server {}", it.site.host(4).name()));
     it.site.launch(4);
     let add = steps
         .lines()
@@ -149,7 +149,7 @@ fn each_protection_outlasts_each_maintenance_action_or_is_named() {
     it.check("a new member", &it.site.succeed(&format!("{add} --wait 60s")), &[]);
 
     it.check("a reload", &it.reload_with(1, "maxCnxns=99"), &[]);
-    // Older releases ignore the settings in the same way; tests/compat/mixed/shared_settings.py runs them.
+    // Older releases ignore the settings in the same way; tests/system/mixed/shared_settings.py runs them.
     let printed = it.reload_with(1, "sharedSettings.ignore=*");
     it.check("a member that ignores them", &printed, &["rule", "revocation", "password", "session secret"]);
     assert!(it.run("app list").contains("Server 1 does not enforce the shared rules"));
@@ -162,10 +162,10 @@ fn each_protection_outlasts_each_maintenance_action_or_is_named() {
 
 #[test]
 fn a_survivor_that_gives_up_its_transactions_keeps_its_revocations() {
-    let mut site = Site::start("--setting secureClientPortAddress");
+    let mut site = Site::start("");
     site.succeed("cert client stolen --superuser");
     let is_admitted = |site: &Site, id| {
-        let address = site.client_address(id);
+        let address = site.client_endpoint(id);
         site.run_as("stolen", &format!("config get maxCnxns --member {id} --server {address}")).status.success()
     };
     assert!(is_admitted(&site, 1));
@@ -190,7 +190,7 @@ fn a_survivor_that_gives_up_its_transactions_keeps_its_revocations() {
 
 #[test]
 fn a_member_that_has_missed_changes_does_not_undo_them_after_a_restore() {
-    let mut site = Site::start("--setting secureClientPortAddress");
+    let mut site = Site::start("");
     for line in ["backup early", "config password", "config set admin.operators=x509:CN=former"] {
         site.succeed(line);
     }
@@ -234,7 +234,7 @@ fn a_restore_onto_rebuilt_hosts_keeps_the_protections_of_the_backup() {
 
 #[test]
 fn the_check_says_whether_sessions_outlast_a_rollback() {
-    let site = Site::start("--setting secureClientPortAddress");
+    let site = Site::start("");
     let warns =
         || said(&site.run_as("admin", "migrate check --config installed/1/zoo.cfg")).contains("sessions expire");
     assert!(warns());
@@ -258,7 +258,7 @@ fn an_operator_gets_in_on_the_host_and_past_a_full_client_port() {
 
 #[test]
 fn a_key_is_replaced_without_an_outage() {
-    let site = Site::start("--setting secureClientPortAddress");
+    let site = Site::start("");
     site.succeed("cert client ann --superuser");
     let key = site.client_file("ann").with_file_name("client.pem");
     let stolen = fs::read(&key).unwrap();

@@ -1,5 +1,5 @@
 //! The promises to earlier releases (CONTRIBUTING.md, "Promises"): what they offered is still there, and the files that they wrote
-//! open whole. `scripts/record-release` has recorded each release in `tests/releases`.
+//! open whole. `scripts/record-release` has recorded each release in `tests/data/releases`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -41,7 +41,7 @@ fn root() -> &'static Path {
 
 /// The directories of all releases.
 fn releases() -> Vec<PathBuf> {
-    let releases: Vec<_> = entries(&root().join("tests/releases")).collect();
+    let releases: Vec<_> = entries(&root().join("tests/data/releases")).collect();
     assert!(releases.len() >= 2, "only {releases:?} were found");
     releases
 }

@@ -62,7 +62,7 @@ impl Place {
 
 /// Keys and certificates for `localhost`, and the authority that has signed them.
 fn test_file(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/tls").join(name)
 }
 
 fn said(output: &Output) -> String {

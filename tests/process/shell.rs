@@ -1,4 +1,4 @@
-//! `zkd cli` as programs use it: over pipes. `tests/compat/tools/zkcli_shell.py` compares all its commands with Apache's shell.
+//! `zkd cli` as programs use it: over pipes. `tests/system/tools/zkcli_shell.py` compares all its commands with Apache's shell.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;

@@ -25,7 +25,7 @@ fn ids(overview: &Value) -> Vec<Option<u64>> {
 }
 
 fn tls_file(name: &str) -> String {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls").join(name).display().to_string()
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/tls").join(name).display().to_string()
 }
 
 #[test]

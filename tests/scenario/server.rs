@@ -260,7 +260,7 @@ impl World {
             Storage::open_or_repair(&disk, &options, Arc::clone(&auth), may_repair)?;
         let repair = RepairState { is_enabled, history, damage, committed: self.servers[&node].committed };
         let recovered_state = RecoveredState {
-            // Scenarios begin with logs, and would all show the snapshot that follows a replay. `tests/peer.rs` tests
+            // Scenarios begin with logs, and would all show the snapshot that follows a replay. `tests/core/standalone_server.rs` tests
             // this snapshot.
             replayed_txns: 0,
             committed: self.servers[&node].committed,

@@ -1,4 +1,4 @@
-//! What the targets for certificates, OCSP responses and revocation lists share. scripts/fuzz-seeds-certificates writes inputs.
+//! What the targets for certificates, OCSP responses and revocation lists share. scripts/lib/fuzz-seeds-certificates writes inputs.
 
 use std::sync::LazyLock;
 

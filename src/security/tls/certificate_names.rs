@@ -215,8 +215,8 @@ mod tests {
 
     fn certificate(name: &str) -> Vec<u8> {
         let text = match name {
-            "odd" => include_str!("../../../tests/tls/odd.pem"),
-            _ => include_str!("../../../tests/tls/server.pem"),
+            "odd" => include_str!("../../../tests/data/tls/odd.pem"),
+            _ => include_str!("../../../tests/data/tls/server.pem"),
         };
         read_pem(text).into_iter().find(|(label, _)| *label == "CERTIFICATE").expect("has one").1
     }

@@ -188,7 +188,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_renewed_certificate_is_presented_and_a_damaged_one_is_not() {
-        let fixture = |name| Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls").join(name);
+        let fixture = |name| Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/tls").join(name);
         let settings = |keys| TlsSettings {
             key_store: store(keys),
             trust_store: store(fixture("ca.pem")),

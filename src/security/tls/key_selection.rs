@@ -201,7 +201,7 @@ mod tests {
 
     /// The keys of a fixture: an expired one, one for clients, a good one, and one of another CA.
     fn keys(name: &str) -> StoredKeys {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls").join(name);
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/tls").join(name);
         let location =
             ConfiguredFile { path, key: "ssl.keyStore.location".to_owned(), place: SettingSource::CommandLine };
         let password = Secret("secret".to_owned());

@@ -19,7 +19,7 @@ fn run(test: impl Future<Output = ()>) {
 }
 
 fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/tls").join(name)
 }
 
 fn store(path: PathBuf) -> StoreConfig {

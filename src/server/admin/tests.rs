@@ -142,16 +142,16 @@ fn ask(words: &FourLetterCommands, word: &str) -> String {
 
 /// The recorded responses of a standalone Apache server, with `<…>` for values that vary.
 fn recorded() -> HashMap<String, Vec<String>> {
-    serde_json::from_str(include_str!("../../../tests/golden/ops/4lw-standalone.json")).unwrap()
+    serde_json::from_str(include_str!("../../../tests/data/vectors/ops/4lw-standalone.json")).unwrap()
 }
 
 /// The recorded responses of the members of an Apache ensemble.
 fn recorded_members() -> [(Mode, HashMap<String, Vec<String>>); 3] {
     let read = |text: &str| serde_json::from_str(text).unwrap();
     [
-        (Mode::Leader, read(include_str!("../../../tests/golden/ops/4lw-leader.json"))),
-        (Mode::Follower, read(include_str!("../../../tests/golden/ops/4lw-follower.json"))),
-        (Mode::Observer, read(include_str!("../../../tests/golden/ops/4lw-observer.json"))),
+        (Mode::Leader, read(include_str!("../../../tests/data/vectors/ops/4lw-leader.json"))),
+        (Mode::Follower, read(include_str!("../../../tests/data/vectors/ops/4lw-follower.json"))),
+        (Mode::Observer, read(include_str!("../../../tests/data/vectors/ops/4lw-observer.json"))),
     ]
 }
 

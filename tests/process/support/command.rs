@@ -3,6 +3,8 @@
 use std::process::{Command, Output, Stdio};
 use std::sync::LazyLock;
 
+use super::hosts::resolve_host_names;
+
 /// The binary under test: the absolute path in `ZKD_TEST_BINARY`, or else the one that Cargo has built.
 pub(crate) fn binary() -> &'static str {
     static OTHER: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("ZKD_TEST_BINARY").ok());
@@ -13,6 +15,7 @@ pub(crate) fn binary() -> &'static str {
 pub(crate) fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(binary());
     command.args(arguments).stdin(Stdio::null());
+    resolve_host_names(&mut command);
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("ZKD_")) {
         command.env_remove(name);
     }

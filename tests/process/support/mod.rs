@@ -2,9 +2,11 @@
 #![allow(dead_code, unused_imports, reason = "shared by all topics; each needs a part of it")]
 
 mod admin;
+mod authority;
 mod client;
 mod command;
 mod ensemble;
+pub(crate) mod hosts;
 mod server;
 pub(crate) mod site;
 
@@ -12,6 +14,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 pub(crate) use admin::{ADMIN_SERVER, Answer, LOCALHOST_ADMIN_SERVER, admin_address, ask_admin};
+pub(crate) use authority::Authority;
 pub(crate) use client::{Client, EPHEMERAL, PERSISTENT, path_body};
 pub(crate) use command::{binary, command, succeed, zkd};
 pub(crate) use ensemble::Ensemble;

@@ -13,7 +13,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use zkd::wire::ids::Sid;
 
-use super::{Client, TIMEOUT, binary, eventually};
+use super::hosts::Host;
+use super::{Authority, Client, TIMEOUT, binary, eventually};
 
 /// A server that can be started and ended several times. Dropping it, also in a panic, kills the process and removes the
 /// directory; a panic prints the log first.
@@ -24,6 +25,8 @@ pub(crate) struct Server {
     quorum_port: u16,
     election_port: u16,
     admin_port: u16,
+    /// Only a member with quorum TLS has a host with a name.
+    host: Option<Host>,
     environment: Vec<(&'static str, OsString)>,
     process: Option<Child>,
     /// The length of the log when the process was last started.
@@ -46,6 +49,7 @@ impl Server {
             quorum_port,
             election_port,
             admin_port,
+            host: None,
             environment: Vec::new(),
             process: None,
             earlier_log_bytes: 0,
@@ -53,6 +57,28 @@ impl Server {
         fs::create_dir(server.data_dir()).expect("a new directory");
         server.configure(lines);
         server
+    }
+
+    /// A member with `sslQuorum`, on a host of its own and with a certificate for that host alone. It has no `server.N` entries yet.
+    pub(crate) fn with_quorum_tls(authority: &Authority) -> Self {
+        let mut server = Self::new("");
+        server.host = Some(Host { address: server.address });
+        server.install_certificate(authority, &[]);
+        fs::write(server.directory.path().join("ca.pem"), authority.certificate()).expect("written");
+        server.configure("");
+        server
+    }
+
+    /// Replaces the member's certificate by one for its host's name, and for these other names or addresses.
+    pub(crate) fn install_certificate(&self, authority: &Authority, other_names: &[&str]) {
+        let pem = authority.issue(self.host.expect("a member with TLS"), other_names);
+        fs::write(self.directory.path().join("server.pem"), pem).expect("written");
+    }
+
+    /// The lines of zoo.cfg for the stores of [`Self::with_quorum_tls`]. `prefix` is `ssl` or `ssl.quorum`.
+    pub(crate) fn stores(&self, prefix: &str) -> String {
+        let directory = self.directory.path().display();
+        format!("{prefix}.keyStore.location={directory}/server.pem\n{prefix}.trustStore.location={directory}/ca.pem\n")
     }
 
     /// Starts a standalone server and waits until it serves.
@@ -64,7 +90,11 @@ impl Server {
 
     /// Replaces zoo.cfg, for the next start.
     pub(crate) fn configure(&self, lines: &str) {
+        assert!(!lines.contains("sslQuorum"), "a member with TLS needs a host of its own: use Server::with_quorum_tls");
         let mut text = format!("dataDir={}\n", self.data_dir().display());
+        if self.host.is_some() {
+            writeln!(text, "sslQuorum=true\n{}", self.stores("ssl.quorum")).expect("a string");
+        }
         writeln!(text, "clientPortAddress={}\nclientPort={}", self.address, self.client_port).expect("a string");
         writeln!(text, "admin.serverAddress={}\nadmin.serverPort={}", self.address, self.admin_port).expect("a string");
         text.push_str("admin.enableServer=false\n4lw.commands.whitelist=*\n");
@@ -74,7 +104,8 @@ impl Server {
 
     /// The server line of this server, for the zoo.cfg of all members.
     pub(crate) fn member_line(&self, sid: Sid) -> String {
-        format!("server.{}={}:{}:{}\n", sid.0, self.address, self.quorum_port, self.election_port)
+        let host = self.host.map_or_else(|| self.address.to_string(), Host::name);
+        format!("server.{}={host}:{}:{}\n", sid.0, self.quorum_port, self.election_port)
     }
 
     /// Sets an environment variable for the next starts.
@@ -103,6 +134,9 @@ impl Server {
     fn launch_with(&mut self, mut command: Command) {
         assert!(self.process.is_none(), "the server is still running");
         self.earlier_log_bytes = self.log().len();
+        if let Some(host) = self.host {
+            host.place(&mut command);
+        }
         let log = File::options().create(true).append(true).open(self.log_file()).expect("a log file");
         let process = command
             .arg("--config")

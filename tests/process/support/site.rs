@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
+use std::net::{SocketAddrV4, TcpListener};
 use std::path::PathBuf;
 use std::process::{Child, Command, Output};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -15,15 +15,16 @@ use zkd::client::{Client, Options};
 use zkd::config::ClientConfig;
 use zkd::security::ClientTls;
 
-use super::{TIMEOUT, command, eventually, unused_address};
+use super::hosts::{Host, has_own_hosts};
+use super::{TIMEOUT, command, eventually};
 
 /// Each kind of port has room for this many servers.
 pub(crate) const SERVERS_MAX: u16 = 6;
 
-/// Servers on one loopback address. Dropping it kills them; a panic prints their logs.
+/// Servers on hosts of their own. Dropping it kills them; a panic prints their logs.
 pub(crate) struct Site {
     directory: TempDir,
-    pub(crate) address: Ipv4Addr,
+    hosts: [Host; SERVERS_MAX as usize],
     first_port: u16,
     pub(crate) servers: BTreeMap<u8, Child>,
 }
@@ -31,20 +32,28 @@ pub(crate) struct Site {
 impl Site {
     /// Runs `zkd init` for three servers, starts them, and waits until they are healthy.
     pub(crate) fn start(options: &str) -> Self {
-        let address = unused_address();
+        let hosts = Host::several();
         let first_port = eventually("consecutive ports are free", || {
-            let first = TcpListener::bind((address, 0)).ok()?.local_addr().ok()?.port();
-            let mut ports = first..first.checked_add(4 * SERVERS_MAX)?;
-            ports.all(|port| TcpListener::bind((address, port)).is_ok()).then_some(first)
+            // Below the ports of outgoing connections, which come from the same addresses.
+            let first = fastrand::u16(15_000..32_000);
+            let is_free = |port| hosts.iter().all(|host| TcpListener::bind((host.address, port)).is_ok());
+            (first..first + 4 * SERVERS_MAX).all(is_free).then_some(first)
         });
         let directory = tempfile::Builder::new().prefix("it's é ").tempdir().expect("a directory");
-        let mut site = Self { directory, address, first_port, servers: BTreeMap::new() };
+        let mut site = Self { directory, hosts, first_port, servers: BTreeMap::new() };
         let [client, quorum, election, admin] = [0, 1, 2, 3].map(|kind| first_port + kind * SERVERS_MAX);
+        let names = [1, 2, 3].map(|id| site.host(id).name()).join(" ");
+        let mut options = options.to_owned();
+        if !has_own_hosts() {
+            // Otherwise the servers would listen on the addresses of other tests, too.
+            let client_key = if options.contains("--plain-clients") { "clientPort" } else { "secureClientPort" };
+            let address = hosts[0].address;
+            options += &format!(" --setting admin.serverAddress={address} --setting {client_key}Address={address}");
+        }
         // On a busy machine, a move of the leader may take longer than the default of peerTimeoutMs allows.
         site.install(&format!(
-            "init {address} {address} {address} --install-dir installed --data-dir data --client-port {client} \
-             --quorum-port {quorum} --election-port {election} --admin-port {admin} --setting admin.serverAddress={address} \
-             --setting peerTimeoutMs=9000 {options}={address}"
+            "init {names} --install-dir installed --data-dir data --client-port {client} \
+             --quorum-port {quorum} --election-port {election} --admin-port {admin} --setting peerTimeoutMs=9000 {options}"
         ));
         (1..=3).for_each(|id| site.launch(id));
         site.wait_until_healthy();
@@ -57,7 +66,7 @@ impl Site {
     }
 
     pub(crate) fn command_as(&self, client: &str, line: &str) -> Command {
-        let mut zkd = command(&line.split(' ').collect::<Vec<_>>());
+        let mut zkd = command(&line.split_whitespace().collect::<Vec<_>>());
         // Under emulation on a busy machine, a command with TLS can take longer than the default timeout.
         zkd.env("ZKD_CLIENT_CONFIGURATION", self.client_file(client)).env("ZKD_TIMEOUT", "20s");
         zkd.current_dir(self.directory.path());
@@ -82,6 +91,7 @@ impl Site {
     pub(crate) fn launch(&mut self, id: u8) {
         let log = File::options().create(true).append(true).open(self.path(&format!("{id}.log"))).expect("a log");
         let mut zkd = command(&["--config"]);
+        self.host(id).place(&mut zkd);
         zkd.arg(self.path(&format!("installed/{id}/zoo.cfg"))).stdout(log.try_clone().expect("a handle")).stderr(log);
         self.servers.insert(id, zkd.spawn().expect("zkd starts"));
     }
@@ -101,14 +111,30 @@ impl Site {
         });
     }
 
+    pub(crate) fn host(&self, id: u8) -> Host {
+        self.hosts[usize::from(id) - 1]
+    }
+
+    /// For clients within the test, which cannot resolve the hosts' names.
     pub(crate) fn client_address(&self, id: u8) -> SocketAddrV4 {
-        SocketAddrV4::new(self.address, self.first_port + u16::from(id) - 1)
+        SocketAddrV4::new(self.host(id).address, self.first_port + u16::from(id) - 1)
+    }
+
+    /// `NAME:PORT` for commands, which check that name in the server's certificate.
+    pub(crate) fn client_endpoint(&self, id: u8) -> String {
+        format!("{}:{}", self.host(id).name(), self.client_address(id).port())
     }
 
     /// A session with the files that the client has now.
     pub(crate) fn connect(&self, client: &str) -> Client {
         let mut config = self.client_config(client);
-        let servers = config.servers.as_deref().expect("servers").parse().expect("valid");
+        // This process cannot resolve the hosts' names, and the certificates have no addresses.
+        let mut servers = config.servers.clone().expect("servers");
+        for host in self.hosts {
+            servers = servers.replace(&host.name(), &host.address.to_string());
+        }
+        config.tls.verify_hosts = false;
+        let servers = servers.parse().expect("valid");
         let mut options = Options { session_timeout: Duration::from_secs(40), ..Options::new(servers) };
         options.configure(&mut config).expect("usable");
         assert_eq!(config.warnings, [""; 0]);
@@ -123,8 +149,8 @@ impl Site {
         let election_port = self.client_address(id).port() + 2 * SERVERS_MAX;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
-            let socket = tokio::net::TcpStream::connect((self.address, election_port)).await.ok()?;
-            let stream = tls.connect(socket, &self.address.to_string()).await.ok()?;
+            let socket = tokio::net::TcpStream::connect((self.host(id).address, election_port)).await.ok()?;
+            let stream = tls.connect(socket, &self.host(id).name()).await.ok()?;
             Some(stream.certificate()?.to_vec())
         })
     }

@@ -419,7 +419,7 @@ fn damaged_messages_and_files_are_errors_and_nothing_worse() {
 struct Recorded(&'static str);
 
 impl Recorded {
-    const LOGINS: Self = Self(include_str!("../../../../tests/golden/kerberos/logins.txt"));
+    const LOGINS: Self = Self(include_str!("../../../../tests/data/vectors/kerberos/logins.txt"));
 
     fn text(&self, name: &str) -> &'static str {
         let value = |line: &'static str| line.strip_prefix(name).and_then(|line| line.strip_prefix(' '));

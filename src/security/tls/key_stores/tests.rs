@@ -15,14 +15,14 @@ use crate::config::{Secret, SettingSource};
 const DATA: &str = "1.2.840.113549.1.7.1";
 
 fn fixture(name: &str) -> Vec<u8> {
-    fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls").join(name)).unwrap()
+    fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/tls").join(name)).unwrap()
 }
 
 fn text(name: &str) -> String {
     String::from_utf8(fixture(name)).unwrap()
 }
 
-/// What `tests/tls/make-stores` has written, if its name begins with `prefix`.
+/// What `tests/data/tls/make-stores` has written, if its name begins with `prefix`.
 fn variants(prefix: &str) -> Vec<(String, Vec<u8>)> {
     let all = text("stores.txt");
     let lines = all.lines().filter(|line| line.starts_with(prefix)).map(|line| line.split_once(' ').unwrap());

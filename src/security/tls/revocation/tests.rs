@@ -14,7 +14,7 @@ use crate::security::tls::key_stores::read_pem;
 const NOW_S: i64 = 1_893_456_000;
 
 fn file(name: &str) -> Vec<u8> {
-    fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls/revocation").join(name))
+    fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/tls/revocation").join(name))
         .expect("a file of the tests")
 }
 

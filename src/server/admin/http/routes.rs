@@ -299,12 +299,12 @@ mod tests {
         let recordings = [
             (
                 view_of("*", RoleStatus::default(), None, sets()),
-                include_str!("../../../../tests/golden/ops/admin-standalone.json"),
+                include_str!("../../../../tests/data/vectors/ops/admin-standalone.json"),
             ),
-            (member(Mode::Leader), include_str!("../../../../tests/golden/ops/admin-leader.json")),
-            (member(Mode::Follower), include_str!("../../../../tests/golden/ops/admin-follower.json")),
-            (member(Mode::Observer), include_str!("../../../../tests/golden/ops/admin-observer.json")),
-            (member(Mode::ReadOnly), include_str!("../../../../tests/golden/ops/admin-readonly.json")),
+            (member(Mode::Leader), include_str!("../../../../tests/data/vectors/ops/admin-leader.json")),
+            (member(Mode::Follower), include_str!("../../../../tests/data/vectors/ops/admin-follower.json")),
+            (member(Mode::Observer), include_str!("../../../../tests/data/vectors/ops/admin-observer.json")),
+            (member(Mode::ReadOnly), include_str!("../../../../tests/data/vectors/ops/admin-readonly.json")),
         ];
         for (view, recorded) in recordings {
             let recorded: Value = serde_json::from_str(recorded).expect("JSON");

@@ -1,0 +1,16 @@
+//! Tests of the sans-I/O core through its public interface, in virtual time. They do not link the server.
+//!
+//! Most drive one standalone server (`support::standalone`). What needs an ensemble is a scenario: see tests/README.md.
+
+mod apache_files;
+mod apache_traffic;
+mod bulk_work;
+mod confinement;
+mod data_limits;
+mod request_sizes;
+mod settings;
+mod standalone_server;
+#[path = "../support/mod.rs"]
+mod support;
+mod waiting_requests;
+mod watch_catch_up;

@@ -1,0 +1,37 @@
+//! A certificate authority for members that are not set up by `zkd init`.
+
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+
+use super::hosts::{Host, has_own_hosts};
+
+pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>);
+
+impl Authority {
+    pub(crate) fn new() -> Self {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "authority");
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = KeyPair::generate().expect("a key");
+        Self(CertifiedIssuer::self_signed(params, key).expect("signed"))
+    }
+
+    /// The authority's own certificate, as PEM.
+    pub(crate) fn certificate(&self) -> String {
+        self.0.pem()
+    }
+
+    /// A new key and its certificate for this host and these other names, as PEM.
+    pub(crate) fn issue(&self, host: Host, other_names: &[&str]) -> String {
+        let mut names = vec![host.name()];
+        names.extend(other_names.iter().map(|name| (*name).to_owned()));
+        if !has_own_hosts() {
+            // All connections come from there.
+            names.push("127.0.0.1".to_owned());
+        }
+        let mut params = CertificateParams::new(names).expect("valid names");
+        params.distinguished_name.push(DnType::CommonName, host.name());
+        let key = KeyPair::generate().expect("a key");
+        let certificate = params.signed_by(&key, &self.0).expect("signed");
+        key.serialize_pem() + &certificate.pem()
+    }
+}

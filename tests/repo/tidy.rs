@@ -1,0 +1,340 @@
+//! Checks that the code keeps to ARCHITECTURE.md: modules import only from lower layers, the sans-I/O core does no I/O, and every
+//! file begins with a description.
+
+use std::fs;
+use std::path::PathBuf;
+
+use crate::{complain, root};
+
+/// The layers from the bottom up: a module may import only from those before it. A module belongs to the longest path that
+/// contains it.
+const LAYERS: &[&str] = &[
+    "logging",
+    "backoff",
+    "wire::ids",
+    "wire::id_table",
+    "wire::path",
+    "wire::text",
+    "wire::jute",
+    "wire::proto",
+    "wire::txn",
+    "wire::kerberos",
+    "events",
+    "config",
+    "metrics",
+    "database::tree",
+    "database::watch",
+    "database::session",
+    "database::auth",
+    "database::storage",
+    "database::pipeline",
+    "replication::zab",
+    "replication::peer",
+    "operations",
+    FIRST_WITH_IO,
+    "free_pages",
+    "workers",
+    "sockets",
+    "security",
+    "disk",
+    "net",
+    "client",
+    "terminal",
+    "server::recent_events",
+    "server::journal_limit",
+    "server::log_queue",
+    "server::logging",
+    "server::admin",
+    "server::node",
+    "server",
+    "tools::offline",
+    "tools::backup::store",
+    "tools",
+    "apache",
+    "cli",
+];
+/// The layers before this one are the sans-I/O core.
+const FIRST_WITH_IO: &str = "platform";
+
+/// Words that are forbidden in the sans-I/O core, and what to use instead.
+const FORBIDDEN_IN_CORE: [(&str, &str); 14] = [
+    ("tokio", "a state machine with inputs and outputs"),
+    ("std::fs", "storage::Disk"),
+    ("std::thread", "an output that `node` carries out"),
+    ("thread::", "an output that `node` carries out"),
+    ("Instant", "ids::Now as an argument"),
+    ("SystemTime", "ids::Now as an argument"),
+    ("TcpStream", "pipeline::ClientConnection"),
+    ("TcpListener", "pipeline::ClientConnection"),
+    ("UdpSocket", "pipeline::ClientConnection"),
+    ("std::env", "config"),
+    ("std::process", "an error with which `node` exits"),
+    ("RandomState", "a seed as an argument"),
+    ("fastrand::u", "a seeded fastrand::Rng"),
+    ("Rng::new()", "a seeded fastrand::Rng"),
+];
+
+/// Parts of the names of calls that only Linux has. `scripts/check-macos` finds all of them, but takes minutes.
+const ONLY_ON_LINUX: [&str; 10] = [
+    "os::linux",
+    "OFlags::DIRECT",
+    "fallocate(",
+    "fadvise(",
+    "renameat_with",
+    "pidfd",
+    "rustix::rand",
+    "rustix::thread",
+    "tcp_user_timeout",
+    "thread_priority::",
+];
+
+/// Calls that panic if the system refuses a thread, or that resolve a name past the cache, and what to use instead.
+const BYPASSES: [(&str, &str); 5] = [
+    ("spawn_blocking", "a `WorkerPool`"),
+    ("tokio::fs", "a `WorkerPool`"),
+    ("thread::spawn(", "`thread::Builder`"),
+    ("lookup_host", "`sockets::resolve`"),
+    ("to_socket_addrs", "`sockets::resolve`"),
+];
+
+const LINES_MAX: usize = 700;
+
+struct Source {
+    path: PathBuf,
+    module: String,
+    text: String,
+}
+
+impl Source {
+    /// The source without its unit tests.
+    fn code(&self) -> &str {
+        let end = self.text.find("\n#[cfg(test)]\nmod tests").unwrap_or(self.text.len());
+        &self.text[..end]
+    }
+
+    fn is_test(&self) -> bool {
+        self.path.ends_with("tests.rs")
+    }
+
+    fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
+        let code = |(_, line): &(usize, &str)| !line.trim_start().starts_with("//");
+        (1..).zip(self.code().lines()).filter(code)
+    }
+}
+
+fn sources() -> Vec<Source> {
+    let root = root().join("src");
+    let mut sources = Vec::new();
+    let mut folders = vec![root.clone()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder).unwrap() {
+            let path = entry.unwrap().path();
+            if path.is_dir() {
+                folders.push(path);
+                continue;
+            }
+            if path.extension().is_some_and(|extension| extension == "rs") {
+                let name = path.strip_prefix(&root).unwrap().to_str().unwrap();
+                let module = name
+                    .trim_start_matches("core/")
+                    .trim_end_matches(".rs")
+                    .trim_end_matches("/mod")
+                    .replace('/', "::");
+                let text = fs::read_to_string(&path).unwrap();
+                sources.push(Source { path, module, text });
+            }
+        }
+    }
+    assert!(sources.len() > 30, "only {} files were found", sources.len());
+    sources
+}
+
+fn is_within(path: &str, module: &str) -> bool {
+    path.strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+}
+
+fn layer(path: &str) -> Option<usize> {
+    (0..LAYERS.len()).filter(|at| is_within(path, LAYERS[*at])).max_by_key(|at| LAYERS[*at].len())
+}
+
+/// The paths from the crate's root that a line of `module` names with `crate::` or `super::`. A list in braces gives one for each
+/// of its names.
+fn named_paths(module: &str, line: &str) -> Vec<String> {
+    let is_part = |c: char| c.is_alphanumeric() || "_:".contains(c);
+    let listed = line.split_once("::{").map_or("", |(_, list)| list);
+    let mut paths = Vec::new();
+    for word in line.split(|c| !is_part(c)) {
+        let rest = word.trim_start_matches("super::");
+        let path = match (word.strip_prefix("crate::"), (word.len() - rest.len()) / "super::".len()) {
+            (Some(path), _) => path.to_owned(),
+            (None, 0) => continue,
+            (None, ups) => {
+                let ancestors = module.split("::").take(module.split("::").count().saturating_sub(ups));
+                ancestors.chain([rest]).collect::<Vec<_>>().join("::")
+            }
+        };
+        if word.ends_with("::") {
+            paths.extend(listed.split(|c| !is_part(c)).filter(|name| !name.is_empty()).map(|name| path.clone() + name));
+        } else {
+            paths.push(path);
+        }
+    }
+    paths
+}
+
+#[test]
+fn every_module_is_in_the_list_of_layers() {
+    let has_layers =
+        |module: &str| ["lib", "main"].contains(&module) || LAYERS.iter().any(|path| is_within(path, module));
+    let homeless = |source: &&Source| layer(&source.module).is_none() && !has_layers(&source.module);
+    let complaints: Vec<_> =
+        sources().iter().filter(homeless).map(|source| source.path.display().to_string()).collect();
+    complain("modules that LAYERS does not name", &complaints);
+}
+
+#[test]
+fn modules_import_only_from_lower_layers() {
+    let mut complaints = Vec::new();
+    for source in sources() {
+        let Some(here) = layer(&source.module) else { continue };
+        for (number, line) in source.lines() {
+            for imported in named_paths(&source.module, line).iter().filter(|path| layer(path) > Some(here)) {
+                complaints.push(format!("{}:{number}: {imported}", source.path.display()));
+            }
+        }
+    }
+    complain("imports that point up", &complaints);
+}
+
+#[test]
+fn imports_are_found_in_each_spelling() {
+    let paths = |line| named_paths("server::admin::view", line);
+    assert_eq!(paths("use crate::server::{node, recent_events};"), ["server::node", "server::recent_events"]);
+    assert_eq!(paths("super::super::node::start(crate::cli::main)"), ["server::node::start", "cli::main"]);
+    assert!(layer("server::node::start") > layer("server::admin::view"));
+}
+
+#[test]
+fn the_core_uses_no_io_clock_or_randomness() {
+    let mut complaints = Vec::new();
+    for source in sources().iter().filter(|source| !source.is_test()) {
+        if source.module == "main" || layer(&source.module) >= layer(FIRST_WITH_IO) {
+            continue;
+        }
+        for (number, line) in source.lines() {
+            for (word, instead) in FORBIDDEN_IN_CORE.iter().filter(|(word, _)| line.contains(word)) {
+                complaints.push(format!("{}:{number}: {word}; say {instead}", source.path.display()));
+            }
+        }
+    }
+    complain("I/O in the core", &complaints);
+}
+
+#[test]
+fn the_core_logs_with_the_targets_that_filters_name() {
+    let mut complaints = Vec::new();
+    for source in sources().iter().filter(|source| layer(&source.module) < layer(FIRST_WITH_IO)) {
+        for (number, _) in source.lines().filter(|(_, line)| {
+            line.contains("tracing::") && !line.contains("target:") && *line != "use tracing::Level;"
+        }) {
+            complaints.push(format!("{}:{number}", source.path.display()));
+        }
+    }
+    complain("events that need the macros of src/core/logging.rs", &complaints);
+}
+
+#[test]
+fn only_the_platform_module_uses_calls_of_linux() {
+    let mut complaints = Vec::new();
+    for source in sources().iter().filter(|source| !is_within(&source.module, "platform")) {
+        for (number, line) in source.lines() {
+            // Every system has this flag.
+            let line = line.replace("OFlags::DIRECTORY", "");
+            for word in ONLY_ON_LINUX.iter().filter(|word| line.contains(**word)) {
+                complaints.push(format!("{}:{number}: {word}", source.path.display()));
+            }
+        }
+    }
+    complain("calls that belong into src/platform, with a fallback", &complaints);
+}
+
+#[test]
+fn threads_and_lookups_go_through_their_modules() {
+    let mut complaints = Vec::new();
+    for source in sources().iter().filter(|source| !source.is_test() && source.module != "sockets::resolve") {
+        for (number, line) in source.lines() {
+            for (word, instead) in BYPASSES.iter().filter(|(word, _)| line.contains(word)) {
+                complaints.push(format!("{}:{number}: {word}; use {instead}", source.path.display()));
+            }
+        }
+    }
+    complain("calls that can end the server, or wait for DNS", &complaints);
+}
+
+#[test]
+fn every_file_begins_with_a_description() {
+    let silent = |source: &&Source| !source.is_test() && !source.text.starts_with("//! ");
+    let complaints: Vec<_> = sources().iter().filter(silent).map(|source| source.path.display().to_string()).collect();
+    complain("files that do not begin with //!", &complaints);
+}
+
+#[test]
+fn no_file_is_longer_than_700_lines() {
+    let long = |source: &&Source| source.text.lines().count() > LINES_MAX;
+    let complaints: Vec<_> = sources().iter().filter(long).map(|source| source.path.display().to_string()).collect();
+    complain("files that are too long", &complaints);
+}
+
+#[test]
+fn only_tests_call_unwrap() {
+    let mut complaints = Vec::new();
+    for source in sources().iter().filter(|source| !source.is_test()) {
+        for (number, line) in source.lines().filter(|(_, line)| line.contains(".unwrap()")) {
+            complaints.push(format!("{}:{number}: {}", source.path.display(), line.trim()));
+        }
+    }
+    complain("unwraps outside of tests", &complaints);
+}
+
+#[test]
+fn the_edits_of_planted_bugs_apply_to_the_source() {
+    let root = root();
+    let text = fs::read_to_string(root.join("tests/simulation/planted_bugs.toml")).unwrap();
+    let bugs: toml::Table = text.parse().unwrap();
+    let mut complaints = Vec::new();
+    for bug in bugs["bug"].as_array().unwrap() {
+        for edit in bug["edit"].as_array().unwrap() {
+            let file = edit["file"].as_str().unwrap();
+            let count = fs::read_to_string(root.join(file)).unwrap().matches(edit["old"].as_str().unwrap()).count();
+            if count != 1 {
+                complaints.push(format!("{}: {count} places in {file}", bug["name"]));
+            }
+        }
+    }
+    complain("planted bugs whose edits do not apply", &complaints);
+}
+
+#[test]
+fn a_workflow_runs_every_test_program() {
+    let root = root();
+    let read = |path: &str| fs::read_to_string(root.join(path)).unwrap_or_default();
+    let list = |folder: &str| -> Vec<String> {
+        let entries = fs::read_dir(root.join(folder)).into_iter().flatten();
+        entries.map(|entry| format!("{folder}/{}", entry.unwrap().file_name().to_string_lossy())).collect()
+    };
+    let runners = [".ci/run", "scripts/nightly", "scripts/test-peers", "scripts/test-upgrades"].map(read);
+    let commands: String =
+        runners.iter().flat_map(|text| text.lines()).filter(|line| !line.trim_start().starts_with('#')).collect();
+    // Each of the last two is one program, which a script `test-*` starts.
+    let has_programs =
+        |folder: &String| !["/support", "/applications", "/old_age"].iter().any(|end| folder.ends_with(end));
+    let folders = list("tests/system").into_iter().filter(has_programs);
+    let mut programs: Vec<_> =
+        folders.flat_map(|folder| list(&folder)).filter(|file| read(file).contains("__main__")).collect();
+    assert!(programs.len() > 50, "{programs:?}");
+    programs.extend(list("scripts").into_iter().filter(|script| script.starts_with("scripts/test-")));
+    let other_scripts = ["instructions", "simulate", "planted-bugs", "check-models", "fuzz"];
+    programs.extend(other_scripts.map(|name| format!("scripts/{name}")));
+    programs.retain(|program| !commands.contains(program.trim_start_matches("tests/system/")));
+    complain("test programs that neither CI nor the nightly workflow runs", &programs);
+}
