@@ -7,6 +7,7 @@ mod learners;
 mod pacing;
 mod receiver;
 mod sender;
+mod signs_of_life;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,6 +26,8 @@ use self::pacing::{Pacing, TransferState};
 pub(crate) use self::receiver::bytes_from_leaders;
 use self::receiver::{is_unreadable, receive_from_leader};
 use self::sender::{Outgoing, send_all};
+use self::signs_of_life::{SharedSender, SignsOfLife};
+
 use super::PeerInputSink;
 use super::ensemble_addresses::EnsembleAddresses;
 use super::quorum_sasl::QuorumSasl;
@@ -81,6 +84,7 @@ pub struct QuorumPort {
     /// The connection to the leader or observer master.
     leader: Option<(LinkId, Link)>,
     pacing: Pacing,
+    signs_of_life: SignsOfLife,
 }
 
 #[derive(Default)]
@@ -100,6 +104,8 @@ struct Link {
     learner: Option<SocketAddr>,
     /// Set once a learner has introduced itself.
     known: Arc<OnceLock<KnownLearner>>,
+    /// The part of `task` that sends.
+    sender: Arc<SharedSender>,
     task: AbortHandle,
 }
 
@@ -152,6 +158,7 @@ impl QuorumPort {
             listen_addresses,
             leader: None,
             pacing: Pacing::default(),
+            signs_of_life: SignsOfLife::default(),
         }
     }
 
@@ -288,6 +295,8 @@ impl QuorumPort {
         let (addresses, config, inputs) =
             (self.addresses.quorum(sid, port), self.config.clone(), Arc::clone(&self.inputs));
         let (database, counted) = (Arc::clone(&self.database), Arc::clone(&unsent));
+        let sender = Arc::<SharedSender>::default();
+        let task_sender = Arc::clone(&sender);
         let task = self.runtime.spawn(async move {
             let ended = async {
                 let socket = connect(&addresses, time_limit).await?;
@@ -298,10 +307,10 @@ impl QuorumPort {
                 let (reader, writer) = stream.into_split();
                 let decoder =
                     FromLeaderDecoder::new(config.field_bytes_max, config.tree).loading_with(LoaderThreads::boxed);
-                let no_learner = OnceLock::new();
+                let sending = send_all(writer, link, outgoing, counted, database, Arc::clone(&inputs), Arc::default());
                 tokio::select! {
                     ended = receive_from_leader(reader, decoder, link, &inputs) => ended,
-                    ended = send_all(writer, link, outgoing, &counted, &database, &inputs, &no_learner) => ended,
+                    ended = task_sender.run(sending) => ended,
                 }
             };
             match ended.await {
@@ -317,7 +326,15 @@ impl QuorumPort {
         });
         self.leader = Some((
             link,
-            Link { queue, unsent, learner: None, known: Arc::default(), socket: None, task: task.abort_handle() },
+            Link {
+                queue,
+                unsent,
+                learner: None,
+                known: Arc::default(),
+                socket: None,
+                sender,
+                task: task.abort_handle(),
+            },
         ));
     }
 
@@ -326,6 +343,26 @@ impl QuorumPort {
         if let Some((_, leader)) = self.leader.as_ref().filter(|(of, _)| *of == link) {
             leader.send(bytes);
         }
+    }
+
+    /// Sets what [`SignsOfLife`] sends to this learner.
+    pub fn set_sign_of_life_for_learner(&self, link: LinkId, bytes: Vec<u8>) {
+        if let Some(learner) = self.learners.links.lock().get(&link) {
+            self.signs_of_life.add(learner, bytes);
+        }
+    }
+
+    /// Sets what [`SignsOfLife`] sends to the leader.
+    pub fn set_sign_of_life_for_leader(&self, link: LinkId, bytes: Vec<u8>) {
+        if let Some((_, leader)) = self.leader.as_ref().filter(|(of, _)| *of == link) {
+            self.signs_of_life.add(leader, bytes);
+        }
+    }
+
+    /// The handle with which another thread speaks for the event loop.
+    #[must_use]
+    pub(crate) fn signs_of_life(&self) -> SignsOfLife {
+        self.signs_of_life.clone()
     }
 
     /// Closes the connection to the leader.

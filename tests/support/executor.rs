@@ -133,6 +133,8 @@ pub(crate) trait OutputExecutor: Environment {
             Output::Dial(link, to, port, timeout_ms) => self.dial_leader(node, link, to, port, timeout_ms),
             Output::ToLeader(link, bytes) => self.send_to_leader(node, link, bytes),
             Output::CloseLeader(link) => self.close_leader(node, link),
+            // No input takes time here, so no server is ever busy.
+            Output::SignOfLifeForLearner(..) | Output::SignOfLifeForLeader(..) => {}
             // Reports for operators.
             Output::RoleStatus(_)
             | Output::SessionExpired(_)

@@ -14,6 +14,8 @@ pub struct Pulse {
     /// When the log thread last had nothing to do, or had finished something.
     log_ms: AtomicU64,
     flushed: AtomicU64,
+    /// How many changes of znodes the event loop has prepared or applied. It moves on within one long txn, too.
+    steps: AtomicU64,
     disk_full: AtomicBool,
     /// Set while the database is loaded again, which may take minutes.
     loading: AtomicBool,
@@ -27,6 +29,20 @@ impl Pulse {
             self.flushed.store(flushed, Relaxed);
             self.log_ms.store(now_ms, Relaxed);
         }
+    }
+
+    /// Records that the event loop has prepared or applied the change of one znode.
+    #[inline]
+    pub fn count_step(&self) {
+        // Only the event loop writes this, so it needs no locked instruction.
+        self.steps.store(self.steps().wrapping_add(1), Relaxed);
+    }
+
+    /// A number that changes while the event loop works, and stands still while it hangs or is idle.
+    #[must_use]
+    #[inline]
+    pub fn steps(&self) -> u64 {
+        self.steps.load(Relaxed)
     }
 
     /// When the event loop last handled its inputs, on the monotonic clock, ms.

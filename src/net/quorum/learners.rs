@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 
 use super::receiver::{is_unreadable, receive_from_learner};
 use super::sender::send_all;
+use super::signs_of_life::SharedSender;
 use super::{KnownLearner, Learners, Link, QuorumPortConfig};
 use crate::database::pipeline::SharedDatabase;
 use crate::metrics::{BasicSummary, LearnerMetrics, Metrics, ObserverConnection};
@@ -71,6 +72,8 @@ impl LearnerAcceptor {
         let known_by_link = Arc::<OnceLock<KnownLearner>>::default();
         let known = Arc::clone(&known_by_link);
         let to_reset = SockRef::from(&socket).try_clone().ok();
+        let sender = Arc::<SharedSender>::default();
+        let task_sender = Arc::clone(&sender);
         let mut links = self.learners.links.lock();
         let task = tokio::spawn(async move {
             let Self { config, addresses, database, inputs, learners, metrics } = &*acceptor;
@@ -108,9 +111,18 @@ impl LearnerAcceptor {
                 Ok(())
             };
             let decoder = FromLearnerDecoder::new(config.field_bytes_max);
+            let sending = send_all(
+                writer,
+                link,
+                outgoing,
+                Arc::clone(&counted),
+                Arc::clone(database),
+                Arc::clone(inputs),
+                Arc::clone(&known),
+            );
             let ended = tokio::select! {
                 ended = receive_from_learner(reader, &received, decoder, on_packet, link, inputs) => ended,
-                ended = send_all(writer, link, outgoing, &counted, database, inputs, &known) => ended,
+                ended = task_sender.run(sending) => ended,
             };
             match ended {
                 Err(error) if known.get().is_some() && is_unreadable(&error) => {
@@ -125,7 +137,7 @@ impl LearnerAcceptor {
             inputs.send(Input::LearnerGone(link));
         });
         let (learner, known, task) = (Some(from), known_by_link, task.abort_handle());
-        links.insert(link, Link { queue, unsent, learner, known, socket: to_reset, task });
+        links.insert(link, Link { queue, unsent, learner, known, socket: to_reset, sender, task });
     }
 
     /// Performs the TLS handshake and SASL authentication, as configured. Returns the connection and any bytes that the learner

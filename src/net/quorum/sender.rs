@@ -44,11 +44,12 @@ pub(super) async fn send_all(
     mut writer: WriteSide,
     link: LinkId,
     outgoing: mpsc::UnboundedReceiver<Outgoing>,
-    unsent: &AtomicUsize,
-    database: &SharedDatabase,
-    inputs: &Arc<dyn PeerInputSink>,
-    learner: &OnceLock<KnownLearner>,
+    unsent: Arc<AtomicUsize>,
+    database: SharedDatabase,
+    inputs: Arc<dyn PeerInputSink>,
+    learner: Arc<OnceLock<KnownLearner>>,
 ) -> io::Result<()> {
+    let inputs = &inputs;
     let mut queue = SendQueue { outgoing, inputs };
     let mut batch = Vec::new();
     while let Some(first) = queue.outgoing.recv().await {
@@ -60,16 +61,16 @@ pub(super) async fn send_all(
             match message {
                 Outgoing::Bytes(bytes, _) if batch.is_empty() => batch = bytes,
                 Outgoing::Bytes(bytes, _) if batch.len() + bytes.len() > BATCH_BYTES => {
-                    send_batch(&mut writer, link, &mut batch, unsent, inputs).await?;
+                    send_batch(&mut writer, link, &mut batch, &unsent, inputs).await?;
                     batch = bytes;
                 }
                 Outgoing::Bytes(bytes, _) => batch.extend_from_slice(&bytes),
                 Outgoing::Snapshot(start) => {
-                    send_batch(&mut writer, link, &mut batch, unsent, inputs).await?;
-                    send_snapshot(&mut writer, link, start, database, inputs, learner.get()).await?;
+                    send_batch(&mut writer, link, &mut batch, &unsent, inputs).await?;
+                    send_snapshot(&mut writer, link, start, &database, inputs, learner.get()).await?;
                 }
                 Outgoing::End => {
-                    send_batch(&mut writer, link, &mut batch, unsent, inputs).await?;
+                    send_batch(&mut writer, link, &mut batch, &unsent, inputs).await?;
                     return writer.shutdown().await;
                 }
             }
@@ -77,7 +78,7 @@ pub(super) async fn send_all(
                 next = queue.outgoing.try_recv().ok();
             }
         }
-        send_batch(&mut writer, link, &mut batch, unsent, inputs).await?;
+        send_batch(&mut writer, link, &mut batch, &unsent, inputs).await?;
     }
     Ok(())
 }

@@ -99,6 +99,8 @@ impl EnsembleOutputs {
             Output::Listen(port) => self.quorum.listen(port),
             Output::ToLearner(link, bytes) => self.quorum.send_to_learner(link, bytes),
             Output::SnapshotToLearner(link, start) => self.quorum.send_snapshot_to_learner(link, start),
+            Output::SignOfLifeForLearner(link, bytes) => self.quorum.set_sign_of_life_for_learner(link, bytes),
+            Output::SignOfLifeForLeader(link, bytes) => self.quorum.set_sign_of_life_for_leader(link, bytes),
             Output::CloseLearner(link) => self.quorum.close_learner(link),
             Output::DuplicateMyid { sid, serves, waits } => self.quorum.warn_of_duplicate_myid(sid, serves, waits),
             Output::Dial(link, sid, port, timeout_ms) => {

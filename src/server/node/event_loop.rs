@@ -214,7 +214,7 @@ impl EventLoop {
         committed_zxid: CommittedZxidFile,
         clock: Arc<dyn Clock>,
     ) -> io::Result<Self> {
-        let ticker = Ticker::start(Arc::clone(&clock), executor.event_loop.tick())?;
+        let ticker = Ticker::start(Arc::clone(&clock), executor.event_loop.tick(), stand_in(&executor))?;
         Ok(Self { peer, executor, committed_zxid, clock, ticker, announced: Zxid::ZERO, prepared: 0 })
     }
 
@@ -327,6 +327,23 @@ impl EventLoop {
         let paces = self.executor.ensemble.as_ref().is_some_and(|ensemble| ensemble.quorum.delays_acks());
         let idle = self.clock.now().steady_ms + if paces { PACING_MS } else { IDLE_MS };
         self.peer.next_deadline().map_or(idle, |at| at.min(idle))
+    }
+}
+
+/// Returns what the ticker's thread calls while the event loop is late. It keeps the other members from giving up a server that is
+/// busy with one long txn, but not one that hangs (rule F5 of docs/replication.md).
+fn stand_in(executor: &OutputExecutor) -> impl FnMut() + Send + 'static {
+    let signs_of_life = executor.ensemble.as_ref().map(|ensemble| ensemble.quorum.signs_of_life());
+    let metrics = Arc::clone(&executor.metrics);
+    let mut last_steps = 0;
+    move || {
+        let steps = metrics.pulse.steps();
+        if let Some(signs_of_life) = &signs_of_life
+            && steps != last_steps
+        {
+            signs_of_life.send();
+        }
+        last_steps = steps;
     }
 }
 

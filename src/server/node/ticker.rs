@@ -1,7 +1,7 @@
 //! Wakes the event loop when the peer's next deadline is due.
 //!
 //! A dedicated thread does the waiting. A timer on the event loop's thread would be set again in every turn of the event loop's
-//! loop, which costs several system calls each time.
+//! loop, which costs several system calls each time. The same thread notices when the event loop is late.
 
 use std::io;
 use std::sync::Arc;
@@ -13,6 +13,8 @@ use crate::net::Clock;
 
 /// Means that there is no deadline.
 const NEVER: u64 = u64::MAX;
+/// How often the thread reports that the event loop has not handled the last tick yet.
+const LATE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Sets the deadline for the ticker thread.
 pub(super) struct Ticker {
@@ -22,11 +24,16 @@ pub(super) struct Ticker {
 }
 
 impl Ticker {
-    /// Starts the thread, which calls `tick` at each deadline. It lives as long as the process.
+    /// Starts the thread, which calls `tick` at each deadline, and then `while_late` regularly until it gets the next deadline.
+    /// It lives as long as the process.
     ///
     /// # Errors
     /// If the thread cannot be started.
-    pub(super) fn start(clock: Arc<dyn Clock>, tick: impl Fn() + Send + 'static) -> io::Result<Self> {
+    pub(super) fn start(
+        clock: Arc<dyn Clock>,
+        tick: impl Fn() + Send + 'static,
+        mut while_late: impl FnMut() + Send + 'static,
+    ) -> io::Result<Self> {
         let due_ms = Arc::new(AtomicU64::new(NEVER));
         let due = Arc::clone(&due_ms);
         let work = move || {
@@ -34,7 +41,10 @@ impl Ticker {
                 let at = due.load(SeqCst);
                 let now = clock.now().steady_ms;
                 if at == NEVER {
-                    thread::park();
+                    thread::park_timeout(LATE_INTERVAL);
+                    if due.load(SeqCst) == NEVER {
+                        while_late();
+                    }
                 } else if now < at {
                     thread::park_timeout(Duration::from_millis(at - now));
                 } else if due.compare_exchange(at, NEVER, SeqCst, SeqCst).is_ok() {
@@ -78,7 +88,7 @@ mod tests {
         let (tick, ticks) = channel();
         let ticking = Arc::clone(&clock);
         let tick = move || tick.send(ticking.now().steady_ms).unwrap_or_default();
-        let ticker = Ticker::start(Arc::<TestClock>::clone(&clock), tick).expect("a thread");
+        let ticker = Ticker::start(Arc::<TestClock>::clone(&clock), tick, || ()).expect("a thread");
         ticker.tick_at(60_000);
         ticker.tick_at(20);
         ticker.tick_at(40);

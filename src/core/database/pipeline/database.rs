@@ -508,6 +508,7 @@ impl ChangeListener for WatchTrigger<'_> {
             TreeChange::Created { path, length, .. } | TreeChange::DataChanged { path, length, .. } => (path, length),
             TreeChange::Deleted { path, .. } => (path, 0),
         };
+        self.metrics.pulse.count_step();
         self.metrics.namespaces().count_write(path, length, self.written);
         match change {
             TreeChange::Created { has_ttl: true, .. } => self.metrics.count(Counter::ttl_node_created_count, 1),

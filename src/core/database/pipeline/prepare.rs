@@ -560,6 +560,7 @@ impl TxnPreparer {
         // A session can have a million ephemerals: their paths are not kept, and each parent is changed only once.
         let mut parents: BTreeMap<String, i32> = BTreeMap::new();
         self.outstanding.close_session(context.header.zxid, context.tree, context.header.session, |path| {
+            self.config.metrics.pulse.count_step();
             room = room.and_then(|room| room.checked_sub(path.len() + 4));
             named.extend(room.map(|_| path.to_owned()));
             if let Some((parent, _)) = path::split(path) {

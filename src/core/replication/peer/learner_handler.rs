@@ -147,7 +147,7 @@ impl LearnerHandler {
 
     /// Sends UPTODATE: from now on the learner serves clients.
     pub(super) fn let_serve(&mut self, outbox: &mut Outbox, now: Now) {
-        outbox.send_to_learner(self.link, &Packet::UpToDate);
+        outbox.let_learner_serve(self.link);
         self.held_commits.drain(..).for_each(|commit| outbox.send_to_learner(self.link, &commit));
         self.stage = LearnerStage::Serving;
         self.heard_ms = now.steady_ms;

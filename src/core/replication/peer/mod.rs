@@ -173,6 +173,9 @@ pub enum Output {
     /// Send a snapshot to a learner: SNAP, this beginning, what a tree walk yields, and the signature. It keeps its place among
     /// the packets before and after it. Completion is reported with [`Input::SnapshotSent`].
     SnapshotToLearner(LinkId, SnapshotStart),
+    /// From now on, these bytes are a sign of life for this learner. Send them while the event loop is busy with one long txn, between
+    /// any two packets.
+    SignOfLifeForLearner(LinkId, Vec<u8>),
     /// Close a learner's connection.
     CloseLearner(LinkId),
     /// Warn the operator that two servers have the same `myid`.
@@ -189,6 +192,8 @@ pub enum Output {
     Dial(LinkId, Sid, LearnerPort, u64),
     /// Send these bytes to the leader.
     ToLeader(LinkId, Vec<u8>),
+    /// Like [`Output::SignOfLifeForLearner`], for the leader.
+    SignOfLifeForLeader(LinkId, Vec<u8>),
     /// Close the connection to the leader.
     CloseLeader(LinkId),
     /// A session has expired.
@@ -239,6 +244,8 @@ impl Output {
             | Self::RoleStatus(_)
             | Self::ElectionStarted
             | Self::ElectionEnded
+            | Self::SignOfLifeForLearner(..)
+            | Self::SignOfLifeForLeader(..)
             | Self::Fail(_) => None,
         }
     }

@@ -28,6 +28,8 @@ use crate::wire::ids::{LinkId, SessionId, Sid, Zxid};
 const PACKET_OVERHEAD_BYTES: usize = 20;
 /// How many sessions a leader reads in one packet: each takes 12 bytes, and a packet at most two mebibytes.
 const PONG_SESSIONS_MAX: usize = 100_000;
+/// The zxid of a PING that confirms no round of a leader.
+const NO_ROUND: Zxid = Zxid(-1);
 
 /// Outputs that the event loop has not taken yet, and what will become of them.
 #[derive(Debug, Default)]
@@ -121,6 +123,20 @@ impl Outbox {
     pub(super) fn send_to_learner(&mut self, link: LinkId, packet: &Packet) {
         if let Some(packets) = self.to_learners.get_mut(&link) {
             packet.encode(packets);
+        }
+    }
+
+    /// Sends UPTODATE. From then on the learner takes a PING at any time, which can stand in for a busy event loop (rule F5).
+    pub(super) fn let_learner_serve(&mut self, link: LinkId) {
+        self.send_to_learner(link, &Packet::UpToDate);
+        self.push(Output::SignOfLifeForLearner(link, Packet::Ping(NO_ROUND).to_bytes().into()));
+    }
+
+    /// This learner serves. From now on its leader takes an empty report at any time (rule F5).
+    pub(super) fn begin_to_serve(&mut self) {
+        if let Some(link) = self.leader {
+            let report = Packet::Pong { zxid: NO_ROUND, sessions: Vec::new() };
+            self.push(Output::SignOfLifeForLeader(link, report.to_bytes().into()));
         }
     }
 

@@ -143,7 +143,7 @@ impl Observers {
                     self.synchronise(core);
                 }
                 (LearnerStage::NewLeaderSent, Packet::Ack(zxid)) if zxid == self.epoch => {
-                    core.outbox.send_to_learner(link, &Packet::UpToDate);
+                    core.outbox.let_learner_serve(link);
                     learner.stage = LearnerStage::Serving;
                     let method = learner.synced_by;
                     Event::ObserverJoined { observer: learner.sid.map(|sid| sid.0) }.report();

@@ -324,6 +324,7 @@ impl Learner {
         let epochs = synchronisation.epochs(core);
         let Synchronisation { epoch, received, committed, designated, leader_members, .. } = synchronisation;
         core.outbox.send_to_leader(&Packet::Ack(epoch.zxid()));
+        core.outbox.begin_to_serve();
         Event::Follows { leader: self.leader.0, epoch: epoch.number, observer: self.is_observer }.report();
         let began_with = core.log.last.max(epoch.zxid());
         let leads_on = core.membership().proposed().is_none_or(|next| core.stays_leader(self.leader, next));
