@@ -68,6 +68,8 @@ pub(super) struct ConnectionIo {
     is_in_unread_total: bool,
     /// Whether the socket has taken output since that total was last updated.
     has_sent: bool,
+    /// Whether the socket has taken output since the intake's last turn.
+    has_taken_output: bool,
     /// Whether the first bytes have arrived and were not a four-letter word.
     is_protocol_client: bool,
     /// Whether [`Connections::num_clients`](super::Connections::num_clients) includes this connection.
@@ -109,6 +111,7 @@ impl ConnectionIo {
             sent: 0,
             is_in_unread_total: false,
             has_sent: false,
+            has_taken_output: false,
             is_protocol_client: false,
             is_counted: false,
             must_yield: false,
@@ -157,7 +160,9 @@ impl ConnectionIo {
             } else {
                 self.sent += ready!(write_some(&mut self.stream, cx, &self.output[self.sent..]))?;
             }
-            (self.has_sent, self.last_output_timer) = (true, None);
+            self.has_sent = true;
+            self.has_taken_output = true;
+            self.last_output_timer = None;
         }
         cx.waker().wake_by_ref();
         Poll::Pending

@@ -9,6 +9,7 @@ mod confinement;
 mod data_limits;
 mod request_sizes;
 mod settings;
+mod slow_readers;
 mod standalone_server;
 #[path = "../support/mod.rs"]
 mod support;

@@ -2,6 +2,7 @@
 
 use crate::support::standalone::{Client, Server, create, set};
 use zkd_core::database::auth::Identity;
+use zkd_core::replication::peer::Input;
 use zkd_core::wire::ids::Zxid;
 use zkd_core::wire::jute::JuteWrite;
 use zkd_core::wire::proto::{Acl, AclBytes, ErrorCode, OPEN_ACL, OpCode, Perms};
@@ -135,7 +136,11 @@ fn a_listener_gets_only_the_changes_of_two_session_timeouts() {
     let (server, client) = &mut with_client();
     let since = change(server, "+/jobs");
     for second in 0..20 {
-        server.now.steady_ms += 1000;
+        // Without ticks the server would take the second for a pause, in which no write ages.
+        for _ in 0..4 {
+            server.now.steady_ms += 250;
+            server.give(Input::Tick);
+        }
         client.call(server, OpCode::PING, &[]);
         change(server, &format!("+/jobs/{second}"));
     }
@@ -150,4 +155,14 @@ fn a_one_shot_watch_stays_set_also_if_an_earlier_request_has_restored_it() {
     change(server, "+/app/master -/app/master +/app/other -/app/other");
     assert!(client.set_watches(server, since, [&[], &["/app/master"], &[], &[], &[]]).is_empty());
     assert_eq!(client.set_watches(server, since, [&[], &[], &[], &[], &["/app"]]), ["deleted /app/other"]);
+}
+
+#[test]
+fn writes_do_not_age_while_the_server_stands_still() {
+    let (server, client) = &mut with_client();
+    let since = change(server, "+/jobs");
+    change(server, "+/jobs/missed");
+    server.now.steady_ms += 60_000;
+    server.give(Input::Tick);
+    assert_eq!(replay(server, client, since, "/jobs"), (vec!["created /jobs/missed".to_owned()], false));
 }

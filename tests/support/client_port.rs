@@ -21,6 +21,9 @@ struct Connection {
     client: Arc<ClientConnection>,
     /// What the server has not read yet.
     socket: BytesMut,
+    /// Output that a slow client has not taken yet.
+    unsent: Vec<u8>,
+    has_taken_output: bool,
     intake: Intake,
     /// When its next turn is due, ms.
     due_ms: Option<u64>,
@@ -66,9 +69,16 @@ impl ClientPort {
 
     pub(crate) fn open(&mut self, id: ConnectionId) -> Arc<ClientConnection> {
         let client = ClientConnection::new(id, ([127, 0, 0, 1], 1).into(), 0, Arc::clone(&self.statistics));
-        let (socket, intake, record) = Default::default();
-        let connection =
-            Connection { client: Arc::clone(&client), socket, intake, due_ms: None, is_idle: true, record };
+        let connection = Connection {
+            client: Arc::clone(&client),
+            socket: BytesMut::new(),
+            unsent: Vec::new(),
+            has_taken_output: false,
+            intake: Intake::default(),
+            due_ms: None,
+            is_idle: true,
+            record: WaitRecord::default(),
+        };
         self.connections.insert(id, connection);
         client
     }
@@ -112,7 +122,9 @@ impl ClientPort {
 
     /// Gives a connection one turn, and lets it read once. Returns whether it can go on at once.
     pub(crate) fn turn(&mut self, id: ConnectionId, now_ms: u64, inputs: &mut Vec<Input>) -> bool {
-        let Some(Connection { client, socket, intake, due_ms, is_idle, record }) = self.connections.get_mut(&id) else {
+        let Some(Connection { client, socket, unsent, has_taken_output, intake, due_ms, is_idle, record }) =
+            self.connections.get_mut(&id)
+        else {
             return false;
         };
         let context = IntakeContext {
@@ -120,7 +132,8 @@ impl ClientPort {
             admission: &self.admission,
             limits: &self.limits,
             waker: &self.waker,
-            unsent: 0,
+            unsent: unsent.len(),
+            has_taken_output: std::mem::take(has_taken_output),
             spare_output: Vec::new,
         };
         *is_idle = intake.is_idle(&context);
@@ -173,10 +186,23 @@ impl ClientPort {
         Some((bytes, state.is_finished()))
     }
 
+    /// In place of [`Self::write`], for a slow client: takes at most this many bytes, and returns their number.
+    pub(crate) fn write_at_most(&mut self, id: ConnectionId, bytes_max: usize) -> usize {
+        let Some(Connection { client, unsent, has_taken_output, .. }) = self.connections.get_mut(&id) else { return 0 };
+        let mut state = client.lock();
+        while unsent.len() < bytes_max && state.has_out() {
+            unsent.append(&mut state.take_out());
+        }
+        let taken = unsent.drain(..bytes_max.min(unsent.len())).len();
+        *has_taken_output |= taken > 0;
+        taken
+    }
+
     /// A client that waits for its rate limit or for itself holds nothing. Call this after all connections have read.
     pub(crate) fn check_holders(&self) {
         let may_hold = |one: &Connection| {
-            let is_delayed = matches!(one.record.reason, Some(WaitReason::Rate | WaitReason::OwnOutput));
+            let is_delayed =
+                matches!(one.record.reason, Some(WaitReason::Claim | WaitReason::Rate | WaitReason::OwnOutput));
             !one.is_idle && !is_delayed || one.client.lock().waiting() > 0
         };
         assert!(

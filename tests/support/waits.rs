@@ -50,7 +50,8 @@ impl WaitRecord {
         let is_delayed = reason.is_some_and(|reason| !matches!(reason, WaitReason::OwnWrites | WaitReason::OwnOutput));
         let is_served = state.is_open() && !state.is_held() && (state.waiting() == 0 || state.has_long_read());
         self.silent_ms = (is_delayed && is_served).then(|| self.silent_ms.unwrap_or(now_ms));
-        if is_delayed && state.is_open() {
+        // A claim is a write, and takes as long as the disks do.
+        if is_delayed && state.is_open() && reason != Some(WaitReason::Claim) {
             let latest_ms = self.since_ms + u64::from(state.timeout_ms().unsigned_abs()) / 3;
             let due_ms = outcome.due_ms.expect("[waiting] a wait has no deadline");
             assert!(

@@ -30,6 +30,7 @@ impl ConnectionIo {
             limits: &self.limits,
             waker,
             unsent: self.output.len() - self.sent,
+            has_taken_output: self.has_taken_output,
             spare_output: || SPARE_OUTPUT.take(),
         };
         (&mut self.intake, context, &self.context)
@@ -54,6 +55,7 @@ impl ConnectionIo {
         let mut wake = Vec::new();
         database.close_largest_watchers(&mut wake);
         drop(database);
+        self.has_taken_output = false;
         wake.into_iter().for_each(Waker::wake);
         if let Some(frame) = outcome.connect_request {
             self.is_counted |= self.request_session(&frame, now.steady_ms);

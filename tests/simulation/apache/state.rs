@@ -206,7 +206,7 @@ impl ApacheState {
     }
 
     fn report(&mut self, mode: Mode) {
-        self.database.write().timeline.note_epoch(self.serves_in.unwrap_or(0));
+        self.database.write().timeline.interrupt();
         self.outputs.push_back(Output::RoleStatus(Arc::new(RoleStatus {
             mode,
             serves: self.serves_in.is_some(),

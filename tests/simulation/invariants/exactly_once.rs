@@ -1,7 +1,7 @@
 //! Each write takes effect at most once, and in the order in which its session sent it, also over several connections. A write that
 //! was answered took effect exactly once, or not at all if the response is an error (ZooKeeper, USENIX ATC 2010, section 2.3: "FIFO
 //! client order"). No write takes effect after a later one has failed, or after a later `sync` was answered, unless a deposed
-//! Apache leader has answered it.
+//! Apache leader has answered it. If all members run this release, that holds for any later read of a global session.
 //!
 //! A session and an xid do not identify a write, because some clients restart their xids with each connection. So the check is that
 //! the txns of a session are a subsequence of its writes, in which each answered write has the txn that its response names.
@@ -69,7 +69,7 @@ impl ExactlyOnce {
         history.check(header.session);
     }
 
-    /// A write or a `sync` is answered at `zxid`, so the outcome of all earlier writes is final there.
+    /// A request that follows the connection's claim is answered at `zxid`, so the outcome of all earlier writes is final there.
     pub(super) fn ordered(&mut self, session: SessionId, pending: &Pending, zxid: Zxid) {
         let history = self.sessions.entry(session).or_default();
         let open = history.writes.iter_mut().rev().take_while(|write| write.until.is_none());

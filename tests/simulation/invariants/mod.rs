@@ -68,6 +68,8 @@ pub(crate) struct Invariants {
     /// Empty servers may elect each other before they hear of the standalone server's data. No client reaches them then.
     begins_standalone: bool,
     limits_watches: bool,
+    /// Whether every reconnection waits for its claim: all members run this release, and no session is local.
+    reads_wait_for_claims: bool,
     /// Which servers follow as observers.
     observes: Vec<bool>,
     /// What each server considers as committed.
@@ -101,6 +103,7 @@ impl Invariants {
             observers_forget: !plan.observer_writes,
             begins_standalone: plan.begins_standalone,
             limits_watches: plan.session_watches_max.is_some() || plan.reloads,
+            reads_wait_for_claims: plan.older_peers.is_none() && plan.apache_nodes.is_none() && !plan.local_sessions,
             observes: vec![false; plan.servers()],
             committed_on: vec![Zxid::ZERO; plan.servers()],
             writes_answered: 0,
@@ -375,7 +378,9 @@ impl Invariants {
             "[linearizable writes] {session} gets an answer at {zxid}, which is not committed"
         );
         self.highest_seen = self.highest_seen.max(zxid);
-        if has_txn || op == OpCode::SYNC && header.error == ErrorCode::OK && !barrier.is_waived {
+        let is_barrier = op == OpCode::SYNC && header.error == ErrorCode::OK && !barrier.is_waived;
+        let follows_claim = self.reads_wait_for_claims && op.kind() == OpKind::Read && op != OpCode::PING;
+        if has_txn || is_barrier || follows_claim {
             self.exactly_once.ordered(session, pending, zxid);
         }
         if self.limits_watches && pending.request.sets_watch() && header.error == ErrorCode::BAD_ARGUMENTS {

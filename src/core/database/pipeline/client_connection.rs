@@ -107,6 +107,8 @@ pub struct ConnectionState {
     is_cut: bool,
     /// Whether it takes no more requests, and closes when those in flight are answered.
     pub(super) is_dismissed: bool,
+    /// Whether its requests wait until its claim is committed (rule C2 of docs/replication.md).
+    awaits_claim: bool,
     /// Whether it is a TLS connection.
     secure: bool,
     /// Whether the client has asked for the features of ClickHouse Keeper.
@@ -184,6 +186,7 @@ impl ClientConnection {
             phase: ConnectionPhase::New,
             is_cut: false,
             is_dismissed: false,
+            awaits_claim: false,
             secure: false,
             is_clickhouse: false,
             session: SessionId::NONE,

@@ -132,13 +132,16 @@ pub struct SyncBarrier {
     pub after: Zxid,
     /// The round in which a quorum has to confirm that this server still leads; 0 if none is needed.
     pub round: u64,
+    /// Whether only claims were in flight when the sync arrived. They change nothing, so the sync need not wait for their commit.
+    pub overtakes_claims: bool,
 }
 
 impl SyncBarrier {
     /// Whether the sync may be answered. The commit of a later proposal confirms the leader as well as a round does.
     #[must_use]
     pub fn is_passed(self, committed: Zxid, confirmed_round: u64) -> bool {
-        committed > self.after || committed == self.after && self.round <= confirmed_round
+        let has_all_changes = committed == self.after || self.overtakes_claims;
+        committed > self.after || has_all_changes && self.round <= confirmed_round
     }
 }
 
@@ -197,12 +200,37 @@ pub struct InFlight {
     queue: VecDeque<InFlightItem>,
     /// The last round in which a quorum has confirmed that this server leads.
     confirmed_round: u64,
+    /// On a leader: the last claims that it has proposed without another txn between them.
+    claims: Option<ClaimRun>,
+}
+
+/// Consecutive txns that are all claims of rule C2 in docs/replication.md.
+#[derive(Clone, Copy, Debug)]
+struct ClaimRun {
+    /// The txn before the first claim.
+    after: Zxid,
+    last: Zxid,
 }
 
 impl InFlight {
     /// Adds an element at the end.
     pub fn push(&mut self, item: InFlightItem) {
         self.queue.push_back(item);
+    }
+
+    /// The txn `claim`, which follows `previous`, is a claim that syncs may overtake.
+    pub fn note_claim(&mut self, previous: Zxid, claim: Zxid) {
+        let after = match self.claims {
+            Some(run) if run.last == previous => run.after,
+            Some(_) | None => previous,
+        };
+        self.claims = Some(ClaimRun { after, last: claim });
+    }
+
+    /// Whether there are txns after `committed` up to `last`, and all of them are such claims.
+    #[must_use]
+    pub fn has_only_claims(&self, committed: Zxid, last: Zxid) -> bool {
+        self.claims.is_some_and(|run| run.last == last && (run.after..last).contains(&committed))
     }
 
     /// Whether a txn of this session is in flight.
@@ -261,15 +289,31 @@ impl InFlight {
         self.queue.is_empty()
     }
 
-    /// Whether the first element can be applied or answered, if txns up to `committed` are committed.
+    /// Whether an element can be applied or answered, if txns up to `committed` are committed.
     #[must_use]
     pub fn is_ready(&self, committed: Zxid) -> bool {
-        self.queue.front().is_some_and(|item| is_ready(item, committed, self.confirmed_round))
+        self.next_ready(committed).is_some()
+    }
+
+    /// The position of that element. It is the first one, or a sync behind claims that are not committed yet.
+    #[inline]
+    fn next_ready(&self, committed: Zxid) -> Option<usize> {
+        if is_ready(self.queue.front()?, committed, self.confirmed_round) {
+            return Some(0);
+        }
+        let run = self.claims.filter(|run| committed < run.last)?;
+        let is_claim = |item: &InFlightItem| matches!(item, InFlightItem::Txn { zxid, .. } if run.after < *zxid && *zxid <= run.last);
+        let position = self.queue.iter().position(|item| !is_claim(item))?;
+        match &self.queue[position] {
+            InFlightItem::Sync(_, barrier) if barrier.is_passed(committed, self.confirmed_round) => Some(position),
+            InFlightItem::Sync(..) | InFlightItem::Txn { .. } | InFlightItem::Answer { .. } => None,
+        }
     }
 
     /// This server no longer orders writes. Its clients wait in `forwarded` from now on, like those of a learner. Only the txns
     /// stay.
     pub fn hand_clients_to(&mut self, forwarded: &mut ForwardedRequests) {
+        self.claims = None;
         for item in std::mem::take(&mut self.queue) {
             match item {
                 InFlightItem::Txn { zxid, body, origin } => {
@@ -312,7 +356,7 @@ impl InFlight {
         wake: &mut Vec<Waker>,
     ) -> Applied {
         let mut applied = Applied::default();
-        while let Some(item) = self.queue.pop_front_if(|item| is_ready(item, committed, self.confirmed_round)) {
+        while let Some(item) = self.next_ready(committed).and_then(|position| self.queue.remove(position)) {
             match item {
                 InFlightItem::Txn { zxid, body, origin } => {
                     let txn = apply_txn(zxid, &body, origin, forwarded, database, now, &mut applied.ended, wake);
@@ -327,7 +371,7 @@ impl InFlight {
         }
         if applied.txns > 0 {
             let last = database.last_zxid();
-            database.timeline.note_time(last, now.steady_ms.cast_signed());
+            database.timeline.note_time(last, now.steady_ms);
         }
         applied
     }
@@ -426,7 +470,8 @@ fn answer_client(
 ) {
     match origin {
         Origin::Claim(connection) if error == ErrorCode::SESSION_MOVED => wake.extend(connection.lock().cut()),
-        Origin::NoClientRecorded | Origin::Claim(_) => {}
+        Origin::Claim(connection) => wake.extend(connection.claim_is_committed()),
+        Origin::NoClientRecorded => {}
         Origin::Connect { connection, session, timeout_ms, heartbeat, read_only, asked_ms } => {
             connection.statistics().count_operation(OpCode::CREATE_SESSION);
             let latency_ms = now.steady_ms.saturating_sub(*asked_ms);

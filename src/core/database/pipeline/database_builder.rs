@@ -89,7 +89,6 @@ impl DatabaseBuilder {
         let tree = self.tree.get_or_insert_with(|| Tree::new(self.options));
         tree.apply(&entry.header, &entry.txn, &mut (), &mut Vec::new());
         self.timeline.note_session(entry);
-        self.timeline.note_time(entry.header.zxid, entry.header.time_ms);
         match entry.txn {
             Txn::CreateSession(timeout_ms) => {
                 self.sessions.insert(entry.header.session, timeout_ms);
@@ -120,8 +119,7 @@ impl DatabaseBuilder {
         self.last_zxid = self.last_zxid.max(zxid);
     }
 
-    pub(super) fn into_parts(mut self) -> (Tree, BTreeMap<SessionId, i32>, TxnTimeline) {
-        self.timeline.interrupt();
+    pub(super) fn into_parts(self) -> (Tree, BTreeMap<SessionId, i32>, TxnTimeline) {
         (self.tree.unwrap_or_else(|| Tree::new(self.options)), self.sessions, self.timeline)
     }
 

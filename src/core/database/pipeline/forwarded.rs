@@ -1,11 +1,13 @@
 //! The requests of a learner's clients that wait for the leader, and those that were in flight when a role ended.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::task::Waker;
 
 use foldhash::fast::FixedState;
-use hashbrown::HashSet;
+use hashbrown::{HashMap, HashSet};
 
+use super::client_connection::ClientConnection;
 use super::commit::{Origin, SyncRequest};
 use super::database::Database;
 use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId, Zxid};
@@ -26,6 +28,9 @@ pub struct ForwardedRequests {
     interrupted: VecDeque<ForwardedRequest>,
     /// The global sessions that have written elsewhere since they last connected to this server or made a claim here.
     moved: HashSet<SessionId, FixedState>,
+    /// The connections that wait for their claims, by session and cxid. They are outside of `queue`, because the leader lets the
+    /// syncs of other clients overtake such a claim.
+    claims: HashMap<(SessionId, i32), Arc<ClientConnection>, FixedState>,
 }
 
 #[derive(Debug)]
@@ -101,6 +106,11 @@ impl ForwardedRequests {
     /// Adds a write that was sent to the leader. `last` was the last proposal at that time, or the beginning of the epoch.
     pub fn push(&mut self, session: SessionId, cxid: i32, last: Zxid, origin: Origin) {
         self.queue.push_back(ForwardedRequest::Write { session, cxid, sent_after: last, origin });
+    }
+
+    /// Adds a claim that was sent to the leader, and that its connection waits for.
+    pub fn push_awaited_claim(&mut self, session: SessionId, cxid: i32, connection: Arc<ClientConnection>) {
+        self.claims.insert((session, cxid), connection);
     }
 
     /// Whether a write of this session has not come back.
@@ -186,6 +196,7 @@ impl ForwardedRequests {
     /// Drops the requests of the present role: their clients are disconnected.
     pub fn abandon(&mut self) {
         self.queue.drain(..).for_each(|request| request.into_origin().abandon());
+        self.claims.clear();
     }
 
     /// Whether the history shows that the session's client has left its connection to this server.
@@ -227,6 +238,11 @@ impl ForwardedRequests {
         now: Now,
         wake: &mut Vec<Waker>,
     ) -> Option<Origin> {
+        if txn.cxid < 0
+            && let Some(connection) = self.claims.remove(&(txn.session, txn.cxid))
+        {
+            return Some(Origin::Claim(connection));
+        }
         let first = self.interrupted.iter().position(|request| matches!(request, ForwardedRequest::Write { .. }));
         if let Some(at) = first.filter(|at| self.interrupted[*at].is_answered_by(txn)) {
             // A write that its connection sent after a sync is in the history. So is everything that the sync had to wait for. The

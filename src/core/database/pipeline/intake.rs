@@ -1,8 +1,9 @@
-//! Takes a connection's requests from the bytes that its client has sent, or lets them wait (`waiting`).
+//! Takes a connection's requests from the bytes that its client has sent, or lets them wait (`stages`).
 //!
 //! The I/O layer gives an [`Intake`] what it has read, and is told how much to read next and when to call again.
 
 mod backlog;
+mod stages;
 mod waiting;
 
 use std::sync::Arc;
@@ -59,6 +60,8 @@ pub struct IntakeContext<'a> {
     pub waker: &'a Waker,
     /// Bytes of output that were taken from the connection and are not sent yet.
     pub unsent: usize,
+    /// Whether the socket has taken output since the last turn.
+    pub has_taken_output: bool,
     /// Gives an empty buffer for many responses.
     pub spare_output: fn() -> Vec<u8>,
 }
@@ -287,7 +290,7 @@ impl IntakeTurn<'_> {
                 self.end_write_turn(now_ms);
             }
             let is_small = length + self.state.waiting_bytes() <= self.context.admission.small_bytes;
-            self.checks_all || has_begun || !is_small && self.write_turn.is_none()
+            self.checks_all || has_begun || self.state.awaits_claim() || !is_small && self.write_turn.is_none()
         } else {
             has_begun || length > large && input.len() >= large / 2
         };

@@ -2,17 +2,19 @@
 //!
 //! Its own zxid does not: the Java client takes that only from responses to requests, so a program that only listens names a zxid
 //! from long ago. But a live session was in contact within about its timeout, except while nothing could expire.
+//!
+//! Only this process's clock is used. The time in a txn is that of its proposal, and its commit can come any time later. So the txns
+//! of a loaded log count as applied when the server begins to serve.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::database::tree::CatchUpWindow;
-use crate::wire::ids::{Epoch, SessionId, Zxid};
+use crate::wire::ids::{SessionId, Zxid};
 use crate::wire::txn::{LogEntry, Txn};
 
 /// A client hears nothing for up to two thirds of its session timeout, and then has one timeout and a tick to reconnect.
-const MISSED_TIMEOUTS: i64 = 2;
+const MISSED_TIMEOUTS: u64 = 2;
 /// The txns of this many ms share a mark.
-const MARK_MS: i64 = 1000;
+const MARK_MS: u64 = 1000;
 /// On a busy server, they cover more than an hour.
 const MARKS_MAX: usize = 4096;
 
@@ -31,9 +33,9 @@ struct TimeMark {
     /// The last txn so far.
     last: Zxid,
     /// The times of the first and the last txn, ms. They can be compared with those of the mark before, unless `is_first`.
-    from_ms: i64,
-    until_ms: i64,
-    /// Whether it is the first after an interruption, or in its epoch.
+    from_ms: u64,
+    until_ms: u64,
+    /// Whether it is the first after an interruption.
     is_first: bool,
 }
 
@@ -48,30 +50,26 @@ impl TxnTimeline {
         }
     }
 
-    /// The txns up to `last` are applied. A running server gives its monotonic clock; while a log is loaded, it is the txn's time.
-    pub fn note_time(&mut self, last: Zxid, time_ms: i64) {
-        let is_interrupted = std::mem::take(&mut self.is_interrupted);
-        let newest = self.marks.back_mut().filter(|mark| !is_interrupted && mark.last.epoch() == last.epoch());
-        let is_first = newest.is_none();
-        if let Some(mark) = newest.filter(|mark| time_ms.saturating_sub(mark.from_ms) < MARK_MS) {
-            (mark.last, mark.until_ms) = (last, mark.until_ms.max(time_ms));
+    /// The txns up to `last` are applied at this time of the monotonic clock.
+    pub fn note_time(&mut self, last: Zxid, now_ms: u64) {
+        let is_first = std::mem::take(&mut self.is_interrupted) || self.marks.is_empty();
+        if !is_first
+            && let Some(mark) = self.marks.back_mut()
+            && now_ms.saturating_sub(mark.from_ms) < MARK_MS
+        {
+            mark.last = last;
+            mark.until_ms = mark.until_ms.max(now_ms);
             return;
         }
         self.marks.drain(..self.marks.len().saturating_sub(MARKS_MAX - 1));
-        self.marks.push_back(TimeMark { last, from_ms: time_ms, until_ms: time_ms, is_first });
+        self.marks.push_back(TimeMark { last, from_ms: now_ms, until_ms: now_ms, is_first });
     }
 
-    /// The txns after `last` count as applied with the next one.
-    pub fn forget_after(&mut self, last: Zxid) {
-        self.marks.truncate(self.marks.partition_point(|mark| mark.last < last) + 1);
-        if let Some(mark) = self.marks.back_mut() {
-            mark.last = mark.last.min(last);
-        }
-    }
-
-    /// The server serves in this epoch. If that has no txn yet, no mark shows the time without a leader before it.
-    pub fn note_epoch(&mut self, epoch: Epoch) {
-        self.is_interrupted |= self.marks.back().is_some_and(|mark| mark.last.epoch() < epoch);
+    /// The server begins to serve, or goes on after a pause, with the txns up to `last`. Sessions may have outlived their timeouts
+    /// until now, so only the time from now on counts.
+    pub fn resume(&mut self, last: Zxid, now_ms: u64) {
+        self.interrupt();
+        self.note_time(last, now_ms);
     }
 
     /// The time until the next txn does not count.
@@ -79,33 +77,33 @@ impl TxnTimeline {
         self.is_interrupted = true;
     }
 
-    /// What a client with this timeout can have missed since the zxid that it names. `local_start` is that of a local session.
+    /// The txn after which a client with this timeout can have missed changes. `seen` is the zxid that it names, and `local_start`
+    /// the start of a local session.
     #[must_use]
-    pub fn window(
+    pub fn missed_since(
         &self,
         seen: Zxid,
         (session, local_start): (SessionId, Option<Zxid>),
         timeout_ms: i32,
         now_ms: u64,
-    ) -> CatchUpWindow {
-        let gap_ms = MISSED_TIMEOUTS * i64::from(timeout_ms);
+    ) -> Zxid {
+        let gap_ms = MISSED_TIMEOUTS * u64::from(timeout_ms.unsigned_abs());
         let start = local_start.or_else(|| self.session_starts.get(&session).copied());
-        let known = self.last_before(now_ms, gap_ms);
-        CatchUpWindow {
-            since: seen.max(start.max(known).unwrap_or_default()),
-            gap_ms: known.is_none().then_some(gap_ms),
-        }
+        let too_old = self.last_before(now_ms, gap_ms);
+        seen.max(start.max(too_old).unwrap_or_default())
     }
 
     /// The last txn that is more than `gap_ms` old; `None` if the marks do not reach back that far. Timeouts begin again after
     /// each interruption, and so does the gap.
-    fn last_before(&self, now_ms: u64, gap_ms: i64) -> Option<Zxid> {
-        let mut end_ms = (!self.is_interrupted).then_some(now_ms.cast_signed());
+    fn last_before(&self, now_ms: u64, gap_ms: u64) -> Option<Zxid> {
+        let mut end_ms = (!self.is_interrupted).then_some(now_ms);
         for mark in self.marks.iter().rev() {
             if end_ms.get_or_insert(mark.until_ms).saturating_sub(mark.until_ms) > gap_ms {
                 return Some(mark.last);
             }
-            end_ms.take_if(|_| mark.is_first);
+            if mark.is_first {
+                end_ms = None;
+            }
         }
         None
     }
@@ -116,16 +114,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_without_a_leader_or_a_process_does_not_count() {
+    fn the_watch_replay_window_excludes_elections_and_downtime() {
         let mut timeline = TxnTimeline::default();
-        (1..=60).for_each(|second| timeline.note_time(Zxid::new(1, second), 1000 * i64::from(second)));
-        timeline.note_epoch(1);
+        (1..=60).for_each(|second| timeline.note_time(Zxid::new(1, second), 1000 * u64::from(second)));
         assert_eq!(timeline.last_before(65_000, 10_000), Some(Zxid::new(1, 54)));
-        timeline.note_epoch(2);
+        timeline.interrupt();
         assert_eq!(timeline.last_before(499_000, 10_000), Some(Zxid::new(1, 49)));
-        timeline.note_time(Zxid::new(2, 1), 500_000);
+        timeline.resume(Zxid::new(1, 60), 500_000);
         assert_eq!(timeline.last_before(505_000, 10_000), Some(Zxid::new(1, 49)));
-        assert_eq!(timeline.last_before(511_000, 10_000), Some(Zxid::new(2, 1)));
+        assert_eq!(timeline.last_before(511_000, 10_000), Some(Zxid::new(1, 60)));
         timeline.interrupt();
         assert_eq!(timeline.last_before(900_000, 10_000), Some(Zxid::new(1, 49)));
         assert_eq!(timeline.last_before(900_000, 60_000), None);

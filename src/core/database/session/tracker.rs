@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::Heartbeat;
 use crate::wire::id_table::{HasId, IdTable};
-use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId};
+use crate::wire::ids::{ConnectionId, LinkId, Now, SessionId, Zxid};
 
 /// [`Sessions::expire`] returns at most this many sessions.
 const SLICE_SESSIONS: usize = 1000;
@@ -54,6 +54,8 @@ pub struct Session {
     pub closing: bool,
     /// Whether the client has moved to a learner, and the log does not show that yet.
     pub needs_claim: bool,
+    /// The last claim that the leader has made for it at an Apache learner; zero if there is none.
+    pub claimed_at: Zxid,
     /// Whether it is older than the leader's epoch, so that it may be at a member which follows an earlier leader.
     pub is_inherited: bool,
     /// Whether its client has connected to a member without leases in this epoch. It may be there whoever the owner is.
@@ -132,6 +134,7 @@ impl Sessions {
                 owner: None,
                 closing: false,
                 needs_claim: false,
+                claimed_at: Zxid::ZERO,
                 is_inherited: false,
                 was_unleased: false,
                 heartbeat: Arc::default(),

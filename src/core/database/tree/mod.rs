@@ -30,7 +30,7 @@ pub use apply::{ChangeListener, TreeChange};
 pub use builder::{ParsedZnodes, SnapshotZnodeError, TreeBuilder};
 pub use java_order::{EphemeralRank, java_order_of_longs, java_order_of_names};
 pub use list_cache::ListState;
-pub use net_changes::{CatchUpWindow, ChangedZnode, MissedEvent, NetChanges};
+pub use net_changes::{ChangedZnode, MissedEvent, NetChanges};
 pub use owner::{TTL_MAX_MS, TtlEncoding, ZnodeOwner};
 pub use quota::{QUOTA_LIMITS, QUOTA_STATS, QuotaLimits, QuotaUsage, is_quota_of_root};
 pub use read::ZnodeRef;

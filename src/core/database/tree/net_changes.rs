@@ -26,15 +26,6 @@ const STEPS_MAX: usize = 100_000;
 /// This many take less time than the request's system calls.
 const FEW_STEPS: usize = 256;
 
-/// What a client can have missed.
-#[derive(Clone, Copy, Debug)]
-pub struct CatchUpWindow {
-    /// The changes after this txn.
-    pub since: Zxid,
-    /// Set if that may be far too early. Of the writes that only the tree shows, it is then those of the last so many ms.
-    pub gap_ms: Option<i64>,
-}
-
 /// What has changed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ChangedZnode<'a> {
@@ -95,17 +86,15 @@ impl Tree {
         self.search(watches, since, FEW_STEPS).steps_left > 0
     }
 
-    /// What the persistent watches of this request have missed, as far as the client `may_see` it.
+    /// What the persistent watches of this request have missed after the txn `since`, as far as the client `may_see` it.
     #[must_use]
     pub fn net_changes<'a>(
         &'a self,
         watches: &SetWatches<'_>,
-        window: CatchUpWindow,
+        since: Zxid,
         may_see: impl FnMut(&MissedEvent<'a>) -> bool,
     ) -> NetChanges<'a> {
-        let mut search = self.search(watches, window.since, STEPS_MAX);
-        window.gap_ms.into_iter().for_each(|gap_ms| search.drop_old_writes(gap_ms));
-        search.finish(may_see)
+        self.search(watches, since, STEPS_MAX).finish(may_see)
     }
 
     fn search(&self, watches: &SetWatches<'_>, since: Zxid, steps: usize) -> ChangeSearch<'_> {
@@ -215,22 +204,6 @@ impl<'a> ChangeSearch<'a> {
                 event,
             });
         }
-    }
-
-    /// Of the writes from before the recent changes, keeps those within `gap_ms` of the newest.
-    fn drop_old_writes(&mut self, gap_ms: i64) {
-        let Tree { nodes, recent, .. } = self.tree;
-        let time_ms = |change: &FoundChange<'_>| match change.znode {
-            ChangedZnode::Existing(id)
-                if change.event != EventType::ChildrenChanged && change.last <= recent.writes_after.0 =>
-            {
-                Some(nodes.stat(id).mtime)
-            }
-            ChangedZnode::Existing(_) | ChangedZnode::Deleted(..) => None,
-        };
-        let (Some(newest_ms), before) = (self.found.iter().filter_map(time_ms).max(), self.found.len()) else { return };
-        self.found.retain(|change| time_ms(change).is_none_or(|at_ms| newest_ms.saturating_sub(at_ms) <= gap_ms));
-        self.is_complete &= self.found.len() == before;
     }
 
     fn finish(mut self, mut may_see: impl FnMut(&MissedEvent<'a>) -> bool) -> NetChanges<'a> {

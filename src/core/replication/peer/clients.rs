@@ -261,6 +261,10 @@ impl Clients {
         if valid {
             let heartbeat = self.admit(now, session, connection.id, timeout_ms);
             core.grant_lease((session, timeout_ms), &heartbeat, asked_ms);
+            // An older leader would make all syncs wait for the claim, and no write is sent again after such a leader anyway.
+            if !matches!(self.upstream, Upstream::Older { .. }) {
+                claim_and_wait(core, session, &connection);
+            }
             core.open_connection(&connection, (session, timeout_ms), heartbeat, read_only);
         } else {
             core.clients.connections.remove(connection.id);
@@ -367,7 +371,17 @@ fn last_proposal(core: &Core) -> Zxid {
     core.log.last.max(Zxid::new(core.role_status.epoch, 0))
 }
 
-/// Has the leader log that the client has reconnected, unless it was asked to before (rule C2 of docs/replication.md).
+/// Has the leader log that the client has reconnected. Its requests wait for that (rule C2 of docs/replication.md).
+fn claim_and_wait(core: &mut Core, session: SessionId, connection: &Arc<ClientConnection>) {
+    if connection.take_claim() {
+        let cxid = core.claim_cxid();
+        connection.await_claim();
+        core.outbox.send_to_leader(&Packet::Request(LearnerRequest::awaited_claim(session, cxid)));
+        core.clients.forwarded.push_awaited_claim(session, cxid, Arc::clone(connection));
+    }
+}
+
+/// Sends a claim ahead of a connection's first write or sync, if it has made none yet: its session is local, or the leader is older.
 fn claim(core: &mut Core, session: SessionId, connection: &Arc<ClientConnection>) {
     if connection.take_claim() {
         let (cxid, last) = (core.claim_cxid(), last_proposal(core));

@@ -364,12 +364,16 @@ impl Leader {
             Packet::Revalidate { .. } if self.is_handing_over() => {}
             Packet::Revalidate { session, timeout_ms } => {
                 let (owner, barrier) = (self.owner(link), self.unleased.barrier);
+                let makes_no_claims = self.learners.get(&link).is_some_and(|learner| !learner.features.is_zkd());
                 let Some(coordinator) = self.coordinator_mut() else { return Ok(()) };
                 if takes_writes && core.log.last < barrier {
                     coordinator.propose_nothing(core, now)?;
                 }
                 core.config.metrics.count(Counter::revalidate_count, 1);
                 let valid = coordinator.revalidate(core, now, owner, (session, timeout_ms));
+                if valid && takes_writes && makes_no_claims {
+                    coordinator.claim_for_learner(core, now, session)?;
+                }
                 self.send_confirmed(core, link, Packet::Revalidated { session, valid });
             }
             // Unknown kinds are ignored once the handshake is over (zab.md 1).

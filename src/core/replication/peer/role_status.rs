@@ -81,6 +81,13 @@ pub struct RoleStatus {
     pub move_verdict: Option<MoveVerdict>,
 }
 
+impl RoleStatus {
+    /// Whether this server serves clients with a quorum, or alone as a standalone server.
+    pub(super) const fn is_writable(&self) -> bool {
+        self.serves && self.mode.has_quorum()
+    }
+}
+
 /// What became of an operator's request for another leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MoveVerdict {

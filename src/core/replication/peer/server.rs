@@ -488,7 +488,9 @@ impl QuorumPeer {
 impl StateMachine for QuorumPeer {
     fn handle(&mut self, now: Now, input: Input) {
         let gap_max_ms = self.watches_time().then(|| self.core.input_gap_max_ms());
-        self.core.pauses.note_input(now, gap_max_ms);
+        if self.core.pauses.note_input(now, gap_max_ms) {
+            self.core.restart_timeline(self.core.role_status.is_writable());
+        }
         if self.core.members.oracle_answer.is_some_and(|answer| answer.has_expired(now))
             && !matches!(input, Input::Oracle(_))
         {

@@ -145,8 +145,15 @@ impl WriteCoordinator {
         // This server may have been deposed since its last confirmation.
         let leased_from_ms = now.steady_ms.min(core.database.read().confirmed_ms());
         core.grant_lease((session, timeout_ms), &tracked.heartbeat, leased_from_ms);
+        let needs_claim = connection.take_claim();
+        if needs_claim {
+            connection.await_claim();
+        }
         core.open_connection(connection, (session, timeout_ms), Arc::clone(&tracked.heartbeat), read_only);
         core.clients.connections.insert(Arc::clone(connection));
+        if needs_claim {
+            self.awaited_claim(core, now, session, Origin::Claim(Arc::clone(connection)))?;
+        }
         Ok(())
     }
 
@@ -185,7 +192,26 @@ impl WriteCoordinator {
         propose(core, prepared, origin)
     }
 
-    /// Makes the claim of one of this server's connections, if it needs one.
+    /// Logs a claim before whose commit the client is not served. So no sync depends on it.
+    fn awaited_claim(&mut self, core: &mut Core, now: Now, session: SessionId, origin: Origin) -> Outcome {
+        let previous = core.log.last;
+        let database = Arc::clone(&core.database);
+        self.claim(core, now, database.read().tree(), session, origin)?;
+        core.log.in_flight.note_claim(previous, core.log.last);
+        Ok(())
+    }
+
+    /// Logs the claim of a client that has moved to an Apache server, which makes none. REVALIDATE is answered after its commit.
+    pub(super) fn claim_for_learner(&mut self, core: &mut Core, now: Now, session: SessionId) -> Outcome {
+        self.awaited_claim(core, now, session, Origin::NoClientRecorded)?;
+        if let Some(tracked) = self.sessions.get_mut(session) {
+            tracked.needs_claim = false;
+            tracked.claimed_at = core.log.last;
+        }
+        Ok(())
+    }
+
+    /// Makes the claim of one of this server's connections, if it has made none yet because its session was local.
     fn claim_here(
         &mut self,
         core: &mut Core,
@@ -367,7 +393,11 @@ impl WriteCoordinator {
             Prepared::Refused(error) => self.prepare.refuse(now, tree, session, cxid, error),
             prepared => prepared,
         };
+        let previous = core.log.last;
         propose(core, prepared, Origin::NoClientRecorded)?;
+        if is_claim(request) && request.is_awaited_claim() {
+            core.log.in_flight.note_claim(previous, core.log.last);
+        }
         if (op, cxid) == (OpCode::CLOSE_SESSION, 0) && self.sessions.get(session).is_some() {
             // An operator has closed the session. Its client must not hear of that before it is committed.
             self.expiring.insert(session, core.log.last);

@@ -210,12 +210,28 @@ pub struct LearnerRequest {
     pub identities: Option<Vec<Identity>>,
 }
 
+/// The path `/` and the version −2.
+const AWAITED_CLAIM_BODY: &[u8] = b"\0\0\0\x01/\xff\xff\xff\xfe";
+
 impl LearnerRequest {
     /// A request that every leader turns into an error txn: to delete the root.
     #[must_use]
     pub const fn failing(session: SessionId, cxid: i32) -> Self {
         let body = Bytes::from_static(b"\0\0\0\x01/\xff\xff\xff\xff");
         Self { session, cxid, op: OpCode::DELETE, body, identities: Some(Vec::new()) }
+    }
+
+    /// Like [`Self::failing`], for a claim that its connection waits for. The version −2 tells the leader that syncs may overtake it.
+    #[must_use]
+    pub const fn awaited_claim(session: SessionId, cxid: i32) -> Self {
+        let body = Bytes::from_static(AWAITED_CLAIM_BODY);
+        Self { session, cxid, op: OpCode::DELETE, body, identities: Some(Vec::new()) }
+    }
+
+    /// Whether this has the content of [`Self::awaited_claim`].
+    #[must_use]
+    pub fn is_awaited_claim(&self) -> bool {
+        self.op == OpCode::DELETE && self.body == AWAITED_CLAIM_BODY
     }
 
     /// A sync that belongs to no client.

@@ -23,6 +23,13 @@ impl ConnectionState {
         matches!(self.phase, ConnectionPhase::Held { .. })
     }
 
+    /// Whether its requests wait until its claim is committed (rule C2 of docs/replication.md).
+    #[must_use]
+    #[inline]
+    pub const fn awaits_claim(&self) -> bool {
+        self.awaits_claim
+    }
+
     /// The activity of the session.
     #[must_use]
     pub const fn heartbeat(&self) -> Option<&Arc<Heartbeat>> {
@@ -48,7 +55,7 @@ impl ClientConnection {
         self.accepts_read_only.store(accepts, Relaxed);
     }
 
-    /// A claim is due before the next write or sync (rule C2 of docs/replication.md).
+    /// The client has reconnected, so a claim is due (rule C2 of docs/replication.md).
     pub fn require_claim(&self) {
         self.needs_claim.store(true, Relaxed);
     }
@@ -56,6 +63,18 @@ impl ClientConnection {
     /// Whether the caller has to make a claim now.
     pub fn take_claim(&self) -> bool {
         self.needs_claim.load(Relaxed) && self.needs_claim.swap(false, Relaxed)
+    }
+
+    /// Lets all requests but pings and logins wait until [`Self::claim_is_committed`]. Call it before the connection opens.
+    pub fn await_claim(&self) {
+        self.lock().awaits_claim = true;
+    }
+
+    /// No write from an earlier connection of the session can take effect any more, so the requests may be handled.
+    pub(in crate::database::pipeline) fn claim_is_committed(&self) -> Option<Waker> {
+        let mut state = self.lock();
+        state.awaits_claim = false;
+        state.take_waker()
     }
 
     /// Sends what was withheld, and answers the reads that have waited for nothing else.

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, BufMut, BytesMut};
 
-use super::waiting::timeout_part;
+use super::waiting::{UnreadPing, timeout_part};
 use super::{Intake, IntakeContext, IntakeTurn, WaitReason, frame_length};
 use crate::database::pipeline::admission::PoolShare;
 use crate::database::pipeline::{ConnectionState, FrameArrival};
@@ -14,8 +14,6 @@ use crate::database::pipeline::{ConnectionState, FrameArrival};
 const PING: [u8; 12] = [0, 0, 0, 8, 255, 255, 255, 254, 0, 0, 0, 11];
 /// The rest of a longer backlog stays in the socket.
 const BYTES_MAX: usize = 64 << 20;
-/// The same for a client that does not read its responses.
-const SLOW_READER_BYTES_MAX: usize = 256 << 10;
 /// During a shorter wait the socket is not read, so that TCP slows a flood down, ms.
 const SHORT_WAIT_MS: u64 = 200;
 
@@ -71,11 +69,11 @@ impl RequestBacklog {
     }
 
     /// How many more bytes it can take now. It asks for more memory if it is full.
-    fn make_room(&mut self, context: &IntakeContext<'_>, bytes_max: usize) -> usize {
+    fn make_room(&mut self, context: &IntakeContext<'_>) -> usize {
         let (used, free) = (self.bytes.len() + self.head.len(), context.admission.small_bytes);
         let memory = self.memory.get_or_insert_with(|| context.admission.backlogs.ask(0, context.waker));
         let allowed = free + memory.amount;
-        if (allowed..bytes_max).contains(&used) && memory.try_grow((2 * used).min(bytes_max) - allowed) {
+        if (allowed..BYTES_MAX).contains(&used) && memory.try_grow((2 * used).min(BYTES_MAX) - allowed) {
             self.bytes.reserve_exact(free + memory.amount - self.bytes.len());
         }
         (free + memory.amount).saturating_sub(used)
@@ -107,7 +105,9 @@ impl Intake {
             let backlog = waiting.backlog.as_ref();
             let is_whole =
                 backlog.map_or(self.input.is_empty(), |backlog| backlog.frame_rest + backlog.head.len() == 0);
-            waiting.deaf.take_if(|_| is_whole);
+            if is_whole {
+                waiting.unread_ping = None;
+            }
         }
     }
 }
@@ -132,16 +132,25 @@ impl IntakeTurn<'_> {
             self.serve_backlog(now_ms);
             return self.listen(reason, now_ms);
         };
-        let is_slow_reader = reason == WaitReason::OwnOutput;
-        let room = backlog.make_room(&self.context, if is_slow_reader { SLOW_READER_BYTES_MAX } else { BYTES_MAX });
-        if backlog.has_ended || room > 0 || is_slow_reader {
-            return if backlog.has_ended { 0 } else { room.min(self.context.admission.large_bytes()) };
+        if backlog.has_ended {
+            return 0;
+        }
+        let room = backlog.make_room(&self.context);
+        if room > 0 {
+            return room.min(self.context.admission.large_bytes());
+        }
+        let quarter_ms = timeout_part(&self.state, 4);
+        if reason == WaitReason::OwnOutput {
+            // The server cannot see the client's pings now. But the socket is full, so it takes output only if the client reads.
+            self.has_heard |= self.context.has_taken_output;
+            self.serve_backlog(now_ms);
+            // The client may be blocked in its own send, so that only memory from another backlog can end the wait.
+            return self.call_again_by(now_ms + quarter_ms / 4 + 1);
         }
         // The client may be sending, and must not suffer because the server does not read.
         self.has_heard = true;
-        waiting.deaf.get_or_insert((now_ms, 0));
+        waiting.unread_ping.get_or_insert(UnreadPing { since_ms: now_ms, requests_released: 0 });
         // After half a timeout without a response, every library has sent a ping. It is answered unseen, as are the next ones.
-        let quarter_ms = timeout_part(&self.state, 4);
         let is_owed = now_ms >= blocked_ms + 2 * quarter_ms;
         backlog.pings += usize::from(is_owed);
         let release_ms = if reason == WaitReason::Rate { waiting.release_ms(&self.state, now_ms) } else { u64::MAX };

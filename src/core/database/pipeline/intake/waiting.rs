@@ -1,19 +1,17 @@
-//! How a request waits (docs/overload.md). It passes, in this order and as far as they apply: its rate limit, the memory to receive
-//! it, `request_throttle_max_requests`, and a turn among the writers or the memory for its response.
+//! What a connection remembers while it waits (docs/overload.md). `stages` has the things that a request waits for, in their order.
 //!
-//! 1. Every wait has a deadline. Then the request goes ahead; memory is overdrawn only by a little.
+//! 1. Every wait for a limit has a deadline. Then the request goes ahead; memory is overdrawn only by a little.
 //! 2. The client's pings are answered meanwhile (`backlog`).
 //! 3. A client that waits for its rate limit or for itself holds nothing. A write in a queue keeps the memory for its own bytes,
 //!    which only writes behind it wait for.
 
 use super::backlog::RequestBacklog;
+use super::stages::{RequestStage, RequestTicket};
 use super::{IntakeTurn, frame_length};
-use crate::database::pipeline::admission::{Overdraft, Pool, PoolShare};
-use crate::database::pipeline::read::unshared_response_bytes;
+use crate::database::pipeline::admission::{Overdraft, PoolShare};
 use crate::database::pipeline::{ConnectionState, LongRead, path_of_request};
-use crate::metrics::{AdvancedSummary, ClientLimit, Counter};
-use crate::wire::proto::{OpCode, OpKind, RequestHeader};
-use std::sync::atomic::Ordering::Relaxed;
+use crate::metrics::{AdvancedSummary, Counter};
+use crate::wire::proto::OpCode;
 
 /// How often a request asks again for memory that has no queue, or that it is overdue for, ms.
 const RETRY_MS: u64 = 20;
@@ -34,6 +32,8 @@ pub enum WaitReason {
     OwnWrites,
     /// Its client does not read the responses.
     OwnOutput,
+    /// Its client has reconnected, and the claim is not committed yet (rule C2 of docs/replication.md).
+    Claim,
     /// `rateLimit`.
     Rate,
     /// `request_throttle_max_requests`.
@@ -49,7 +49,7 @@ pub enum WaitReason {
 pub struct Wait {
     /// The cause.
     pub reason: WaitReason,
-    /// When the next turn is due, ms. `None` if the connection waits for itself.
+    /// When the next turn is due, ms. `None` if the connection waits for itself or for its claim.
     pub deadline_ms: Option<u64>,
 }
 
@@ -65,36 +65,28 @@ pub(super) struct NextRequest<'a> {
 /// The state of a connection whose requests are not simply read and handled. Most connections have none.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
-    ticket: Option<RequestTicket>,
+    pub(super) ticket: Option<RequestTicket>,
     long_read: Option<LongReadTicket>,
     pub(super) backlog: Option<RequestBacklog>,
     /// Since when the connection has waited without a response, ms.
     pub(super) blocked_ms: Option<u64>,
-    /// Since when a ping may be in the socket behind a full backlog, ms, and how many requests were released to get to it.
-    pub(super) deaf: Option<(u64, u32)>,
+    pub(super) unread_ping: Option<UnreadPing>,
     /// Since when its requests have waited for `request_throttle_max_requests`, ms.
     pub(super) throttled_ms: Option<u64>,
     /// How many more bytes belong to a request that is too long.
     pub(super) skip: usize,
 }
 
-/// What one request has passed, and what it holds.
-#[derive(Debug, Default)]
-pub(super) struct RequestTicket {
-    /// When its rate limit lets it go, ms.
-    not_before_ms: u64,
-    /// When it has passed its rate limit, ms.
-    queued_ms: Option<u64>,
-    memory: Option<PoolShare>,
-    /// While it is being received into `memory`: when that began, and when bytes have last arrived, ms.
-    receiving_ms: Option<(u64, u64)>,
-    /// Its place among the outstanding requests. It is given up while the request waits for something else.
-    slot: Option<PoolShare>,
-    has_passed_throttle: bool,
-    turn: Option<PoolShare>,
+/// A ping that may be in the socket behind a full backlog, where the server cannot see it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct UnreadPing {
+    /// Since when the backlog has been full, ms.
+    pub(super) since_ms: u64,
+    /// How many requests were released ahead of their rate limit to get to the ping.
+    pub(super) requests_released: u32,
 }
 
-/// The same for a deferred read.
+/// The progress of a deferred read.
 #[derive(Debug)]
 struct LongReadTicket {
     queued_ms: u64,
@@ -104,25 +96,25 @@ struct LongReadTicket {
 
 /// The deadline of a request in the queues.
 #[derive(Clone, Copy)]
-struct Deadline {
-    at_ms: u64,
-    now_ms: u64,
+pub(super) struct Deadline {
+    pub(super) at_ms: u64,
+    pub(super) now_ms: u64,
 }
 
 impl Deadline {
-    const fn is_over(self) -> bool {
+    pub(super) const fn is_over(self) -> bool {
         self.now_ms >= self.at_ms
     }
 
     /// Whether a share is granted. An overdue request takes a turn in any case, but memory only one at a time.
-    fn grants(self, share: &mut PoolShare, reason: WaitReason) -> Result<(), Wait> {
+    pub(super) fn grants(self, share: &mut PoolShare, reason: WaitReason) -> Result<(), Wait> {
         let overdraft = if reason == WaitReason::Memory { Overdraft::Single } else { Overdraft::Allowed };
         let is_granted = share.is_granted(if self.is_over() { overdraft } else { Overdraft::Refused });
         let deadline_ms = Some(if self.is_over() { self.now_ms + RETRY_MS } else { self.at_ms });
         if is_granted { Ok(()) } else { Err(Wait { reason, deadline_ms }) }
     }
 
-    const fn retry(self) -> Wait {
+    pub(super) const fn retry(self) -> Wait {
         Wait { reason: WaitReason::Memory, deadline_ms: Some(self.now_ms + RETRY_MS) }
     }
 }
@@ -134,7 +126,7 @@ pub(super) fn timeout_part(state: &ConnectionState, divisor: u64) -> u64 {
 
 /// The longest wait for a rate limit, and then for the queues. Clients give up a connection that is silent for two thirds of
 /// their session timeout.
-fn wait_max_ms(state: &ConnectionState) -> u64 {
+pub(super) fn wait_max_ms(state: &ConnectionState) -> u64 {
     timeout_part(state, 3).min(if state.is_clickhouse() { CLICKHOUSE_DELAY_MS } else { u64::MAX })
 }
 
@@ -149,7 +141,7 @@ impl Waiting {
             && self.long_read.is_none()
             && self.backlog.is_none()
             && self.blocked_ms.is_none()
-            && self.deaf.is_none()
+            && self.unread_ping.is_none()
             && self.skip == 0
     }
 
@@ -159,106 +151,34 @@ impl Waiting {
         let (since_ms, heard_ms) =
             self.backlog.as_ref().map_or((now_ms, now_ms), |backlog| (backlog.since_ms, backlog.heard_ms));
         let for_clickhouse = if state.is_clickhouse() { since_ms + CLICKHOUSE_DELAY_MS } else { u64::MAX };
-        let for_unseen_ping = self.deaf.map_or(u64::MAX, |(since_ms, _)| since_ms + timeout_part(state, 5));
+        let for_unseen_ping = self.unread_ping.map_or(u64::MAX, |ping| ping.since_ms + timeout_part(state, 5));
         for_clickhouse.min(for_unseen_ping).min(heard_ms + timeout_part(state, 2))
     }
 
     /// The next request is handled.
     pub(super) fn end_wait(&mut self, state: &ConnectionState, now_ms: u64) -> Option<RequestTicket> {
         self.blocked_ms = None;
-        self.deaf.take_if(|(since_ms, released)| {
-            *released += u32::from(now_ms >= *since_ms + timeout_part(state, 5));
-            *released >= RELEASED_REQUESTS
-        });
+        if let Some(ping) = &mut self.unread_ping
+            && now_ms >= ping.since_ms + timeout_part(state, 5)
+        {
+            ping.requests_released += 1;
+            if ping.requests_released >= RELEASED_REQUESTS {
+                self.unread_ping = None;
+            }
+        }
         self.ticket.take()
     }
 }
 
 impl IntakeTurn<'_> {
-    /// Takes a request as far as it can go now. If it is incomplete, success means that it may be received.
-    #[inline(never)]
-    pub(super) fn admit(&mut self, next: &NextRequest<'_>, now_ms: u64) -> Result<(), Wait> {
-        let is_limited =
-            |op: OpCode| op.kind() != OpKind::Connection && ![OpCode::PING, OpCode::CLOSE_SESSION].contains(&op);
-        let request =
-            RequestHeader::decode(next.start).ok().filter(|(_, header)| self.state.is_open() && is_limited(header.op));
-        let is_write = request.is_some_and(|(_, header)| header.op.kind() == OpKind::Write);
-        let is_new = self.intake.waiting.as_ref().is_none_or(|waiting| !waiting.has_begun());
-        let delay_ms = if is_new && request.is_some() { self.charge_rate(next, is_write, now_ms) } else { 0 };
-        let (context, waiting) = (self.context, &mut **self.intake.waiting.get_or_insert_default());
-        let release_ms = waiting.release_ms(&self.state, now_ms);
-        let ticket = waiting
-            .ticket
-            .get_or_insert_with(|| RequestTicket { not_before_ms: now_ms + delay_ms, ..RequestTicket::default() });
-        let not_before_ms = ticket.not_before_ms.min(release_ms);
-        if ticket.queued_ms.is_none() && now_ms < not_before_ms {
-            return Err(Wait { reason: WaitReason::Rate, deadline_ms: Some(not_before_ms) });
-        }
-        let deadline = Deadline { at_ms: *ticket.queued_ms.get_or_insert(now_ms) + wait_max_ms(&self.state), now_ms };
-        let wait_in = |pool: &Pool, share: &mut Option<PoolShare>, amount, reason| {
-            deadline.grants(share.get_or_insert_with(|| pool.ask(amount, context.waker)), reason)
-        };
-        let (admission, unread) = (context.admission, &context.connection.statistics().unread);
-        if next.start.len() < next.length {
-            let pool = if is_write { &admission.write_memory } else { &admission.read_memory };
-            wait_in(pool, &mut ticket.memory, next.length, WaitReason::Memory)?;
-            ticket.receiving_ms.get_or_insert((now_ms, now_ms));
-            return Ok(());
-        }
-        ticket.receiving_ms = None;
-        ticket.memory.take_if(|_| !is_write);
-        let Some((body, header)) = request else { return Ok(()) };
-        if context.limits.throttles() && !ticket.has_passed_throttle {
-            let (metrics, is_new) = (self.database.metrics(), ticket.slot.is_none());
-            wait_in(&admission.outstanding, &mut ticket.slot, 1, WaitReason::Throttle).inspect_err(|_| {
-                waiting.throttled_ms.get_or_insert(now_ms);
-                metrics.count(Counter::request_throttle_wait_count, is_new.into());
-            })?;
-            // Apache counts each of its sleeps.
-            let waited_ms = now_ms + wait_max_ms(&self.state) - deadline.at_ms;
-            metrics.count(Counter::request_throttle_wait_count, waited_ms / context.limits.settings.throttle.stall_ms);
-            ticket.has_passed_throttle = true;
-        }
-        let admitted = if !is_write {
-            let bytes = || unshared_response_bytes(self.database, unread, header.op, body);
-            let has_room = !unread.is_tight() || unread.find_room(bytes(), deadline.is_over());
-            if has_room { Ok(()) } else { Err(deadline.retry()) }
-        } else if self.write_turn.is_none() && next.length + self.state.waiting_bytes() > admission.small_bytes {
-            if ticket.turn.is_none() {
-                admission.writes.set_flush_latency(context.connection.statistics().flush_latency_ms.load(Relaxed));
-            }
-            wait_in(
-                &admission.writes,
-                &mut ticket.turn,
-                next.arrived.min(admission.window_bytes_min()),
-                WaitReason::Turn,
-            )
-            .map(|()| self.write_turn = ticket.turn.take().map(|turn| (turn, 0)))
-        } else {
-            Ok(())
-        };
-        admitted.inspect_err(|_| ticket.slot = None)
-    }
-
-    /// Counts a request towards the rate limits. Returns how long it has to wait.
-    fn charge_rate(&self, next: &NextRequest<'_>, is_write: bool, now_ms: u64) -> u64 {
-        let (rates, client) = (&self.context.limits.rates, (&**self.database.auth(), self.state.identities()));
-        let times = (now_ms, wait_max_ms(&self.state));
-        let Some((delay_ms, rule)) = rates.charge(client, is_write.then_some(next.length), times) else { return 0 };
-        if self.database.overload().reach(ClientLimit::Rate) {
-            warn!(
-                client = %self.context.connection.address(), session = %self.state.session(), path = path_of_request(next.start),
-                rule, delay_ms, "a client exceeds its rateLimit"
-            );
-        }
-        delay_ms
-    }
-
     /// The write that was just received counts towards `request_throttle_max_requests` until it is answered.
     pub(super) fn count_outstanding(&mut self, ticket: Option<RequestTicket>) {
         if let Some(write) = self.context.limits.throttles().then(|| self.state.last_write()).flatten() {
             let ask = || self.context.admission.outstanding.ask(1, self.context.waker);
-            write.slot.insert(ticket.and_then(|ticket| ticket.slot).unwrap_or_else(ask)).is_granted(Overdraft::Allowed);
+            write
+                .slot
+                .insert(ticket.and_then(|ticket| ticket.passed.slot).unwrap_or_else(ask))
+                .is_granted(Overdraft::Allowed);
         }
     }
 
@@ -361,7 +281,7 @@ impl IntakeTurn<'_> {
 
     /// Makes room for the rest of a frame that has its memory, and returns that number of bytes.
     pub(super) fn reserve_large_frame(&mut self) -> Option<usize> {
-        self.intake.waiting.as_ref()?.ticket.as_ref()?.receiving_ms?;
+        let RequestStage::Receiving { .. } = self.intake.waiting.as_ref()?.ticket.as_ref()?.stage else { return None };
         let input = &mut self.intake.input;
         let whole = 4 + usize::try_from(frame_length(input)?).ok()?;
         if input.capacity() < whole {
@@ -371,16 +291,19 @@ impl IntakeTurn<'_> {
         whole.checked_sub(input.len())
     }
 
-    /// The same. A client that is too slow to send the frame is disconnected if others wait for the memory. With Apache, its
-    /// session would expire after one timeout.
+    /// Like [`Self::reserve_large_frame`]. A client that is too slow to send the frame is disconnected if others wait for the memory.
+    /// With Apache, its session would expire after one timeout.
     fn receive_large_frame(&mut self, now_ms: u64) -> Option<usize> {
         let missing = self.reserve_large_frame()?;
-        let ticket = self.intake.waiting.as_mut()?.ticket.as_mut()?;
-        let (began_ms, heard_ms) = ticket.receiving_ms.as_mut()?;
-        *heard_ms = if self.has_heard { now_ms } else { *heard_ms };
-        let until_ms = (*heard_ms + SENDER_PAUSE_MS).min(*began_ms + timeout_part(&self.state, 1).max(SENDER_PAUSE_MS));
+        let stage = &mut self.intake.waiting.as_mut()?.ticket.as_mut()?.stage;
+        let RequestStage::Receiving { memory, began_ms, heard_ms } = stage else { return None };
+        if self.has_heard {
+            *heard_ms = now_ms;
+        }
+        let whole_ms_max = timeout_part(&self.state, 1).max(SENDER_PAUSE_MS);
+        let until_ms = (*heard_ms + SENDER_PAUSE_MS).min(*began_ms + whole_ms_max);
         self.outcome.due_ms = Some(if now_ms < until_ms { until_ms } else { now_ms + SENDER_PAUSE_MS / 3 });
-        if now_ms >= until_ms && ticket.memory.as_ref()?.is_wanted() {
+        if now_ms >= until_ms && memory.is_wanted() {
             warn!(
                 client = %self.context.connection.address(), path = self.intake.input.get(4..).and_then(path_of_request),
                 bytes = frame_length(&self.intake.input),

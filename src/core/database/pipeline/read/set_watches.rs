@@ -7,7 +7,7 @@ use crate::database::auth::PathAccess;
 use crate::database::pipeline::Database;
 use crate::database::pipeline::activity::cut;
 use crate::database::pipeline::client_connection::{ConnectionState, ReadRequest};
-use crate::database::tree::{CatchUpWindow, ChangedZnode, MissedEvent, NetChanges, StoredStat};
+use crate::database::tree::{ChangedZnode, MissedEvent, NetChanges, StoredStat};
 use crate::database::watch::WantedWatch::{self, Child, Creation, Data, Lasting};
 use crate::metrics::ClientLimit;
 use crate::wire::ids::Zxid;
@@ -15,15 +15,15 @@ use crate::wire::path;
 use crate::wire::proto::AddWatchMode::{Persistent, PersistentRecursive};
 use crate::wire::proto::{AclBytes, EventType, OpCode, Perms, Request, SetWatches, put_event};
 
-/// What the persistent watches of a request can have missed; `None` if they do not catch up.
-fn window(database: &Database, state: &ConnectionState, wanted: &SetWatches<'_>, now_ms: u64) -> Option<CatchUpWindow> {
+/// The txn after which the persistent watches of a request can have missed changes; `None` if they do not catch up.
+fn missed_since(database: &Database, state: &ConnectionState, wanted: &SetWatches<'_>, now_ms: u64) -> Option<Zxid> {
     let has_watches = !(wanted.persistent.is_empty() && wanted.persistent_recursive.is_empty());
     (database.settings().watches_catch_up && has_watches && wanted.relative_zxid > Zxid::ZERO).then(|| {
         let timeout_ms = database.sessions().get(&state.session()).map_or(0, |ms| *ms).max(state.timeout_ms());
         // A local session that was upgraded is older than its txn.
         let unknown = database.settings().quorum.local_sessions.then_some(Zxid::ZERO);
         let start = state.heartbeat().and_then(|heartbeat| heartbeat.local_start()).or(unknown);
-        database.timeline.window(wanted.relative_zxid, (state.session(), start), timeout_ms, now_ms)
+        database.timeline.missed_since(wanted.relative_zxid, (state.session(), start), timeout_ms, now_ms)
     })
 }
 
@@ -31,8 +31,8 @@ fn window(database: &Database, state: &ConnectionState, wanted: &SetWatches<'_>,
 pub(crate) fn restores_much(database: &Database, state: &ConnectionState, request: &ReadRequest<'_>) -> bool {
     let decoded = (request.header.op == OpCode::SET_WATCHES2).then(|| Request::decode(request.header.op, request.body));
     let Some(Ok((_, Request::SetWatches(wanted)))) = decoded else { return false };
-    let window = window(database, state, &wanted, request.received_ms);
-    window.is_some_and(|window| !database.tree().has_few_changes(&wanted, window.since))
+    let since = missed_since(database, state, &wanted, request.received_ms);
+    since.is_some_and(|since| !database.tree().has_few_changes(&wanted, since))
 }
 
 impl ReadContext<'_> {
@@ -63,8 +63,8 @@ impl ReadContext<'_> {
         for (paths, mode) in [(&wanted.persistent, Persistent), (&wanted.persistent_recursive, PersistentRecursive)] {
             paths.iter().for_each(|path| restore(state, path, Lasting { mode, is_absent: tree.find(path).is_none() }));
         }
-        let Some(window) = window(database, state, wanted, now_ms) else { return };
-        if (hurries || !self.catch_up(state, wanted, window)) && database.overload().reach(ClientLimit::Replay) {
+        let Some(since) = missed_since(database, state, wanted, now_ms) else { return };
+        if (hurries || !self.catch_up(state, wanted, since)) && database.overload().reach(ClientLimit::Replay) {
             let path = wanted.persistent_recursive.iter().chain(&wanted.persistent).next().map(|path| cut(path));
             let reason =
                 if hurries { "too many clients are catching up" } else { "this server cannot replay them all" };
@@ -76,7 +76,7 @@ impl ReadContext<'_> {
     }
 
     /// Sends what watching would have told the client. Returns whether that was all.
-    fn catch_up(&self, state: &mut ConnectionState, wanted: &SetWatches<'_>, window: CatchUpWindow) -> bool {
+    fn catch_up(&self, state: &mut ConnectionState, wanted: &SetWatches<'_>, since: Zxid) -> bool {
         let (tree, auth, mut is_sure) = (self.database.tree(), self.database.auth(), true);
         let could_read = |acl| auth.allows(AclBytes::from_valid_bytes(acl), Perms(0), Perms::READ, self.identities);
         let named: BTreeSet<_> = wanted.persistent_recursive.iter().chain(&wanted.persistent).map(|at| &**at).collect();
@@ -85,7 +85,7 @@ impl ReadContext<'_> {
             let mut parents = lists.take_while(|(_, child)| !named.contains(child)).map(|(at, _)| tree.find(at));
             parents.all(|parent| parent.is_some_and(|parent| self.is_allowed(parent, Perms::READ)))
         };
-        let NetChanges { mut events, is_complete } = tree.net_changes(wanted, window, |missed| match missed.znode {
+        let NetChanges { mut events, is_complete } = tree.net_changes(wanted, since, |missed| match missed.znode {
             _ if auth.hides(self.identities, &missed.path, PathAccess::of_event(missed.event)) => false,
             ChangedZnode::Deleted(_, acl) => acl.is_none_or(could_read),
             ChangedZnode::Existing(id) if !self.is_allowed(tree.znode(id), Perms::READ) => false,

@@ -112,6 +112,9 @@ impl Core {
             let is_local = || held.local.as_ref().is_some_and(|local| local.is_here(session, connection.id));
             if state.phase() == ConnectionPhase::Closing {
                 closing.push(connection.id);
+            } else if state.awaits_claim() {
+                // The next leader may not have the claim. The client reconnects, and makes a new one.
+                continue;
             } else if state.is_open() && (database.sessions().contains_key(&session) || is_local()) {
                 let until_ms = from_ms + u64::try_from(state.timeout_ms()).unwrap_or(0) / TIMEOUT_DIVISOR;
                 held.deadlines

@@ -151,7 +151,14 @@ impl Core {
 
     /// What a sync that arrives now has to wait for, on the server that orders writes.
     pub(crate) fn sync_barrier(&self, round: u64) -> SyncBarrier {
-        SyncBarrier { after: self.log.last.max(self.log.committed), round }
+        let after = self.log.last.max(self.log.committed);
+        SyncBarrier { after, round, overtakes_claims: self.has_only_claims_in_flight() }
+    }
+
+    /// Whether this leader waits for the commit of claims, and of nothing else. No client has asked for a write then, so a stalled disk
+    /// must delay only the clients that have reconnected.
+    pub(crate) fn has_only_claims_in_flight(&self) -> bool {
+        self.log.in_flight.has_only_claims(self.log.committed, self.log.last)
     }
 
     /// Applies the whole log, committed or not. Only held clients may be connected: what it sends them is withheld.

@@ -125,7 +125,6 @@ impl Core {
         core.note_committed(committed);
         core.doubt_outdated_record();
         core.infer_committed();
-        core.forget_times_of_proposals();
         core.recover_members(now);
         core.fit_data_limit_to_tree();
         core
@@ -209,8 +208,8 @@ impl Core {
         if role_status.epoch > 0 {
             self.forget_reported();
         }
-        if role_status.epoch > self.role_status.epoch {
-            self.database.write().timeline.note_epoch(role_status.epoch);
+        if role_status.is_writable() != self.role_status.is_writable() {
+            self.restart_timeline(role_status.is_writable());
         }
         self.role_status = RoleStatus {
             membership: self.members.membership.clone(),
@@ -221,6 +220,18 @@ impl Core {
             ..role_status
         };
         self.outbox.push(Output::RoleStatus(Arc::new(self.role_status.clone())));
+    }
+
+    /// Sessions cannot expire while this server does not serve or stands still, so that time makes no txn too old to be replayed
+    /// to persistent watches.
+    pub(super) fn restart_timeline(&self, serves: bool) {
+        let mut database = self.database.write();
+        let last = database.last_zxid();
+        if serves {
+            database.timeline.resume(last, self.pauses.last_input_ms());
+        } else {
+            database.timeline.interrupt();
+        }
     }
 
     /// Reports what became of a move of the leader that was asked for here.

@@ -19,12 +19,14 @@ pub(crate) struct Pauses {
 }
 
 impl Pauses {
-    /// An input is handled. If the one before is more than `gap_max_ms` ago, the server has paused.
-    pub(crate) fn note_input(&mut self, now: Now, gap_max_ms: Option<u64>) {
-        if gap_max_ms.is_some_and(|max| now.steady_ms.saturating_sub(self.last_input_ms) > max) {
+    /// An input is handled. If the one before is more than `gap_max_ms` ago, the server has paused. Returns whether it has.
+    pub(crate) fn note_input(&mut self, now: Now, gap_max_ms: Option<u64>) -> bool {
+        let has_paused = gap_max_ms.is_some_and(|max| now.steady_ms.saturating_sub(self.last_input_ms) > max);
+        if has_paused {
             self.note_pause(now);
         }
         self.last_input_ms = now.steady_ms;
+        has_paused
     }
 
     /// The server has not been listening until now.
@@ -57,7 +59,9 @@ mod tests {
 
     fn after_inputs_at(times: impl IntoIterator<Item = u64>) -> Pauses {
         let mut pauses = Pauses::default();
-        times.into_iter().for_each(|steady_ms| pauses.note_input(Now { steady_ms, wall_ms: 0 }, Some(500)));
+        for steady_ms in times {
+            pauses.note_input(Now { steady_ms, wall_ms: 0 }, Some(500));
+        }
         pauses
     }
 

@@ -228,15 +228,6 @@ impl Core {
     pub(crate) fn take_truncated(&mut self, now: Now, restored: ReloadedDatabase) {
         self.install(now, restored.load, restored.history);
         self.log.durable = restored.durable;
-        self.forget_times_of_proposals();
-    }
-
-    /// After the log was loaded: txns that are not known to be committed may be new to every client, however old they are. If Apache
-    /// has written the last epoch, nothing is known of its commits, and all of it would be replayed to persistent watches.
-    pub(super) fn forget_times_of_proposals(&self) {
-        if self.provenance.record.epochs.starts().iter().any(|start| start.epoch == self.log.last.epoch()) {
-            self.database.write().timeline.forget_after(self.provenance.known_committed);
-        }
     }
 
     /// Replaces the database, and drops the txns that it has not applied.

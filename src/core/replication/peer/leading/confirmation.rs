@@ -30,7 +30,7 @@ pub(super) struct Confirmation {
     syncs: VecDeque<(SyncBarrier, LinkId)>,
     /// Responses that grant leases, each with its round.
     leases: VecDeque<(u64, LinkId, Packet)>,
-    /// The responses that also wait for a commit: of an expiry, or of the barrier of rule C7.
+    /// The responses that also wait for a commit: of an expiry, of a claim, or of the barrier of rule C7.
     after_expiry: BTreeMap<Zxid, Vec<(LinkId, Packet)>>,
 }
 
@@ -139,7 +139,9 @@ impl Leader {
         while let Some((_, link, response)) = self.confirmation.leases.pop_front_if(|(round, ..)| *round <= confirmed) {
             let expiry = if let Packet::Revalidated { session, .. } = &response {
                 let expiry = self.coordinator().and_then(|coordinator| coordinator.expiring.get(session).copied());
-                expiry.max(Some(self.unleased.barrier))
+                let tracked = self.coordinator().and_then(|coordinator| coordinator.sessions.get(*session));
+                let claim = tracked.map(|tracked| tracked.claimed_at);
+                expiry.max(claim).max(Some(self.unleased.barrier))
             } else {
                 self.learners.get(&link).map(|learner| learner.last_expiry)
             };

@@ -53,13 +53,16 @@ impl Leader {
 
     /// If all voters are connected and no quorum can flush, no other leader could commit either. So this one keeps its followers,
     /// and reads go on (F3). An Apache follower may have lost an ACK, which only a new connection repairs.
+    /// While only claims wait for the disks, a voter may be absent: giving up the others would stop the reads for no write.
     pub(super) fn excuse_common_stall(&mut self, core: &Core, now: Now) {
         let follows = |sid| {
             self.learners.values().any(|one| one.follower() == Some(sid) && one.is_serving() && one.features.is_zkd())
         };
+        let is_absent = |sid| self.learners.values().all(|one| one.sid != Some(sid));
+        let has_only_claims = core.has_only_claims_in_flight();
         if core.oracle() == Oracle::Absent
             && core.membership().pending().is_none()
-            && core.members().voters().all(|sid| sid == core.me() || follows(sid))
+            && core.members().voters().all(|sid| sid == core.me() || follows(sid) || has_only_claims && is_absent(sid))
         {
             self.learners
                 .values_mut()

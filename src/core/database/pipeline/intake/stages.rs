@@ -1,0 +1,273 @@
+//! The stages that a request passes before it is handled (docs/overload.md). Each stage is one thing that it can wait for, and
+//! one function. A request skips the stages that do not apply to it, and most requests skip all (`IntakeTurn::next_request`).
+//!
+//! ```text
+//!  AwaitingClaim ──► RateLimited ──┬────────────── it has arrived whole ──────────────┐
+//!                                  └──► AwaitingMemory ──► Receiving ─────────────────┤
+//!       ┌─────────────────────────────────────────────────────────────────────────────┘
+//!       └──► Throttled ──┬── a read ───► AwaitingResponseRoom ──┬──► Admitted
+//!                        └── a write ──► AwaitingTurn ──────────┘
+//! ```
+//!
+//! A stage owns the share of a pool that it waits for. So a request that waits for its claim or its rate limit holds nothing.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::waiting::{Deadline, NextRequest, wait_max_ms};
+use super::{IntakeTurn, Wait, WaitReason};
+use crate::database::pipeline::admission::PoolShare;
+use crate::database::pipeline::path_of_request;
+use crate::database::pipeline::read::unshared_response_bytes;
+use crate::metrics::{ClientLimit, Counter};
+use crate::wire::proto::{OpCode, OpKind, RequestHeader};
+
+/// What a request waits for. Times are on the monotonic clock.
+#[derive(Debug)]
+pub(super) enum RequestStage {
+    /// The commit of the connection's claim (rule C2 of docs/replication.md).
+    AwaitingClaim,
+    /// The end of the delay that `rateLimit` has given it.
+    RateLimited { until_ms: u64 },
+    /// The memory into which the rest of a large request is read.
+    AwaitingMemory { memory: PoolShare },
+    /// The client, which is sending that rest. `heard_ms` is when bytes last arrived.
+    Receiving { memory: PoolShare, began_ms: u64, heard_ms: u64 },
+    /// A place among the `request_throttle_max_requests`, for which it has waited since `since_ms`. `None` before it has asked.
+    Throttled { slot: Option<PoolShare>, since_ms: u64 },
+    /// Room for a read's response, below `unreadAnswersMaxBytes`.
+    AwaitingResponseRoom,
+    /// A part of the write window. `None` before it has asked.
+    AwaitingTurn { turn: Option<PoolShare> },
+    /// Nothing: it is handled now.
+    Admitted,
+}
+
+/// The progress of the first request of a connection.
+#[derive(Debug)]
+pub(super) struct RequestTicket {
+    pub(super) stage: RequestStage,
+    pub(super) passed: PassedStages,
+}
+
+/// What a request keeps from the stages that it has passed.
+#[derive(Debug, Default)]
+pub(super) struct PassedStages {
+    /// When it passed its rate limit. All later stages share one deadline, which counts from then.
+    queued_ms: u64,
+    /// The memory of a large write's own bytes. Only writes behind it wait for that.
+    _memory: Option<PoolShare>,
+    /// Its place among the outstanding requests, unless it had to wait again after getting it.
+    pub(super) slot: Option<PoolShare>,
+}
+
+/// The result of one stage's function.
+enum Step {
+    /// The request enters this stage at once.
+    Enter(RequestStage),
+    /// The request stays in this stage, and the connection waits.
+    Stay(RequestStage, Wait),
+    /// The request stays in this stage, and the connection reads more of it.
+    Read(RequestStage),
+}
+
+/// The request that is being admitted.
+struct Candidate<'a> {
+    frame: &'a NextRequest<'a>,
+    /// `None` for pings and logins, and for frames that open a session or do not decode. These wait for nothing but memory.
+    op: Option<OpCode>,
+    body: &'a [u8],
+    now_ms: u64,
+}
+
+impl Candidate<'_> {
+    /// Whether rates and queues apply. A session has to end even if its client is over every limit.
+    fn is_limited(&self) -> bool {
+        self.op.is_some_and(|op| op != OpCode::CLOSE_SESSION)
+    }
+
+    fn is_limited_write(&self) -> bool {
+        self.is_limited() && self.op.is_some_and(|op| op.kind() == OpKind::Write)
+    }
+
+    fn is_complete(&self) -> bool {
+        self.frame.start.len() == self.frame.length
+    }
+}
+
+impl IntakeTurn<'_> {
+    /// Takes a request as far as it can go now. If it is incomplete, success means that it may be received.
+    #[inline(never)]
+    pub(super) fn admit(&mut self, frame: &NextRequest<'_>, now_ms: u64) -> Result<(), Wait> {
+        let request = self.candidate(frame, now_ms);
+        let ticket = self.intake.waiting.get_or_insert_default().ticket.take();
+        let RequestTicket { mut stage, mut passed } = ticket
+            .unwrap_or_else(|| RequestTicket { stage: RequestStage::AwaitingClaim, passed: PassedStages::default() });
+        let (stage, result) = loop {
+            let step = match stage {
+                RequestStage::AwaitingClaim => self.await_claim(&request),
+                RequestStage::RateLimited { until_ms } => self.await_rate(&request, &mut passed, until_ms),
+                RequestStage::AwaitingMemory { memory } => self.await_memory(&request, &mut passed, memory),
+                RequestStage::Receiving { memory, .. } if request.is_complete() => {
+                    end_receiving(&request, &mut passed, memory)
+                }
+                RequestStage::Receiving { .. } => Step::Read(stage),
+                RequestStage::Throttled { slot, since_ms } => self.await_slot(&request, &mut passed, slot, since_ms),
+                RequestStage::AwaitingResponseRoom => self.await_response_room(&request, &passed),
+                RequestStage::AwaitingTurn { turn } => self.await_turn(&request, &passed, turn),
+                RequestStage::Admitted => break (stage, Ok(())),
+            };
+            match step {
+                Step::Enter(next) => stage = next,
+                Step::Read(stage) => break (stage, Ok(())),
+                Step::Stay(stage, wait) => {
+                    // A request that waits is not outstanding, and must not keep others from being so.
+                    passed.slot = None;
+                    break (stage, Err(wait));
+                }
+            }
+        };
+        self.intake.waiting.get_or_insert_default().ticket = Some(RequestTicket { stage, passed });
+        result
+    }
+
+    fn candidate<'a>(&self, frame: &'a NextRequest<'a>, now_ms: u64) -> Candidate<'a> {
+        let mut request = Candidate { frame, op: None, body: &[], now_ms };
+        if self.state.is_open()
+            && let Ok((body, header)) = RequestHeader::decode(frame.start)
+            && header.op != OpCode::PING
+            && header.op.kind() != OpKind::Connection
+        {
+            request.op = Some(header.op);
+            request.body = body;
+        }
+        request
+    }
+
+    fn deadline(&self, request: &Candidate<'_>, passed: &PassedStages) -> Deadline {
+        Deadline { at_ms: passed.queued_ms + wait_max_ms(&self.state), now_ms: request.now_ms }
+    }
+
+    /// This wait has no deadline: like a write, the claim is committed or the connection is closed.
+    fn await_claim(&self, request: &Candidate<'_>) -> Step {
+        if request.op.is_some() && self.state.awaits_claim() {
+            return Step::Stay(RequestStage::AwaitingClaim, Wait { reason: WaitReason::Claim, deadline_ms: None });
+        }
+        let delay_ms = if request.is_limited() { self.charge_rate(request) } else { 0 };
+        Step::Enter(RequestStage::RateLimited { until_ms: request.now_ms + delay_ms })
+    }
+
+    /// Counts a request towards the rate limits. Returns how long it has to wait.
+    fn charge_rate(&self, request: &Candidate<'_>) -> u64 {
+        let client = (&**self.database.auth(), self.state.identities());
+        let write_bytes = request.is_limited_write().then_some(request.frame.length);
+        let times = (request.now_ms, wait_max_ms(&self.state));
+        let Some((delay_ms, rule)) = self.context.limits.rates.charge(client, write_bytes, times) else { return 0 };
+        if self.database.overload().reach(ClientLimit::Rate) {
+            warn!(
+                client = %self.context.connection.address(), session = %self.state.session(),
+                path = path_of_request(request.frame.start), rule, delay_ms, "a client exceeds its rateLimit"
+            );
+        }
+        delay_ms
+    }
+
+    fn await_rate(&mut self, request: &Candidate<'_>, passed: &mut PassedStages, until_ms: u64) -> Step {
+        let now_ms = request.now_ms;
+        let release_ms = self.intake.waiting.get_or_insert_default().release_ms(&self.state, now_ms);
+        let due_ms = until_ms.min(release_ms);
+        if now_ms < due_ms {
+            let wait = Wait { reason: WaitReason::Rate, deadline_ms: Some(due_ms) };
+            return Step::Stay(RequestStage::RateLimited { until_ms }, wait);
+        }
+        passed.queued_ms = now_ms;
+        if request.is_complete() {
+            return Step::Enter(RequestStage::Throttled { slot: None, since_ms: now_ms });
+        }
+        let admission = self.context.admission;
+        let pool = if request.is_limited_write() { &admission.write_memory } else { &admission.read_memory };
+        Step::Enter(RequestStage::AwaitingMemory { memory: pool.ask(request.frame.length, self.context.waker) })
+    }
+
+    fn await_memory(&self, request: &Candidate<'_>, passed: &mut PassedStages, mut memory: PoolShare) -> Step {
+        if request.is_complete() {
+            return end_receiving(request, passed, memory);
+        }
+        let now_ms = request.now_ms;
+        match self.deadline(request, passed).grants(&mut memory, WaitReason::Memory) {
+            Ok(()) => Step::Read(RequestStage::Receiving { memory, began_ms: now_ms, heard_ms: now_ms }),
+            Err(wait) => Step::Stay(RequestStage::AwaitingMemory { memory }, wait),
+        }
+    }
+
+    fn await_slot(
+        &mut self,
+        request: &Candidate<'_>,
+        passed: &mut PassedStages,
+        slot: Option<PoolShare>,
+        since_ms: u64,
+    ) -> Step {
+        if !request.is_limited() {
+            return Step::Enter(RequestStage::Admitted);
+        }
+        if self.context.limits.throttles() {
+            let metrics = self.database.metrics();
+            let is_first_attempt = slot.is_none();
+            let mut slot = slot.unwrap_or_else(|| self.context.admission.outstanding.ask(1, self.context.waker));
+            if let Err(wait) = self.deadline(request, passed).grants(&mut slot, WaitReason::Throttle) {
+                self.intake.waiting.get_or_insert_default().throttled_ms.get_or_insert(request.now_ms);
+                metrics.count(Counter::request_throttle_wait_count, is_first_attempt.into());
+                return Step::Stay(RequestStage::Throttled { slot: Some(slot), since_ms }, wait);
+            }
+            // Apache counts each of its sleeps.
+            let sleeps = (request.now_ms - since_ms) / self.context.limits.settings.throttle.stall_ms;
+            metrics.count(Counter::request_throttle_wait_count, sleeps);
+            passed.slot = Some(slot);
+        }
+        if request.is_limited_write() {
+            Step::Enter(RequestStage::AwaitingTurn { turn: None })
+        } else {
+            Step::Enter(RequestStage::AwaitingResponseRoom)
+        }
+    }
+
+    fn await_response_room(&self, request: &Candidate<'_>, passed: &PassedStages) -> Step {
+        let unread = &self.context.connection.statistics().unread;
+        if let Some(op) = request.op
+            && unread.is_tight()
+        {
+            let deadline = self.deadline(request, passed);
+            let bytes = unshared_response_bytes(self.database, unread, op, request.body);
+            if !unread.find_room(bytes, deadline.is_over()) {
+                return Step::Stay(RequestStage::AwaitingResponseRoom, deadline.retry());
+            }
+        }
+        Step::Enter(RequestStage::Admitted)
+    }
+
+    fn await_turn(&mut self, request: &Candidate<'_>, passed: &PassedStages, turn: Option<PoolShare>) -> Step {
+        let admission = self.context.admission;
+        let is_small = request.frame.length + self.state.waiting_bytes() <= admission.small_bytes;
+        if is_small || self.write_turn.is_some() {
+            return Step::Enter(RequestStage::Admitted);
+        }
+        let mut turn = turn.unwrap_or_else(|| {
+            admission.writes.set_flush_latency(self.context.connection.statistics().flush_latency_ms.load(Relaxed));
+            // One turn covers the writes that have arrived behind this one, too.
+            admission.writes.ask(request.frame.arrived.min(admission.window_bytes_min()), self.context.waker)
+        });
+        if let Err(wait) = self.deadline(request, passed).grants(&mut turn, WaitReason::Turn) {
+            return Step::Stay(RequestStage::AwaitingTurn { turn: Some(turn) }, wait);
+        }
+        self.write_turn = Some((turn, 0));
+        Step::Enter(RequestStage::Admitted)
+    }
+}
+
+/// The last bytes of a large request have arrived.
+fn end_receiving(request: &Candidate<'_>, passed: &mut PassedStages, memory: PoolShare) -> Step {
+    // A read gives its memory back: it may wait for slow readers next, and other reads must not wait for those.
+    if request.is_limited_write() {
+        passed._memory = Some(memory);
+    }
+    Step::Enter(RequestStage::Throttled { slot: None, since_ms: request.now_ms })
+}
