@@ -1,13 +1,22 @@
 # shellcheck shell=bash
-# Runs several checks, and reports all their failures together. To be sourced.
+# Runs several checks, and reports all their failures together. To be sourced, in the root of the repository.
+# If a check is a script that does the same, the two share one clock and one list of failures.
 
-failed_checks=()
+is_outermost=false
+if [[ -z ${CHECKS_FAILED_FILE:-} ]]; then
+    is_outermost=true
+    mkdir -p "${CARGO_TARGET_DIR:-target}"
+    CHECKS_FAILED_FILE=$(realpath "${CARGO_TARGET_DIR:-target}/failed-checks")
+    export CHECKS_FAILED_FILE CHECKS_BEGAN=$EPOCHSECONDS
+    : >"$CHECKS_FAILED_FILE"
+fi
+has_failed=false
 
 # check NAME COMMAND...: runs the command or function, and goes on if it fails.
 check() {
     local name=$1 status
     shift
-    echo "== after $SECONDS s: $name"
+    echo "== after $((EPOCHSECONDS - CHECKS_BEGAN)) s: $name"
     # In a condition, bash would ignore `set -e` within a function.
     set +e
     (
@@ -18,15 +27,17 @@ check() {
     set -e
     if ((status != 0)); then
         echo "== FAILED: $name"
-        failed_checks+=("$name")
+        echo "    $name" >>"$CHECKS_FAILED_FILE"
+        has_failed=true
     fi
 }
 
 # Exits with status 1 if any check so far has failed, and names those.
 stop_if_failed() {
-    if ((${#failed_checks[@]} > 0)); then
-        echo "== failed after $SECONDS s:"
-        printf '    %s\n' "${failed_checks[@]}"
-        exit 1
+    $has_failed || return 0
+    if $is_outermost; then
+        echo "== failed after $((EPOCHSECONDS - CHECKS_BEGAN)) s; search the output for FAILED:"
+        cat "$CHECKS_FAILED_FILE"
     fi
+    exit 1
 }

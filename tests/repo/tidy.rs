@@ -314,6 +314,23 @@ fn the_edits_of_planted_bugs_apply_to_the_source() {
     complain("planted bugs whose edits do not apply", &complaints);
 }
 
+/// The Rust files that their test binary does not declare as a module, and those directly in `tests`.
+fn undeclared_rust_tests() -> Vec<String> {
+    let mut undeclared = Vec::new();
+    for (folder, main) in [("", ""), ("repo", "repo.rs"), ("core", "core.rs"), ("process", "main.rs")] {
+        let folder = root().join("tests").join(folder);
+        let declarations = fs::read_to_string(folder.join(main)).unwrap_or_default();
+        for entry in fs::read_dir(&folder).unwrap() {
+            let name = entry.unwrap().file_name().into_string().unwrap();
+            let Some(module) = name.strip_suffix(".rs") else { continue };
+            if name != main && !declarations.contains(&format!("mod {module};")) {
+                undeclared.push(folder.join(&name).display().to_string());
+            }
+        }
+    }
+    undeclared
+}
+
 #[test]
 fn a_workflow_runs_every_test_program() {
     let root = root();
@@ -336,5 +353,6 @@ fn a_workflow_runs_every_test_program() {
     let other_scripts = ["instructions", "simulate", "planted-bugs", "check-models", "fuzz"];
     programs.extend(other_scripts.map(|name| format!("scripts/{name}")));
     programs.retain(|program| !commands.contains(program.trim_start_matches("tests/system/")));
-    complain("test programs that neither CI nor the nightly workflow runs", &programs);
+    programs.extend(undeclared_rust_tests());
+    complain("tests that nothing runs, or that are in the wrong place: see tests/README.md", &programs);
 }

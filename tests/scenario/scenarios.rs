@@ -52,11 +52,12 @@ fn scenario_files() -> Vec<PathBuf> {
     paths
 }
 
-/// Shows the first line that differs, and the lines around it.
+/// Marks the first line that differs, and shows the lines around it.
 fn difference(expected: &str, found: &str) -> String {
     let at = expected.lines().zip(found.lines()).take_while(|(a, b)| a == b).count();
     let cut = |text: &str| {
-        text.lines().skip(at.saturating_sub(4)).take(14).map(|line| format!("    {line}\n")).collect::<String>()
+        let lines = text.lines().enumerate().skip(at.saturating_sub(4)).take(14);
+        lines.map(|(number, line)| format!("  {} {line}\n", if number == at { '>' } else { ' ' })).collect::<String>()
     };
     format!("from line {} on, expected:\n{}  found:\n{}", at + 1, cut(expected), cut(found))
 }
@@ -77,5 +78,8 @@ fn every_scenario_gives_the_expected_output() {
             Err(_) => failures += &format!("{name} does not come to its end; see above\n"),
         }
     }
-    assert!(failures.is_empty(), "\n{failures}UPDATE_SCENARIOS=1 writes down what was found");
+    assert!(
+        failures.is_empty(),
+        "\n{failures}SCENARIO=NAME runs one file; UPDATE_SCENARIOS=1 writes down what was found"
+    );
 }
