@@ -6,6 +6,7 @@ mod apache_files;
 mod apache_traffic;
 mod bulk_work;
 mod confinement;
+mod damaged_epochs;
 mod data_limits;
 mod request_sizes;
 mod settings;

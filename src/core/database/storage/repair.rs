@@ -185,12 +185,15 @@ fn promised_epoch(disk: &dyn Disk, last: Zxid) -> io::Result<Epoch> {
         Err(EpochError::Io { source, .. }) => Err(source),
         read => Ok(read.ok().flatten()),
     };
-    let accepted = read(EpochFile::Accepted)?;
-    if accepted.is_some() {
-        // The last process may have ended between a write and its flush.
-        disk.sync_file(Dir::Snapshots, EpochFile::Accepted.name())?;
+    let mut in_file = None;
+    for file in [EpochFile::Accepted, EpochFile::Current] {
+        in_file = read(file)?;
+        if in_file.is_some() {
+            // The last process may have ended between a write and its flush.
+            disk.sync_file(Dir::Snapshots, file.name())?;
+            break;
+        }
     }
-    let in_file = accepted.or(read(EpochFile::Current)?);
     let noted = read_last_logged(disk)?.last.and_then(|last| last.accepted_epoch());
     Ok(in_file.max(noted).unwrap_or(0).max(last.epoch()))
 }
