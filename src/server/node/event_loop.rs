@@ -335,14 +335,17 @@ impl EventLoop {
 fn stand_in(executor: &OutputExecutor) -> impl FnMut() + Send + 'static {
     let signs_of_life = executor.ensemble.as_ref().map(|ensemble| ensemble.quorum.signs_of_life());
     let metrics = Arc::clone(&executor.metrics);
+    let mut last_turn_ms = 0;
     let mut last_steps = 0;
     move || {
+        let turn_ms = metrics.pulse.now_ms();
         let steps = metrics.pulse.steps();
-        if let Some(signs_of_life) = &signs_of_life
-            && steps != last_steps
-        {
+        // Steps from an earlier turn of the loop do not show that it still works.
+        let is_working = turn_ms == last_turn_ms && steps != last_steps;
+        if is_working && let Some(signs_of_life) = &signs_of_life {
             signs_of_life.send();
         }
+        last_turn_ms = turn_ms;
         last_steps = steps;
     }
 }

@@ -152,7 +152,11 @@ impl Core {
     /// What a sync that arrives now has to wait for, on the server that orders writes.
     pub(crate) fn sync_barrier(&self, round: u64) -> SyncBarrier {
         let after = self.log.last.max(self.log.committed);
-        SyncBarrier { after, round, overtakes_claims: self.has_only_claims_in_flight() }
+        // A follower may commit what this leader has flushed, and show its clients that zxid. No sync may return an older one.
+        let may_be_committed = self.config.ensemble.is_some()
+            && self.quorum().commits_early
+            && self.log.durable.zxid() > self.log.committed;
+        SyncBarrier { after, round, overtakes_claims: self.has_only_claims_in_flight() && !may_be_committed }
     }
 
     /// Whether this leader waits for the commit of claims, and of nothing else. No client has asked for a write then, so a stalled disk
