@@ -15,7 +15,7 @@ mod receive;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU8};
 use std::task::Waker;
 
 use bytes::Bytes;
@@ -82,7 +82,8 @@ pub struct ClientConnection {
     /// The server's port.
     pub port_kind: ClientPortKind,
     accepts_read_only: AtomicBool,
-    needs_claim: AtomicBool,
+    /// A `hold::ClaimState`. It is outside of `state`, because here it fits into padding.
+    claim: AtomicU8,
     /// Here it fits into padding.
     pub(super) deletion_note: Mutex<DeletionNote>,
     /// When it was accepted, ms since the Unix epoch.
@@ -107,8 +108,6 @@ pub struct ConnectionState {
     is_cut: bool,
     /// Whether it takes no more requests, and closes when those in flight are answered.
     pub(super) is_dismissed: bool,
-    /// Whether its requests wait until its claim is committed (rule C2 of docs/replication.md).
-    awaits_claim: bool,
     /// Whether it is a TLS connection.
     secure: bool,
     /// Whether the client has asked for the features of ClickHouse Keeper.
@@ -186,7 +185,6 @@ impl ClientConnection {
             phase: ConnectionPhase::New,
             is_cut: false,
             is_dismissed: false,
-            awaits_claim: false,
             secure: false,
             is_clickhouse: false,
             session: SessionId::NONE,
@@ -209,7 +207,7 @@ impl ClientConnection {
             port,
             port_kind,
             deletion_note: Mutex::new(DeletionNote::Unneeded),
-            needs_claim: AtomicBool::new(false),
+            claim: AtomicU8::new(hold::ClaimState::Settled as u8),
             accepts_read_only: AtomicBool::new(false),
             established_ms,
             state: Mutex::new(state),

@@ -290,7 +290,10 @@ impl IntakeTurn<'_> {
                 self.end_write_turn(now_ms);
             }
             let is_small = length + self.state.waiting_bytes() <= self.context.admission.small_bytes;
-            self.checks_all || has_begun || self.state.awaits_claim() || !is_small && self.write_turn.is_none()
+            self.checks_all
+                || has_begun
+                || self.context.connection.awaits_claim()
+                || !is_small && self.write_turn.is_none()
         } else {
             has_begun || length > large && input.len() >= large / 2
         };

@@ -9,6 +9,17 @@ use super::{ClientConnection, ConnectionPhase, ConnectionState, answer_waiting};
 use crate::database::pipeline::Database;
 use crate::database::session::Heartbeat;
 
+/// How far a connection is with its claim (rule C2 of docs/replication.md).
+#[repr(u8)]
+pub(super) enum ClaimState {
+    /// It needs none, or its requests need not wait for the one that it has made.
+    Settled,
+    /// Its client has reconnected, and no claim is made yet.
+    Due,
+    /// Its requests wait until the claim is committed.
+    Awaited,
+}
+
 impl ConnectionState {
     /// Withholds everything that is added to the output from now on.
     pub fn hold(&mut self) {
@@ -21,13 +32,6 @@ impl ConnectionState {
     #[must_use]
     pub const fn is_held(&self) -> bool {
         matches!(self.phase, ConnectionPhase::Held { .. })
-    }
-
-    /// Whether its requests wait until its claim is committed (rule C2 of docs/replication.md).
-    #[must_use]
-    #[inline]
-    pub const fn awaits_claim(&self) -> bool {
-        self.awaits_claim
     }
 
     /// The activity of the session.
@@ -57,23 +61,37 @@ impl ClientConnection {
 
     /// The client has reconnected, so a claim is due (rule C2 of docs/replication.md).
     pub fn require_claim(&self) {
-        self.needs_claim.store(true, Relaxed);
+        self.claim.store(ClaimState::Due as u8, Relaxed);
     }
 
-    /// Whether the caller has to make a claim now.
+    /// Whether the caller has to make a claim now. Only the event loop changes that state.
     pub fn take_claim(&self) -> bool {
-        self.needs_claim.load(Relaxed) && self.needs_claim.swap(false, Relaxed)
+        let is_due = self.claim.load(Relaxed) == ClaimState::Due as u8;
+        if is_due {
+            self.claim.store(ClaimState::Settled as u8, Relaxed);
+        }
+        is_due
     }
 
-    /// Lets all requests but pings and logins wait until [`Self::claim_is_committed`]. Call it before the connection opens.
+    /// Lets all requests but pings and logins wait until the claim is committed. Call it before the connection opens.
     pub fn await_claim(&self) {
-        self.lock().awaits_claim = true;
+        self.claim.store(ClaimState::Awaited as u8, Relaxed);
+    }
+
+    /// Whether its requests wait until its claim is committed.
+    #[must_use]
+    #[inline]
+    pub fn awaits_claim(&self) -> bool {
+        self.claim.load(Relaxed) == ClaimState::Awaited as u8
     }
 
     /// No write from an earlier connection of the session can take effect any more, so the requests may be handled.
     pub(in crate::database::pipeline) fn claim_is_committed(&self) -> Option<Waker> {
+        // Under the lock, so that a turn either sees the change or is woken.
         let mut state = self.lock();
-        state.awaits_claim = false;
+        if self.awaits_claim() {
+            self.claim.store(ClaimState::Settled as u8, Relaxed);
+        }
         state.take_waker()
     }
 

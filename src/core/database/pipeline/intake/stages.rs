@@ -149,7 +149,7 @@ impl IntakeTurn<'_> {
 
     /// This wait has no deadline: like a write, the claim is committed or the connection is closed.
     fn await_claim(&self, request: &Candidate<'_>) -> Step {
-        if request.op.is_some() && self.state.awaits_claim() {
+        if request.op.is_some() && self.context.connection.awaits_claim() {
             return Step::Stay(RequestStage::AwaitingClaim, Wait { reason: WaitReason::Claim, deadline_ms: None });
         }
         let delay_ms = if request.is_limited() { self.charge_rate(request) } else { 0 };

@@ -112,7 +112,7 @@ impl Core {
             let is_local = || held.local.as_ref().is_some_and(|local| local.is_here(session, connection.id));
             if state.phase() == ConnectionPhase::Closing {
                 closing.push(connection.id);
-            } else if state.awaits_claim() {
+            } else if connection.awaits_claim() {
                 // The next leader may not have the claim. The client reconnects, and makes a new one.
                 continue;
             } else if state.is_open() && (database.sessions().contains_key(&session) || is_local()) {
