@@ -46,7 +46,7 @@ class ReplaceableMember(Member):
         old, config = self.server, self.config_file()
         new = kind(data_dir=old.data_dir, extra=old.extra, port=old.port)
         shutil.rmtree(new.work)
-        new.work = old.work
+        new.work = new.cwd = old.work
         self.server = new
         self.launch()
         assert self.config_file() == config, "the test is wrong: zoo.cfg was\n%s\nand is\n%s" % (config, self.config_file())

@@ -17,7 +17,7 @@ from support.waiting import PATIENCE_SECONDS, wait_until
 
 CLIENTS = 8
 WRITES = 40
-# Far more than the socket buffers of both sides hold.
+# Far more than the socket buffers of both sides and the backlog of a server with 128 MiB hold.
 UNREAD_BYTES_MAX = 48 << 20
 # If nothing can be sent for so long, the server does not read.
 BLOCKED_SECONDS = 1
@@ -134,8 +134,11 @@ def check_stale_requests(binary):
 
 
 def check_unread_answers(binary):
-    """If a client does not read its answers, the server stops reading its requests. All answers come once it reads again."""
-    with Zkd(binary) as server, Client(server.port) as client:
+    """If a client does not read its answers, the server stops reading its requests when their share of its memory is full.
+
+    All answers come once the client reads again.
+    """
+    with Zkd(binary, extra={"memoryMaxBytes": "128M"}) as server, Client(server.port) as client:
         client.create("/z", b"x" * 1000)
         request = zkwire.request(1, "getData", read_body("/z"))
         requests, sent = request * 1000, 0
