@@ -14,7 +14,7 @@ pub struct Pulse {
     /// When the log thread last had nothing to do, or had finished something.
     log_ms: AtomicU64,
     flushed: AtomicU64,
-    /// How many changes of znodes the event loop has prepared or applied. It moves on within one long txn, too.
+    /// How many changes of znodes the event loop has applied, or prepared for the end of a session. It moves within one txn, too.
     steps: AtomicU64,
     disk_full: AtomicBool,
     /// Set while the database is loaded again, which may take minutes.
@@ -31,14 +31,14 @@ impl Pulse {
         }
     }
 
-    /// Records that the event loop has prepared or applied the change of one znode.
+    /// Records that the event loop has dealt with one more znode.
     #[inline]
     pub fn count_step(&self) {
         // Only the event loop writes this, so it needs no locked instruction.
         self.steps.store(self.steps().wrapping_add(1), Relaxed);
     }
 
-    /// A number that changes while the event loop works, and stands still while it hangs or is idle.
+    /// A number that moves while the event loop works on a long txn, and stands still while it hangs or is idle.
     #[must_use]
     #[inline]
     pub fn steps(&self) -> u64 {
