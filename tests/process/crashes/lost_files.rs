@@ -39,14 +39,23 @@ fn a_standalone_server_without_its_log_starts_only_after_the_operator_accepts_th
     server.start();
 }
 
-/// Removes a member's dataLogDir, after its dataDir has recorded a logged txn.
+/// Removes a member's dataLogDir, after its dataDir has recorded a txn that only the log has.
 fn lose_log(server: &mut Server) {
-    let told = server.data_dir().join("version-2/lastLoggedZxid");
-    // The record is also updated after a snapshot from the leader, which ends where the epoch begins.
-    let tells_of_txn = |text: &str| text.lines().any(|line| line.starts_with("zxid=0x") && !line.ends_with("00000000"));
-    eventually("the first logged txn is recorded", || tells_of_txn(&fs::read_to_string(&told).ok()?).then_some(()));
+    let directory = server.data_dir().join("version-2");
+    // A member that joins late gets a snapshot from the leader, and the record then names the end of that snapshot.
+    eventually("a txn after the last snapshot is recorded", || {
+        let record = fs::read_to_string(directory.join("lastLoggedZxid")).ok()?;
+        let recorded = record.lines().find_map(|line| hexadecimal_after("zxid=0x", line))?;
+        let names = fs::read_dir(&directory).ok()?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+        let last_snapshot = names.filter_map(|name| hexadecimal_after("snapshot.", &name)).max()?;
+        (recorded > last_snapshot).then_some(())
+    });
     server.kill();
     fs::remove_dir_all(server.data_dir().with_file_name("logs")).expect("removed");
+}
+
+fn hexadecimal_after(prefix: &str, text: &str) -> Option<u64> {
+    u64::from_str_radix(text.strip_prefix(prefix)?, 16).ok()
 }
 
 #[test]
