@@ -44,6 +44,9 @@ const STEPS_MAX: usize = 4;
 const WRITES_MAX: usize = 16;
 /// If the connection is to be closed and the client reads nothing of the remaining output for this long, the rest is dropped.
 const LAST_OUTPUT_MAX: Duration = Duration::from_secs(10);
+/// A client with a session gets this part of its timeout for the remaining output, however well it reads. Its session is no longer
+/// renewed, and it does not move to another server while it receives something.
+const LAST_OUTPUT_TIMEOUT_DIVISOR: u32 = 4;
 
 thread_local! {
     /// Every read goes here first. Only a frame that is incomplete, or has to wait, needs its own buffer.
@@ -80,7 +83,7 @@ pub(super) struct ConnectionIo {
     intake_timer: Option<Pin<Box<Sleep>>>,
     /// Set while a four-letter word is answered in slices.
     report: Option<Box<report::ReportOutput>>,
-    /// Runs while the connection is to be closed and the client does not read the remaining output.
+    /// Runs while the connection is to be closed and has output left.
     last_output_timer: Option<Pin<Box<Sleep>>>,
 }
 
@@ -162,7 +165,9 @@ impl ConnectionIo {
             }
             self.has_sent = true;
             self.has_taken_output = true;
-            self.last_output_timer = None;
+            if self.last_output_timer.is_some() && self.session_timeout().is_none() {
+                self.last_output_timer = None;
+            }
         }
         cx.waker().wake_by_ref();
         Poll::Pending
@@ -243,10 +248,21 @@ impl ConnectionIo {
         state.phase() == ConnectionPhase::Closing
     }
 
-    /// Whether the client has read nothing of the remaining output for [`LAST_OUTPUT_MAX`]. The first call starts the timer.
+    /// Whether the time for the remaining output is over. The first call starts the timer.
     fn last_output_timed_out(&mut self, cx: &mut Context<'_>) -> bool {
-        let timer = self.last_output_timer.get_or_insert_with(|| Box::pin(sleep(LAST_OUTPUT_MAX)));
+        let limit = match self.session_timeout() {
+            Some(timeout) => LAST_OUTPUT_MAX.min(timeout / LAST_OUTPUT_TIMEOUT_DIVISOR),
+            None => LAST_OUTPUT_MAX,
+        };
+        let timer = self.last_output_timer.get_or_insert_with(|| Box::pin(sleep(limit)));
         timer.as_mut().poll(cx).is_ready()
+    }
+
+    /// `None` for a connection without a session, such as that of a four-letter word.
+    #[cold]
+    fn session_timeout(&self) -> Option<Duration> {
+        let timeout_ms = u64::try_from(self.connection.lock().timeout_ms()).ok()?;
+        (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms))
     }
 
     fn read(&mut self, readable: usize, cx: &mut Context<'_>) -> Poll<io::Result<StepResult>> {

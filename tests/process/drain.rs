@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use zkd::wire::ids::{SessionId, Sid};
-use zkd::wire::proto::{ErrorCode, OPEN_ACL};
+use zkd::wire::jute::JuteWrite;
+use zkd::wire::proto::{AddWatchMode, ErrorCode, OPEN_ACL, OpCode};
 
-use crate::support::{ADMIN_SERVER, Client, EPHEMERAL, Ensemble, Server, admin_address, command, eventually, zkd};
+use crate::support::{ADMIN_SERVER, Client, EPHEMERAL, Ensemble, Server, admin_address, command, eventually, path_body, zkd};
 
 /// How long a client pauses between its requests, and between its attempts to connect.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -288,4 +289,47 @@ fn a_rebalance_stops_at_the_first_client_that_opens_a_new_session() {
     // A client that was only slow clears its address.
     replaced[0].reconnect(ensemble[b].client_address()).expect("the session is alive");
     expect(&run(&ensemble[a], &["rebalance", "--dry-run"]), 0, "would send 3 of its 6 clients");
+}
+
+#[test]
+fn a_client_that_is_far_behind_on_its_events_is_moved_before_its_session_expires() {
+    const EVENTS: usize = 25_000;
+    let (ensemble, [leader, drained, other]) = start("");
+    let path = format!("/{}", "n".repeat(1000));
+    let mut cache = ensemble[drained].connect();
+    cache.create_with(&path, "", EPHEMERAL, OPEN_ACL).expect("created");
+    let mut watch = path_body(&path);
+    watch.int(AddWatchMode::Persistent as i32);
+    cache.request(OpCode::ADD_WATCH, &watch).expect("watching");
+
+    let mut changes = Vec::new();
+    for _ in 0..500 {
+        put_multi_header(&mut changes, OpCode::SET_DATA.0, false);
+        changes.extend(path_body(&path));
+        changes.buffer(None);
+        changes.int(-1);
+    }
+    put_multi_header(&mut changes, -1, true);
+    let mut writer = ensemble[leader].connect();
+    let other = ensemble[other].client_address();
+    thread::scope(|scope| {
+        // At this pace, all events would take several session timeouts.
+        let reader = scope.spawn(|| {
+            while (0..100).all(|_| cache.skip_frame().is_ok()) && cache.send_ping().is_ok() {
+                thread::sleep(PAUSE * 2);
+            }
+            cache.reconnect(other)
+        });
+        for _ in 0..EVENTS / 500 {
+            writer.request(OpCode::MULTI, &changes).expect("changed");
+        }
+        expect(&member(&ensemble, "drain", drained, &["--over", "0"]), 0, "You can stop");
+        assert_eq!(reader.join().expect("no panic"), Ok(()));
+    });
+}
+
+fn put_multi_header(out: &mut Vec<u8>, op: i32, is_end: bool) {
+    out.int(op);
+    out.boolean(is_end);
+    out.int(-1);
 }

@@ -186,6 +186,11 @@ impl Client {
         assert_eq!(self.stream.peek(&mut [0]).ok(), Some(1));
     }
 
+    /// Reads one reply or event, and drops it.
+    pub(crate) fn skip_frame(&mut self) -> Result<(), ErrorCode> {
+        read_frame(&mut self.stream).map(drop).map_err(lost)
+    }
+
     /// Reads the next reply, and the events before it.
     pub(crate) fn receive(&mut self) -> Result<(ReplyHeader, Vec<u8>), ErrorCode> {
         loop {
