@@ -4,12 +4,14 @@
     scripts/check-guarantees --ensemble zkd,apache39,zkd         the promises that Apache makes too
     scripts/check-guarantees --history DIR/history.jsonl         checks a history again; needs no server
 
-Each minute is one round with a new ensemble. About 50 clients record every request, response and watch event while one fault
-follows another, and then that history is checked. The first round that breaks a promise ends the run, and its history and the
-servers' logs and data are kept. A run also fails if a search for a linearization times out, if no history has put a promise to the
-test, if a server crashes, or if the ensemble does not recover. Needs root.
+Each half minute is one round with a new ensemble, which has short timeouts and the default ones in turn. About 80 clients record
+every request, response and watch event while one fault follows or overlaps another. Then that history is checked, also against a
+model that replays the servers' logs. The first round that breaks a promise ends the run, and its history and the servers' logs and
+data are kept. A run also fails if a search for a linearization times out, if no history has put a promise to the test, if a
+server crashes, or if the ensemble does not recover. Needs root.
 """
 import argparse
+import itertools
 import random
 import shutil
 import signal
@@ -19,12 +21,12 @@ import time
 from pathlib import Path
 
 from guarantees.check_parts import checker
-from guarantees.check_parts.cluster import KINDS
-from guarantees.check_parts.faults import FAULTS
+from guarantees.check_parts.cluster import KINDS, TIMINGS, Plan
+from guarantees.check_parts.faults import FAULTS, OPERATOR_ACTIONS
 from guarantees.check_parts.rounds import Campaign, Tally
 from support import network_namespaces
 
-ROUND_SECONDS = 60
+ROUND_SECONDS = 30
 # The end of a round is for the last fault, the final reads and the checks.
 CHECKING_SECONDS = 7
 
@@ -46,12 +48,15 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 31), help="of the faults and the clients' choices (default: random)")
     parser.add_argument("--only", action="append", metavar="TEXT",
                         help=f"only the faults with this in their names; may be repeated. They are: {'; '.join(fault.name for fault in FAULTS)}")
+    parser.add_argument("--timing", choices=[timing.name for timing in TIMINGS], help="only rounds with these timeouts")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="where to keep a round that fails (default: the temporary directory)")
-    parser.add_argument("--history", type=Path, metavar="FILE", help="only check this history, of the servers that --ensemble names")
+    parser.add_argument("--history", type=Path, metavar="FILE", help="only check this kept history, of the servers that --ensemble names")
     parser.add_argument("--install", action="store_true", help="only build the checker, which needs Go and a network")
     args = parser.parse_args()
     args.observers = args.ensemble[:1] if args.observers is None else args.observers
     args.faults = [fault for fault in FAULTS if not args.only or any(text in fault.name for text in args.only)]
+    if set(args.ensemble + args.observers) != {"zkd"}:
+        args.faults = [fault for fault in args.faults if fault.action not in OPERATOR_ACTIONS]
     if len(args.ensemble) < 3:
         parser.error("expected three voters or more: fewer lose their quorum with each fault")
     if not args.faults or args.minutes <= 0:
@@ -63,19 +68,22 @@ def parse_arguments() -> argparse.Namespace:
 
 def run_rounds(args: argparse.Namespace, tally: Tally) -> Path | None:
     """Returns the directory of the round that has failed, if one has."""
-    campaign = Campaign(args.zkd, args.ensemble + args.observers, len(args.observers), args.faults, random.Random(args.seed), tally)
+    campaign = Campaign(args.faults, random.Random(args.seed), tally)
+    timings = itertools.cycle(timing for timing in TIMINGS if args.timing in (None, timing.name))
     print(f"voters: {', '.join(args.ensemble)}; observers: {', '.join(args.observers) or 'none'}; seed: {args.seed}", flush=True)
     began, rounds = time.monotonic(), max(1, round(60 * args.minutes / ROUND_SECONDS))
     if args.keep:
         args.keep.mkdir(parents=True, exist_ok=True)
     for number in range(1, rounds + 1):
         directory = Path(tempfile.mkdtemp(prefix="zkd-guarantees-", dir=args.keep)).resolve()
+        plan = Plan(args.zkd, args.ensemble + args.observers, len(args.observers), next(timings))
         try:
-            campaign.run_round(directory, began + 60 * args.minutes * number / rounds - CHECKING_SECONDS)
+            campaign.run_round(plan, directory, began + 60 * args.minutes * number / rounds - CHECKING_SECONDS)
         except BaseException:
             print(f"round {number} has failed; its history and the servers' files are in {directory}", flush=True)
             raise
-        print(f"after {time.monotonic() - began:3.0f} s: {tally.operations:,} operations, {tally.faults.total()} faults", flush=True)
+        print(f"after {time.monotonic() - began:3.0f} s: {tally.operations:,} operations, {tally.faults.total()} faults; "
+              f"this round had {plan.timing.name} timeouts", flush=True)
         if tally.with_outcome("VIOLATED", "TIMED OUT") or number == rounds and tally.with_outcome("NOT CHECKED"):
             return directory
         shutil.rmtree(directory)

@@ -1,6 +1,6 @@
 """Does the check of each promise catch a bug that is planted in a real binary?
 
-    scripts/check-guarantees --planted-bugs              all bugs in planted_bugs.toml; about ten minutes after the build
+    scripts/check-guarantees --planted-bugs              all bugs in planted_bugs.toml; about half an hour after the build
     scripts/check-guarantees --planted-bugs watch        those with one of these words in their names or promises
     scripts/check-guarantees --planted-bugs --check      only checks that the edits apply and the lists agree; needs no Rust
 
@@ -41,7 +41,7 @@ debug = false
 debug-assertions = false
 incremental = false
 """
-# Whether a fault exposes a bug depends on timing. So a bug gets several short runs.
+# Whether a fault exposes a bug depends on timing. So a bug with faults of its own gets several short runs.
 RUN_MINUTES, RUNS_MAX = 0.3, 8
 
 Bug = dict[str, Any]
@@ -110,11 +110,14 @@ def run_check(binary: Path, bug_name: str, *options: str) -> "subprocess.Complet
 def hunt(binary: Path, bug: Bug) -> bool:
     """Prints the bug's row of the table, and returns whether it has violated its promise."""
     began, runs, violated, output = time.monotonic(), 0, [], ""
-    while bug["breaks"] not in violated and runs < RUNS_MAX:
+    options, runs_max = [], 1
+    if "faults" in bug:
+        options = [f"--minutes={RUN_MINUTES}", "--timing=short", *(f"--only={text}" for text in bug["faults"])]
+        runs_max = RUNS_MAX
+    while bug["breaks"] not in violated and runs < runs_max:
         runs += 1
         with tempfile.TemporaryDirectory() as kept:
-            output = run_check(binary, bug["name"], f"--minutes={RUN_MINUTES}", f"--keep={kept}",
-                               *(f"--only={text}" for text in bug["faults"])).stdout
+            output = run_check(binary, bug["name"], f"--keep={kept}", *options).stdout
         violated = re.findall(r"(?m)^VIOLATED +(\S+)", output)
     is_caught = bug["breaks"] in violated
     others = ", ".join(name for name in violated if name != bug["breaks"]) or "-"

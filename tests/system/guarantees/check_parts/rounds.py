@@ -5,13 +5,15 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TypeVar
 
 from guarantees.check_parts import checker
 from guarantees.check_parts.checker import Verdict
-from guarantees.check_parts.cluster import Cluster, running_cluster
-from guarantees.check_parts.faults import SECONDS, Fault
+from guarantees.check_parts.cluster import Cluster, Plan, Timing, running_cluster
+from guarantees.check_parts.faults import Fault
 
 HISTORY = "history.jsonl"
+Item = TypeVar("Item")
 
 
 @dataclass
@@ -53,11 +55,8 @@ class Tally:
 
 @dataclass
 class Campaign:
-    """`kinds` names the voters, and then the observers."""
+    """Rounds that share one sequence of faults."""
 
-    binary: str
-    kinds: list[str]
-    observers: int
     faults: list[Fault]
     rng: random.Random
     tally: Tally
@@ -66,44 +65,49 @@ class Campaign:
         self.upcoming = self.shuffled_faults()
 
     def shuffled_faults(self) -> Iterator[Fault]:
-        """Every fault has its turn before one comes again."""
+        """Every kind has its turn before one comes again, and so has every fault within its kind."""
+        kinds = sorted({fault.kind for fault in self.faults})
+        faults_of = {kind: self.shuffled([fault for fault in self.faults if fault.kind == kind]) for kind in kinds}
+        return (next(faults_of[kind]) for kind in self.shuffled(kinds))
+
+    def shuffled(self, items: list[Item]) -> Iterator[Item]:
         while True:
-            yield from self.rng.sample(self.faults, len(self.faults))
+            yield from self.rng.sample(items, len(items))
 
     def has_had_each_kind_of_fault(self) -> bool:
         return all(self.tally.faults[fault.kind] for fault in self.faults)
 
-    def run_round(self, directory: Path, until: float) -> None:
+    def run_round(self, plan: Plan, directory: Path, until: float) -> None:
         """Runs a new ensemble until this time on the monotonic clock, and checks it. Leaves all its files in `directory`."""
-        with running_cluster(self.binary, self.kinds, self.observers, directory) as cluster:
+        failure: AssertionError | None = None
+        with running_cluster(plan, directory) as cluster:
             lock_outs = cluster.lock_outs
             addresses = [f"{member.host}:{member.port}" for member in cluster]
             # Apache may give a client that reuses request IDs the response to an older request.
             options = [f"-seed={self.rng.getrandbits(32)}", f"-restart-xids={self.tally.is_all_zkd}",
                        *(lock_outs.client_options if lock_outs else ())]
-            stall: checker.NoWrites | None = None
             with checker.running_clients(directory / HISTORY, addresses, options) as clients:
                 clients.wait_for_writes()
                 try:
-                    self.inject_faults(cluster, clients, until)
+                    self.inject_faults(cluster, plan.timing, clients, until)
                 except checker.NoWrites as error:
                     # The servers may have lost the znodes that the clients write to, which the history then shows.
-                    stall = error
-            self.tally.add(directory / HISTORY)
-            if not self.tally.with_outcome("VIOLATED"):
+                    failure = error
+            try:
                 cluster.assert_no_errors()
-                if stall:
-                    raise stall
+            except AssertionError as error:
+                failure = error
+        # Only now are the servers' logs beside the history.
+        self.tally.add(directory / HISTORY)
+        if failure and not self.tally.with_outcome("VIOLATED"):
+            raise failure
 
-    def inject_faults(self, cluster: Cluster, clients: checker.Clients, until: float) -> None:
+    def inject_faults(self, cluster: Cluster, timing: Timing, clients: checker.Clients, until: float) -> None:
         lock_outs = cluster.lock_outs
         while True:
             cluster.flush_for_apache()
             fault = next(self.upcoming)
-            victims = fault.choose_victims(cluster, cluster.wait_for_roles(), self.rng)
-            clients.note(f"{fault.name}: servers {[victim.number for victim in victims]}")
-            fault.action(cluster, victims, self.rng.uniform(*SECONDS))
-            clients.note("the fault has ended")
+            fault.inject(cluster, timing, self.rng, clients.note)
             self.tally.faults[fault.kind] += 1
             cluster.wait_for_roles()
             clients.wait_for_writes()

@@ -38,6 +38,8 @@ type Client struct {
 	responseTimeout time.Duration
 	restartsXids    bool
 	usesTLS         bool
+	// If it is not 0, the client reads no faster, and never blocks in a send.
+	bytesPerSecond int
 	// Sends the first requests of a connection.
 	onConnect func(isNewSession bool)
 	onEvent   func(*Record)
@@ -78,7 +80,12 @@ func (c *Client) dial() (net.Conn, error) {
 	if c.usesTLS {
 		return tls.DialWithDialer(dialer, "tcp", c.secureServers[c.server-1], c.tls)
 	}
-	return dialer.Dial("tcp", c.servers[c.server-1])
+	conn, err := dialer.Dial("tcp", c.servers[c.server-1])
+	if err == nil && c.bytesPerSecond != 0 {
+		// So the unread bytes pile up at the server, as behind a slow link.
+		err = conn.(*net.TCPConn).SetReadBuffer(4 * readBytes)
+	}
+	return conn, err
 }
 
 func (c *Client) connect() {
@@ -97,7 +104,7 @@ func (c *Client) connect() {
 		c.output.long(c.seenZxid)
 		c.output.int(int32(c.sessionTimeout.Milliseconds()))
 		c.output.long(c.session)
-		c.output.string(c.password)
+		c.output.buffer(c.password)
 		c.output.bool(false)
 	})
 	response := c.readFrame(time.Now().Add(c.responseTimeout))
@@ -108,13 +115,14 @@ func (c *Client) connect() {
 	}
 	response.take(4) // the protocol version
 	isNewSession, record := c.session == 0, &Record{Op: opConnect, Call: call, Return: c.now()}
-	if timeoutMs := response.int(); timeoutMs <= 0 {
+	if record.TimeoutMs = int64(response.int()); record.TimeoutMs <= 0 {
 		record.Err = errSessionExpired
 		c.add(c.label(record))
 		c.forgetSession()
 		return
 	}
-	c.session, c.password = response.long(), response.string()
+	c.session, c.password = response.long(), response.buffer()
+	c.sessionTimeout = time.Duration(record.TimeoutMs) * time.Millisecond
 	c.add(c.label(record))
 	if c.restartsXids {
 		c.xid = 0
@@ -184,6 +192,9 @@ func (c *Client) send(r *Record) *Record {
 		c.xid++
 		r.Xid = c.xid
 	}
+	if r.Watches != nil {
+		r.Watches.Since = c.seenZxid
+	}
 	r.Call = c.now()
 	c.pending = append(c.pending, c.label(r))
 	c.encode(r)
@@ -193,8 +204,8 @@ func (c *Client) send(r *Record) *Record {
 func (c *Client) encode(r *Record) {
 	c.output.frame(func() {
 		c.output.int(r.Xid)
-		c.output.int(opCodes[r.Op])
-		c.output.body(r, c.seenZxid)
+		c.output.int(opCode(r))
+		c.output.body(r)
 	})
 }
 
@@ -220,9 +231,15 @@ func (c *Client) idle(duration time.Duration) {
 func (c *Client) idleUntil(end time.Time, isDone func() bool) {
 	for c.conn != nil && !isDone() {
 		if time.Since(c.sentAt) >= c.sessionTimeout/3 && len(c.output) == 0 {
-			c.encode(&Record{Op: opPing, Xid: xidPing})
+			ping := c.label(&Record{Op: opPing, Xid: xidPing, Call: c.now()})
+			c.encode(ping)
+			c.add(ping)
 		}
-		if frame := c.readFrame(time.Now().Add(min(time.Until(end), c.sessionTimeout/3))); frame != nil {
+		untilPing := c.sessionTimeout / 3
+		if len(c.output) == 0 {
+			untilPing -= time.Since(c.sentAt)
+		}
+		if frame := c.readFrame(time.Now().Add(min(time.Until(end), untilPing))); frame != nil {
 			c.receive(frame)
 		} else if len(c.pending) > 0 && c.now()-c.pending[0].Call > int64(c.responseTimeout) {
 			c.abandon()
@@ -236,10 +253,15 @@ func (c *Client) flush() {
 	if c.conn == nil || len(c.output) == 0 {
 		return
 	}
-	c.conn.SetWriteDeadline(time.Now().Add(longWait))
-	_, err := c.conn.Write(c.output)
-	c.output, c.sentAt = c.output[:0], time.Now()
-	if err != nil {
+	wait := longWait
+	if c.bytesPerSecond != 0 {
+		wait = time.Millisecond
+	}
+	c.conn.SetWriteDeadline(time.Now().Add(wait))
+	count, err := c.conn.Write(c.output)
+	c.output, c.sentAt = c.output[count:], time.Now()
+	sendsRestLater := c.bytesPerSecond != 0 && errors.Is(err, os.ErrDeadlineExceeded)
+	if err != nil && !sendsRestLater {
 		c.disconnect()
 	}
 }
@@ -260,6 +282,9 @@ func (c *Client) readFrame(deadline time.Time) decoder {
 		c.conn.SetReadDeadline(deadline)
 		count, err := c.conn.Read(c.input[len(c.input):cap(c.input)])
 		c.input = c.input[:len(c.input)+count]
+		if c.bytesPerSecond != 0 {
+			time.Sleep(time.Second * time.Duration(count) / time.Duration(c.bytesPerSecond))
+		}
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			break
 		} else if err != nil {
@@ -273,6 +298,7 @@ func (c *Client) receive(frame decoder) {
 	xid, zxid, code := frame.int(), frame.long(), frame.int()
 	switch xid {
 	case xidPing:
+		c.add(c.label(&Record{Op: opPong, Call: c.now(), Return: c.now()}))
 		return
 	case xidEvent:
 		event := c.label(&Record{Op: opEvent, Zxid: zxid, Mode: frame.int(), Call: c.now(), Return: c.now()})

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 )
 
@@ -17,7 +18,9 @@ type Op string
 const (
 	opConnect Op = "connect"
 	opEvent   Op = "event"
-	opNote    Op = "note"
+	// The response to a ping. Pings have no IDs, so it is a record of its own.
+	opPong Op = "pong"
+	opNote Op = "note"
 )
 
 // Record is a request with its response, a watch event, or a note.
@@ -38,6 +41,10 @@ type Record struct {
 	Mode  int32     `json:"mode,omitempty"`
 	Watch bool      `json:"watch,omitempty"`
 	Parts []*Record `json:"parts,omitempty"`
+	// The time to live of a create, in ms.
+	TTL int64 `json:"ttl,omitempty"`
+	// The watches that a setWatches restores.
+	Watches *watchSet `json:"watches,omitempty"`
 
 	// In ns since the beginning. Call is before the request was sent, and Return after the response was received, or 0.
 	Call   int64 `json:"call,omitempty"`
@@ -49,18 +56,25 @@ type Record struct {
 	Data     string   `json:"data,omitempty"`
 	Stat     *Stat    `json:"stat,omitempty"`
 	Children []string `json:"children,omitempty"`
+	// The session timeout that a connect has been granted.
+	TimeoutMs int64 `json:"timeoutMs,omitempty"`
+	// Only in the first record: the wall clock at the beginning, which the servers share.
+	WallNs int64 `json:"wallNs,omitempty"`
 
-	// The watches that a setWatches restores.
-	watches *watchSet
-	line    int
+	line int
 }
 
-// Stat has the fields of a znode's Stat that the checks need.
+// Stat is that of a znode.
 type Stat struct {
 	Czxid       int64 `json:"czxid"`
 	Mzxid       int64 `json:"mzxid"`
 	Pzxid       int64 `json:"pzxid"`
+	Ctime       int64 `json:"ctime"`
+	Mtime       int64 `json:"mtime"`
+	Owner       int64 `json:"owner,omitempty"`
+	DataLength  int32 `json:"dataLength,omitempty"`
 	Version     int32 `json:"version,omitempty"`
+	Cversion    int32 `json:"cversion,omitempty"`
 	Aversion    int32 `json:"aversion,omitempty"`
 	NumChildren int32 `json:"numChildren,omitempty"`
 }
@@ -72,7 +86,7 @@ func (r *Record) succeeded() bool {
 // isDecided is false if there was no response, or an error that leaves open whether a write has taken effect.
 func (r *Record) isDecided() bool {
 	switch r.Err {
-	case 0, errNoNode, errNoAuth, errBadVersion, errNodeExists:
+	case 0, errNoNode, errNoAuth, errBadVersion, errNoChildrenForEphemerals, errNodeExists, errNotEmpty, errNoWatcher:
 		return r.Return != 0
 	}
 	return false
@@ -80,6 +94,19 @@ func (r *Record) isDecided() bool {
 
 func (r *Record) isWrite() bool {
 	return r.Op == opCreate || r.Op == opDelete || r.Op == opSetData || r.Op == opSetACL || r.Op == opMulti
+}
+
+func (r *Record) isRead() bool {
+	return r.Op == opExists || r.Op == opGetData || r.Op == opGetChildren || r.Op == opMultiRead
+}
+
+func (r *Record) setsWatch() bool {
+	return r.Watch || r.Op == opAddWatch || r.Op == opSetWatches
+}
+
+func (r *Record) role() string {
+	role, _, _ := strings.Cut(r.Client, "-")
+	return role
 }
 
 // showsState is true of a response whose zxid is the state of the server's tree.
@@ -106,10 +133,20 @@ func (r *Record) String() string {
 	return fmt.Sprintf("%s, ended at %.4f s with zxid %#x and error %d", text, float64(r.Return)/1e9, r.Zxid, r.Err)
 }
 
-// History is a file's records.
+// History is a file's records, and the log of the servers that have answered them.
 type History struct {
 	file    string
 	records []*Record
+	log     *Log
+}
+
+// wallMs converts a time of the history to the wall clock, and sinceBeginning converts back.
+func (h *History) wallMs(sinceBeginning int64) int64 {
+	return (h.records[0].WallNs + sinceBeginning) / 1e6
+}
+
+func (h *History) sinceBeginning(wallMs int64) int64 {
+	return wallMs*1e6 - h.records[0].WallNs
 }
 
 func readHistory(name string) (*History, error) {
@@ -118,7 +155,11 @@ func readHistory(name string) (*History, error) {
 		return nil, err
 	}
 	defer file.Close()
-	history, decoder := &History{file: name}, json.NewDecoder(bufio.NewReader(file))
+	log, err := readLog(filepath.Dir(name))
+	if err != nil {
+		return nil, err
+	}
+	history, decoder := &History{file: name, log: log}, json.NewDecoder(bufio.NewReader(file))
 	for {
 		record := &Record{line: len(history.records) + 1}
 		if err := decoder.Decode(record); err == io.EOF {
@@ -134,7 +175,7 @@ func readHistory(name string) (*History, error) {
 func (h *History) of(role string) []*Record {
 	var records []*Record
 	for _, record := range h.records {
-		if name, _, _ := strings.Cut(record.Client, "-"); name == role {
+		if record.role() == role {
 			records = append(records, record)
 		}
 	}

@@ -1,5 +1,5 @@
-// durable-writes, at-most-once, session-order and no-late-writes: each client pipelines sequential creates below a znode of its own,
-// and never repeats one. So the names that the auditor finds show which creates have taken effect, how often, and in which order.
+// durable-writes, at-most-once and session-order: each client pipelines sequential creates below a znode of its own, and never repeats
+// one. So the names that the auditor finds show which creates have taken effect, how often, and in which order.
 
 package main
 
@@ -28,13 +28,16 @@ func hireJournals(t *team) {
 	t.hire(roleJournal, journals, func(c *Client, number int) {
 		c.onConnect = func(bool) {
 			if c.oneIn(2) {
-				c.send(&Record{Op: opSync, Path: parent(number)})
+				if c.oneIn(2) {
+					c.send(&Record{Op: opSync, Path: parent(number)})
+				}
 				c.send(&Record{Op: opExists, Path: parent(number)})
 			}
 		}
 		for c.ready() {
 			for count := 1 + c.random.Intn(6); count > 0; count-- {
-				c.send(&Record{Op: opCreate, Path: parent(number) + "/" + c.newValue() + sequenceMark, Mode: modeSequential})
+				value := c.newValue()
+				c.send(&Record{Op: opCreate, Path: parent(number) + "/" + value + sequenceMark, Value: value, Mode: modeSequential})
 				if c.oneIn(2) {
 					c.send(&Record{Op: opExists, Path: parent(number)})
 				}
@@ -91,6 +94,9 @@ func lastNumbers(h *History) map[string][]int {
 }
 
 func checkDurableWrites(h *History, v *Verdict) {
+	if h.log.missing != 0 {
+		v.violated(fmt.Sprintf("no server's log has txn %#x, although later ones build on it", h.log.missing))
+	}
 	all := listings(h)
 	for _, create := range h.of(roleJournal) {
 		if create.Op != opCreate || !create.succeeded() {
@@ -150,35 +156,6 @@ func checkSessionOrder(h *History, v *Verdict) {
 				v.violated("a request has taken effect before an earlier one", previous, r)
 			}
 			previous = r
-		}
-	}
-}
-
-func checkNoLateWrites(h *History, v *Verdict) {
-	numbers := lastNumbers(h)
-	for _, records := range bySession(h.of(roleJournal)) {
-		var abandoned []*Record
-		for at, r := range records {
-			// How many entries the journal had when a write or a sync took effect.
-			var entries int
-			switch {
-			case r.Op == opCreate && !r.isDecided():
-				abandoned = append(abandoned, r)
-				continue
-			case r.Op == opCreate && r.succeeded():
-				_, entries = splitEntry(r.Data)
-			case r.Op == opExists && r.succeeded() && records[at-1].Op == opSync && records[at-1].succeeded():
-				entries = int(r.Stat.NumChildren)
-			default:
-				continue
-			}
-			for _, write := range abandoned {
-				v.Cases++
-				if found := numbers[write.Path]; len(found) > 0 && found[0] >= entries {
-					v.violated("an abandoned write has taken effect after a write or sync on a later connection", write, r)
-				}
-			}
-			abandoned = nil
 		}
 	}
 }

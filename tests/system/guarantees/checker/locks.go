@@ -131,6 +131,8 @@ func tenures(h *History) []*tenure {
 }
 
 func checkExclusiveLock(h *History, v *Verdict) {
+	checkRecipeHolders(h, v)
+	checkEndedSessions(h, v)
 	for _, tenure := range tenures(h) {
 		for _, write := range tenure.records {
 			if write.Op != opSetData || !write.succeeded() {
@@ -157,6 +159,30 @@ func checkSessionLease(h *History, v *Verdict) {
 		}
 		if at := slices.IndexFunc(late, func(r *Record) bool { return r.showsState() && r.Op != opClose }); at >= 0 {
 			v.violated("a server has served a session after another session got its lock", tenure.create, successor, late[at])
+		}
+	}
+}
+
+// checkEndedSessions checks that the end of a session removes exactly its ephemerals, and that the session writes no more.
+func checkEndedSessions(h *History, v *Verdict) {
+	model, hasEnded := h.replay(), map[int64]bool{}
+	for _, txn := range h.log.txns {
+		if hasEnded[txn.session] && len(txn.effects) > 0 {
+			v.violated(fmt.Sprintf("%v has an effect after the end of its session", txn))
+		}
+		if txn.kind == txnCloseSession {
+			hasEnded[txn.session] = true
+			for _, effect := range txn.effects {
+				if node := model.znodes[effect.Path]; node != nil && node.stat.Owner != txn.session {
+					v.violated(fmt.Sprintf("%v deletes %s, which belongs to another", txn, effect.Path))
+				}
+			}
+		}
+		model.step()
+	}
+	for at, node := range model.znodes {
+		if hasEnded[node.stat.Owner] {
+			v.violated(fmt.Sprintf("%s has outlived session %#x", at, node.stat.Owner))
 		}
 	}
 }

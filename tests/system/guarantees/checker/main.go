@@ -8,10 +8,11 @@
 // started, and after each line of input. A line that is not empty becomes a note in the history. After SIGTERM it exits at once,
 // with the history so far.
 //
-// `check` prints a Report as JSON, and `promises` prints the names of the promises.
+// `check` prints a Report as JSON. It also reads the servers' logs, from server-N/data beside the history. `promises` prints the
+// names of the promises.
 //
-// Each of the files registers.go, journals.go, multis.go, reads.go, watches.go, locks.go, rights.go and lockouts.go has some
-// clients, and the checks of what those have seen.
+// log.go, model.go, replay.go and events.go replay the logs through a model of the tree, and compare all responses and events with
+// it. Each file with a `hire` function has some clients, and the checks of what those have seen.
 package main
 
 import (

@@ -2,9 +2,13 @@
 
 package main
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
 
-// A verdict shows this many violations.
+// A verdict shows this many violations, but only one of each kind.
 const examplesMax = 3
 
 const apacheToo, zkdOnly = false, true
@@ -28,10 +32,13 @@ var promises = []struct {
 	{"watch-before-data", apacheToo, "changes of watched znodes", checkWatchBeforeData},
 	{"watch-once", apacheToo, "events", checkWatchOnce},
 	{"persistent-watch", apacheToo, "changes while connected", checkPersistentWatch},
+	{"exact-events", apacheToo, "events", checkExactEvents},
 	{"watch-catch-up", zkdOnly, "changes across a reconnection", checkWatchCatchUp},
 	{"exclusive-lock", apacheToo, "writes of lock holders", checkExclusiveLock},
+	{"live-session", apacheToo, "sessions that outlasted their timeout", checkLiveSession},
 	{"session-lease", zkdOnly, "expired sessions that were used again", checkSessionLease},
 	{"lock-release", apacheToo, "abandoned locks", checkLockRelease},
+	{"container-and-ttl", zkdOnly, "removals", checkContainerAndTTL},
 	{"revoked-reads", apacheToo, "refused reads and hidden changes", checkRevokedReads},
 	{"revoked-writes", zkdOnly, "refused writes", checkRevokedWrites},
 	{"lock-out", zkdOnly, "attempts after the removal", checkLockOut},
@@ -53,7 +60,10 @@ type Verdict struct {
 // violated counts a violation. The records are its evidence.
 func (v *Verdict) violated(reason string, records ...*Record) {
 	v.Violations++
-	if len(v.Examples) < examplesMax {
+	// Reasons of one kind begin alike, and then name their own znodes and txns.
+	kind := reason[:min(len(reason), 30)]
+	isKnownKind := slices.ContainsFunc(v.Examples, func(example string) bool { return strings.HasPrefix(example, kind) })
+	if len(v.Examples) < examplesMax && !isKnownKind {
 		for _, record := range records {
 			reason += fmt.Sprintf("\n  %v", record)
 		}

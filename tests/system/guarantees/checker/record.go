@@ -170,7 +170,11 @@ func record(name string, given options) (err error) {
 		fmt.Fprintln(os.Stderr, "checker:", errors.Join(fmt.Errorf("%v", <-signals), finish()))
 		os.Exit(1)
 	}()
-	for _, hire := range []func(*team){hireRegisters, hireJournals, hireMultis, hireRoamers, hireWatchers, hireLockers, hireRights, hireLockOuts} {
+	t.add(&Record{Op: opNote, Value: "the history begins", WallNs: t.began.UnixNano()})
+	for _, hire := range []func(*team){
+		hireRegisters, hireJournals, hireMultis, hireRoamers, hireWatchers, hireLockers, hireRights, hireLockOuts,
+		hireExplorers, hireRenewers, hireContenders, hireSessions,
+	} {
 		hire(t)
 	}
 	if err := t.setUp(); err != nil {

@@ -167,6 +167,7 @@ func visualize(h *History, v *Verdict, operations []porcupine.Operation) string 
 
 func checkLinearizableWrites(h *History, v *Verdict) {
 	linearize(h, v, nil)
+	checkWritesInModel(h, v)
 	// For the writes of all clients, the order of the zxids must agree with real time.
 	var writes []*Record
 	for _, r := range h.records {

@@ -46,12 +46,12 @@ func watchOneShot(c *Client) {
 		watches := &watchSet{}
 		for _, path := range watched {
 			if path == watchedParent {
-				watches.children = append(watches.children, path)
+				watches.Children = append(watches.Children, path)
 			} else {
-				watches.data = append(watches.data, path)
+				watches.Data = append(watches.Data, path)
 			}
 		}
-		c.send(&Record{Op: opSetWatches, watches: watches})
+		c.send(&Record{Op: opSetWatches, Watches: watches})
 	}
 	for c.ready() {
 		read := &Record{Op: opGetChildren, Path: watchedParent}
@@ -71,7 +71,7 @@ func watchPersistent(c *Client) {
 	isWatching := false
 	c.onConnect = func(isNewSession bool) {
 		if isWatching = isWatching && !isNewSession; isWatching {
-			c.send(&Record{Op: opSetWatches, watches: &watchSet{recursive: []string{watchedPath}}})
+			c.send(&Record{Op: opSetWatches, Watches: &watchSet{Recursive: []string{watchedPath}}})
 		}
 	}
 	for c.ready() {
@@ -194,6 +194,7 @@ func checkPersistentWatch(h *History, v *Verdict) {
 }
 
 func checkWatchCatchUp(h *History, v *Verdict) {
+	checkCatchUpInModel(h, v)
 	forEachGap(h, func(before, after *Record, events []*Record) {
 		if before.Connection == after.Connection || after.Stat.Mzxid <= before.Stat.Mzxid {
 			return

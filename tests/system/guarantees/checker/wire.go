@@ -9,48 +9,74 @@ import (
 )
 
 const (
-	opCreate      Op = "create"
-	opDelete      Op = "delete"
-	opExists      Op = "exists"
-	opGetData     Op = "getData"
-	opSetData     Op = "setData"
-	opSetACL      Op = "setACL"
-	opSync        Op = "sync"
-	opPing        Op = "ping"
-	opGetChildren Op = "getChildren2"
-	opCheck       Op = "check"
-	opMulti       Op = "multi"
-	opMultiRead   Op = "multiRead"
-	opAuth        Op = "auth"
-	opSetWatches  Op = "setWatches2"
-	opAddWatch    Op = "addWatch"
-	opClose       Op = "closeSession"
+	opCreate        Op = "create"
+	opDelete        Op = "delete"
+	opExists        Op = "exists"
+	opGetData       Op = "getData"
+	opSetData       Op = "setData"
+	opSetACL        Op = "setACL"
+	opSync          Op = "sync"
+	opPing          Op = "ping"
+	opGetChildren   Op = "getChildren2"
+	opCheck         Op = "check"
+	opMulti         Op = "multi"
+	opMultiRead     Op = "multiRead"
+	opRemoveWatches Op = "removeWatches"
+	opAuth          Op = "auth"
+	opSetWatches    Op = "setWatches2"
+	opAddWatch      Op = "addWatch"
+	opClose         Op = "closeSession"
 )
 
 var opCodes = map[Op]int32{
 	opCreate: 1, opDelete: 2, opExists: 3, opGetData: 4, opSetData: 5, opSetACL: 7, opSync: 9, opPing: 11, opGetChildren: 12,
-	opCheck: 13, opMulti: 14, opMultiRead: 22, opAuth: 100, opSetWatches: 105, opAddWatch: 106, opClose: -11,
+	opCheck: 13, opMulti: 14, opRemoveWatches: 18, opMultiRead: 22, opAuth: 100, opSetWatches: 105, opAddWatch: 106, opClose: -11,
+}
+
+// opCode returns the number of a request's type. Containers and TTL znodes have their own.
+func opCode(r *Record) int32 {
+	switch {
+	case r.Op == opCreate && r.Mode == modeContainer:
+		return txnCreateContainer
+	case r.Op == opCreate && r.Mode == modeTTL:
+		return txnCreateTTL
+	}
+	return opCodes[r.Op]
 }
 
 const (
 	xidEvent, xidPing, xidAuth = -1, -2, -4
 
-	errNotReached     = -2
-	errNoNode         = -101
-	errNoAuth         = -102
-	errBadVersion     = -103
-	errNodeExists     = -110
-	errSessionExpired = -112
+	errNotReached              = -2
+	errNoNode                  = -101
+	errNoAuth                  = -102
+	errBadVersion              = -103
+	errNoChildrenForEphemerals = -108
+	errNodeExists              = -110
+	errNotEmpty                = -111
+	errSessionExpired          = -112
+	errNoWatcher               = -121
 
-	anyVersion                    = -1
-	modeEphemeral, modeSequential = 1, 2
-	modePersistentRecursive       = 1
-	permsReadWrite, permsAll      = 3, 31
+	eventCreated, eventDeleted, eventDataChanged, eventChildrenChanged = 1, 2, 3, 4
+
+	anyVersion                                             = -1
+	anyWatches                                             = 3
+	modeEphemeral, modeSequential, modeEphemeralSequential = 1, 2, 3
+	modeContainer, modeTTL                                 = 4, 5
+	modePersistent, modePersistentRecursive                = 0, 1
+	permRead, permsReadWrite, permsAll                     = 1, 3, 31
 )
 
 // watchSet is what a client restores when it reconnects.
 type watchSet struct {
-	data, children, recursive []string
+	// The last zxid that the client has seen.
+	Since int64    `json:"since"`
+	Data  []string `json:"data,omitempty"`
+	// Those of an exists that has found no znode.
+	Missing    []string `json:"missing,omitempty"`
+	Children   []string `json:"children,omitempty"`
+	Persistent []string `json:"persistent,omitempty"`
+	Recursive  []string `json:"recursive,omitempty"`
 }
 
 type encoder []byte
@@ -64,7 +90,12 @@ func (e *encoder) bool(value bool) {
 	}
 }
 
+// string appends the full form of a path or a value (large.go).
 func (e *encoder) string(value string) {
+	e.buffer(expand(value))
+}
+
+func (e *encoder) buffer(value string) {
 	e.int(int32(len(value)))
 	*e = append(*e, value...)
 }
@@ -95,8 +126,8 @@ func (e *encoder) multiHeader(code int32, isEnd bool) {
 	e.int(-1)
 }
 
-// body appends a request without its header. seenZxid is the last zxid that the client has seen.
-func (e *encoder) body(r *Record, seenZxid int64) {
+// body appends a request without its header.
+func (e *encoder) body(r *Record) {
 	if r.Path != "" {
 		e.string(r.Path)
 	}
@@ -106,6 +137,11 @@ func (e *encoder) body(r *Record, seenZxid int64) {
 		e.int(1)
 		e.permission(permsAll, "world", "anyone")
 		e.int(r.Mode)
+		if r.Mode == modeTTL {
+			e.long(r.TTL)
+		}
+	case opRemoveWatches:
+		e.int(anyWatches)
 	case opDelete, opCheck:
 		e.int(r.Version)
 	case opExists, opGetData, opGetChildren:
@@ -125,7 +161,7 @@ func (e *encoder) body(r *Record, seenZxid int64) {
 	case opMulti, opMultiRead:
 		for _, part := range r.Parts {
 			e.multiHeader(opCodes[part.Op], false)
-			e.body(part, seenZxid)
+			e.body(part)
 		}
 		e.multiHeader(-1, true)
 	case opAuth:
@@ -133,8 +169,9 @@ func (e *encoder) body(r *Record, seenZxid int64) {
 		e.string("digest")
 		e.string(r.Value)
 	case opSetWatches:
-		e.long(seenZxid)
-		for _, paths := range [][]string{r.watches.data, nil, r.watches.children, nil, r.watches.recursive} {
+		watches := r.Watches
+		e.long(watches.Since)
+		for _, paths := range [][]string{watches.Data, watches.Missing, watches.Children, watches.Persistent, watches.Recursive} {
 			e.strings(paths)
 		}
 	case opAddWatch:
@@ -156,23 +193,22 @@ func (d *decoder) take(count int) []byte {
 
 func (d *decoder) int() int32     { return int32(binary.BigEndian.Uint32(d.take(4))) }
 func (d *decoder) long() int64    { return int64(binary.BigEndian.Uint64(d.take(8))) }
-func (d *decoder) string() string { return string(d.take(int(max(d.int(), 0)))) }
+func (d *decoder) buffer() string { return string(d.take(int(max(d.int(), 0)))) }
+func (d *decoder) string() string { return shorten(d.buffer()) }
 
 func (d *decoder) stat() *Stat {
-	stat := &Stat{Czxid: d.long(), Mzxid: d.long()}
-	d.take(16) // ctime, mtime
-	stat.Version = d.int()
-	d.take(4) // cversion
-	stat.Aversion = d.int()
-	d.take(12) // ephemeralOwner, dataLength
-	stat.NumChildren, stat.Pzxid = d.int(), d.long()
-	return stat
+	return &Stat{
+		Czxid: d.long(), Mzxid: d.long(), Ctime: d.long(), Mtime: d.long(),
+		Version: d.int(), Cversion: d.int(), Aversion: d.int(),
+		Owner: d.long(), DataLength: d.int(), NumChildren: d.int(), Pzxid: d.long(),
+	}
 }
 
 // result reads the body of a successful response into r. A failed multi gets the error of the part that has failed.
 func (d *decoder) result(r *Record) {
 	switch r.Op {
 	case opCreate:
+		// The Stat that follows for a container or a TTL znode is left unread.
 		r.Data = d.string()
 	case opExists, opSetData, opSetACL:
 		r.Stat = d.stat()

@@ -1,0 +1,184 @@
+// live-session and no-late-writes. They apply to all clients. The idlers only ping, and the caches are always behind on their events.
+
+package main
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+const (
+	roleIdler, roleCache, roleFlooder = "idler", "cache", "flooder"
+	presentPath, cachedPath           = "/present", "/cached"
+	// Shorter sessions are not judged: a busy machine can keep a server from reading its sockets for a good part of them.
+	judgedTimeoutMin = 2 * time.Second
+
+	// A flood is larger than the sockets' buffers, and takes a cache several session timeouts to read.
+	floodMultis, changesPerMulti, cachedNameBytes = 9, 900, 1000
+	floodInterval                                 = 12 * time.Second
+	cacheBytesPerSecond                           = 400_000
+)
+
+func hireSessions(t *team) {
+	cached := enlarged(cachedPath+"/long", cachedNameBytes)
+	t.znodes = append(t.znodes, presentPath, cachedPath, cached)
+	announce := func(c *Client) {
+		c.send(&Record{Op: opCreate, Path: presentPath + "/" + c.name + sequenceMark, Value: c.newValue(), Mode: modeEphemeralSequential})
+	}
+	t.hireAtEachServer(roleIdler, func(c *Client) {
+		c.sessionTimeout = judgedTimeoutMin
+		c.onConnect = func(isNewSession bool) {
+			if isNewSession {
+				announce(c)
+			}
+		}
+		for c.ready() {
+			c.idle(time.Second)
+		}
+	})
+	t.hireAtEachServer(roleCache, func(c *Client) {
+		c.sessionTimeout, c.responseTimeout, c.bytesPerSecond = judgedTimeoutMin, time.Minute, cacheBytesPerSecond
+		c.onEvent = func(event *Record) { c.send(&Record{Op: opGetData, Path: event.Path}) }
+		c.onConnect = func(isNewSession bool) {
+			if isNewSession {
+				announce(c)
+			}
+			c.send(&Record{Op: opAddWatch, Path: cachedPath, Mode: modePersistentRecursive})
+		}
+		for c.ready() {
+			end := time.Now().Add(time.Second)
+			c.idleUntil(end, func() bool { return time.Now().After(end) })
+		}
+	})
+	t.hire(roleFlooder, 1, func(c *Client, _ int) {
+		for next := time.Now(); c.ready(); c.idle(200 * time.Millisecond) {
+			if time.Now().After(next) {
+				flood(c, cached)
+				next = time.Now().Add(floodInterval)
+			}
+		}
+	})
+}
+
+func flood(c *Client, cached string) {
+	for count := 0; count < floodMultis && c.ready(); count++ {
+		multi := &Record{Op: opMulti}
+		for len(multi.Parts) < changesPerMulti {
+			multi.Parts = append(multi.Parts, &Record{Op: opSetData, Path: cached, Version: anyVersion})
+		}
+		c.call(multi)
+	}
+}
+
+// session is the records of one session that the server has granted.
+type session struct {
+	records []*Record
+	timeout int64
+	// When the leader has ended it by itself or the client was told so, in the history's time; or 0.
+	expiredAt int64
+}
+
+func judgedSessions(h *History) (sessions []*session) {
+	ends := map[int64]*Txn{}
+	for _, txn := range h.log.txns {
+		if txn.kind == txnCloseSession {
+			ends[txn.session] = txn
+		}
+	}
+	for _, records := range bySession(h.records) {
+		s := &session{records: records, timeout: records[0].TimeoutMs * int64(time.Millisecond)}
+		if s.timeout < int64(judgedTimeoutMin) || slices.ContainsFunc(records, func(r *Record) bool { return r.Op == opClose }) {
+			continue
+		}
+		if end := ends[records[0].Session]; end != nil {
+			s.expiredAt = h.sinceBeginning(end.time)
+		} else if at := slices.IndexFunc(records, func(r *Record) bool { return r.Err == errSessionExpired }); at >= 0 {
+			s.expiredAt = records[at].Return
+		}
+		sessions = append(sessions, s)
+	}
+	return sessions
+}
+
+func checkLiveSession(h *History, v *Verdict) {
+	times := map[int64]int64{}
+	for _, txn := range h.log.txns {
+		times[txn.zxid] = h.sinceBeginning(txn.time)
+	}
+	for _, s := range judgedSessions(h) {
+		if s.records[len(s.records)-1].Call-s.records[0].Call > s.timeout {
+			v.Cases++
+		}
+		if s.expiredAt == 0 {
+			continue
+		}
+		// By this time a server that works has read a request, and has told the leader.
+		delay := s.timeout * 3 / 8
+		for _, contact := range s.contacts(delay) {
+			// A server that is cut off or paused cannot speak for its clients. This one has applied a later txn in time.
+			at := slices.IndexFunc(h.records, func(r *Record) bool {
+				return r.Server == contact.Server && r.showsState() && r.Return < s.expiredAt && times[r.Zxid] > contact.Call+delay
+			})
+			if at >= 0 {
+				silence, timeout := time.Duration(s.expiredAt-contact.Call), time.Duration(s.timeout)
+				v.violated(fmt.Sprintf("a session with a timeout of %v has expired %v after a request", timeout, silence.Round(time.Millisecond)), contact, h.records[at])
+				break
+			}
+		}
+	}
+}
+
+// contacts returns each connection's first request within the timeout before the expiry, if the connection is known to have worked
+// then: the request has a response, or the client has received something after the delay.
+func (s *session) contacts(delay int64) (contacts []*Record) {
+	// The leader's clock has been rounded, and so have its deadlines.
+	earliest := s.expiredAt - s.timeout*9/10
+	for _, records := range byConnection(s.records) {
+		var first *Record
+		var lastReceived int64
+		for _, r := range records {
+			if r.Return < s.expiredAt && r.Err != errSessionExpired {
+				lastReceived = max(lastReceived, r.Return)
+			}
+			if (r.Xid > 0 || r.Op == opPing) && r.Call > earliest && (first == nil || r.Call < first.Call) {
+				first = r
+			}
+		}
+		if first != nil && (first.showsState() || lastReceived > first.Call+delay) {
+			contacts = append(contacts, first)
+		}
+	}
+	return contacts
+}
+
+func checkNoLateWrites(h *History, v *Verdict) {
+	txns := map[string]*Txn{}
+	for _, txn := range h.log.txns {
+		for _, effect := range txn.effects {
+			txns[effect.Value] = txn
+		}
+	}
+	for _, records := range bySession(h.records) {
+		var abandoned []*Record
+		for _, r := range records {
+			if r.isWrite() && !r.isDecided() && r.parts()[0].Value != "" {
+				abandoned = append(abandoned, r)
+			}
+			if !r.showsState() {
+				continue
+			}
+			for _, write := range abandoned {
+				v.Cases++
+				switch txn := txns[write.parts()[0].Value]; {
+				case txn == nil || txn.zxid <= r.Zxid:
+				case epochOf(txn.zxid) > epochOf(r.Zxid):
+					v.violated(fmt.Sprintf("an abandoned write has returned under a later leader, as %v", txn), write, r)
+				default:
+					v.violated(fmt.Sprintf("an abandoned write has taken effect after a response on a later connection, as %v", txn), write, r)
+				}
+			}
+			abandoned = nil
+		}
+	}
+}
