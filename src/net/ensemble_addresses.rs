@@ -173,7 +173,7 @@ impl EnsembleAddresses {
     #[must_use]
     pub fn hosts(&self) -> Vec<String> {
         let known = self.known.read();
-        let servers = known.membership.configurations().flat_map(Ensemble::servers);
+        let servers = known.membership.addressed().flat_map(Ensemble::servers);
         servers.flat_map(|(_, server)| &server.addresses).map(|address| address.host.clone()).collect()
     }
 
@@ -207,9 +207,9 @@ fn sids(membership: &Membership) -> Vec<Sid> {
     servers(membership).map(|(sid, _)| sid).collect()
 }
 
-/// The servers of all configurations, and those that only other members know.
+/// The servers whose addresses this server uses, and those that only other members know.
 fn servers(membership: &Membership) -> impl Iterator<Item = (Sid, &ServerSpec)> {
-    membership.configurations().flat_map(Ensemble::servers).chain(membership.reported())
+    membership.addressed().flat_map(Ensemble::servers).chain(membership.reported())
 }
 
 #[cfg(test)]

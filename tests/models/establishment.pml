@@ -12,8 +12,11 @@
      keeps_base      a server whose currentEpoch is the last established epoch has the history with which that epoch began
      progress        a learner waits only for a txn that is proposed, or for an epoch that has a quorum without it
 
-   Left out: changes of members, observers, purging, the loss of acceptedEpoch, fuzzy snapshots, a SNAP where a DIFF is possible,
-   and a DIFF that an Apache leader reads from the part of its log that is older than its snapshot.
+   A server may lose its log at any time. Assumption: it loses its whole disk, with acceptedEpoch, only when the other servers have
+   promised that epoch too (docs/guarantees.md).
+
+   Left out: changes of members, observers, purging, fuzzy snapshots, a SNAP where a DIFF is possible, and a DIFF that an Apache
+   leader reads from the part of its log that is older than its snapshot.
 
    Searches that must pass:
      pass  ZKD_ONLY                                       three zkd servers, and a second txn in one epoch
@@ -29,10 +32,12 @@
      fail  ZKD_ONLY,LOG_FIRST           one_history       the leader logs txns before it stores currentEpoch
      fail  ZKD_ONLY,EARLY_ACK           one_history       the leader counts its own txn before the flush
      fail  DATA_LOSS,LOST_COUNTS        one_history       a lost server is counted in step 5
+     fail  DATA_LOSS,ANY_DISK_LOSS      one_leader        without the assumption: a promise that only one other server has is lost
      fail  ZKD_ONLY,NO_P3               one_history       a follower that rejoins drops a txn that it has committed early
      fail  MIXED,BASE_LABEL             same_tree         an Apache learner that is ahead gets a SNAP with the leader's last zxid
      fail  MIXED,OWN_LABEL              same_tree         no first txn, and that SNAP has the learner's last zxid: a write returns
      fail  MIXED,EMPTY_EPOCH_WAITS      progress          no first txn, and a learner at (x,0) waits: a quiet majority has no leader
+     fail  MIXED,SECOND_SNAP_WAITS      progress          a learner that has crashed after its SNAP (e,1) waits for that txn's commit
      fail  MIXED,OPEN_INTERVAL          same_tree         the check for gaps in the log ignores a snapshot at the next txn's zxid
      fail  MIXED,NO_GAP_CHECK           same_tree         the check for gaps in the log ignores all snapshots
      fail  MIXED,SNAPSHOTS_FIRST        one_history       after a SNAP, zkd removes its newer snapshots before it cuts its log
@@ -170,6 +175,7 @@ inline claim() {
    the epoch cannot be established without it. Then its SNAP has the zxid (e,1), which supersedes the txns in its log. */
 #define AHEAD         (apache[i] && last[i] > applied[L])
 #define NEEDED        (role[L] == syncing && !FOLLOWS(3 - i - L, L) && !(EMPTY_EPOCH_WAITS && COUNTER(last[i]) == 0))
+#define HAS_WRITES    (last[i] > ZXID(epoch[L], 1) || SECOND_SNAP_WAITS && last[i] >= ZXID(epoch[L], 0))
 #define SNAP_ZXID     (!AHEAD || BASE_LABEL -> applied[L] : (FIRST_TXN(L) -> ZXID(epoch[L], 1) : last[i]))
 /* The txn (e,1) of a zkd leader changes nothing, so the tree with which the epoch begins has its effects already. */
 #define SNAP_TREE     (UPTO(history[L], applied[L]) | (target == ZXID(epoch[L], 1) -> BIT(target) : 0))
@@ -222,6 +228,7 @@ inline synchronise() {
     if :: role[L] == syncing -> count_history(L) :: else fi }
 }
 
+#define IS_PROMISE_SHARED (accepted[(i + 1) % 3] >= accepted[i] && accepted[(i + 2) % 3] >= accepted[i])
 #define MAY_JOIN(l) (MAY_ACT(i) && CLAIMED(l) && STORED(l, current) && accepted[i] <= epoch[l])
 /* A migration makes no difference until the server's next role begins. */
 #define may_migrate if :: apache[i] && last[i] > 0 -> apache[i] = false :: skip fi
@@ -250,7 +257,8 @@ active [3] proctype server() {
        if
        :: MAY_HAVE_COMMITTED ->                                 /* its ACKEPOCH counts as an ACK, unless it is lost */
           if :: !lost[i] -> d_step { applied[L] = OLDEST(L); decide(L, applied[L]) } :: else fi
-       :: AHEAD && !NEEDED -> CHECK(progress, (role[L] == syncing -> FOLLOWS(3 - i - L, L) : applied[L] < proposed[L]))
+       :: AHEAD && (HAS_WRITES || !NEEDED) ->
+          CHECK(progress, (role[L] == syncing -> FOLLOWS(3 - i - L, L) : applied[L] < proposed[L]))
        :: else -> synchronise()
        fi;
 stopped:
@@ -265,5 +273,7 @@ stopped:
   :: d_step { role[i] != looking -> stop() }
   :: d_step { role[i] == broadcast && apache[i] && COUNTER(proposed[i]) == 0 -> write_snapshot(TREE(i), proposed[i]); stop() }
   :: d_step { MAY_ACT(i) && losses < LOSSES -> losses++; lost[i] = true; current[i] = 0; log[i] = 0; write_snapshot(0, 0) }
+  :: d_step { MAY_ACT(i) && losses < LOSSES && (IS_PROMISE_SHARED || ANY_DISK_LOSS) ->
+       losses++; lost[i] = true; accepted[i] = 0; current[i] = 0; log[i] = 0; write_snapshot(0, 0) }
   od
 }

@@ -1,5 +1,5 @@
-/* Rules C2 to C4 and C7 of docs/replication.md for one session. Its client moves between a zkd follower, which has leases, and an
-   Apache member, which has none. scripts/check-models runs the searches that are listed below.
+/* Rules C2 to C4 and C7 of docs/replication.md for one session. Its client moves between a zkd follower, which has leases, an
+   Apache member, which has none, and a second zkd server, where it only reads. scripts/check-models runs the searches below.
 
    Leaders run zkd, and there is any number of elections. An election is one step, in which the next leader claims and establishes
    its epoch; establishment.pml shows that it has every committed txn. The deposed leader does not notice at once. Any connection
@@ -10,10 +10,11 @@
 
    Invariants:
      one_holder      no ping is answered after the session has expired, when a rival may have taken its lock
-     no_late_write   a write on an abandoned connection takes no effect after a sync has been answered on the next connection
+     no_late_write   a write on an abandoned connection takes no effect after a request has been answered on a later connection
      expires         a dead client's session expires within EXPIRY_MAX of the last election, with the Apache member down for good
 
-   Left out: Apache leaders, observer masters, changes of the session timeout, watches, and slow responses to writes.
+   Left out: Apache leaders, the second server's lease, observer masters, changes of the session timeout, watches, and
+   slow responses to writes.
 
    Searches that must pass:
      pass  CORRECT                                        the rules as they are
@@ -32,6 +33,7 @@
      fail  OWNER_ENDS_WAIT      one_holder       a new leader does not wait if the session has an owner in its epoch
      fail  NO_QUORUM            one_holder       a leader renews a lease without a quorum's confirmation
      fail  NO_CLAIM             no_late_write    a sync is answered without a claim in the log
+     fail  READ_BEFORE_CLAIM    no_late_write    a zkd server answers a read before the claim of its connection is committed
      fail  NO_OWNER_CHECK       no_late_write    the leader accepts a write from a server that is not the session's owner
      fail  WAITS_FOR_EVER       expires          a new leader waits until the Apache member has connected
      fail  NEVER_CLOSES         expires          a leader keeps the connection of a silent member
@@ -45,7 +47,7 @@
 #define TICK       (2 * DELAY)
 #define EXPIRY_MAX (2 * SYNC_LIMIT + TICK)
 
-mtype = { nobody, zkd, apache, current, deposed, closed, REVALIDATE, PING, TOUCHED, UNTOUCHED };
+mtype = { nobody, zkd, second, apache, current, deposed, closed, REVALIDATE, PING, TOUCHED, UNTOUCHED };
 /* What the answer to a PING shows: nothing, or that the client has left. */
 mtype = { nothing, has_left };
 
@@ -61,6 +63,9 @@ bool reconnecting;              /* whether its REVALIDATE is on the way to the l
 bool writing;                   /* whether the connection has a write without a txn */
 byte lease;
 byte unreported;                /* the lease that the last request will give when a leader has heard of it */
+
+/* The second zkd server. */
+bool awaits_claim;              /* whether the claim of its connection is not committed yet */
 
 /* The Apache member. */
 mtype link = nobody;            /* its leader: `current`, `deposed`, or one that has `closed` the connection unnoticed */
@@ -87,7 +92,7 @@ bool deposed_replicated;
 
 /* For the invariants. */
 bool expired, dead;
-bool overtaken;                 /* whether a sync has been answered elsewhere since the follower got its write */
+bool overtaken;                 /* whether a request has been answered elsewhere since the follower got its write */
 byte waited, silent;            /* once the client is dead: time under this leader, and on its connection to the Apache member */
 bool one_holder = true, no_late_write = true, expires = true;
 #ifdef ONLY                     /* a planted fault may break several invariants, and must be found by this one */
@@ -109,7 +114,7 @@ inline hear() { deadline = TIMEOUT; if :: ping == has_left -> ping = nothing :: 
 
 inline respond() { CHECK(one_holder, !expired); read_timer = GIVE_UP }
 
-inline disconnect_client() { server = nobody; connected = false; read_timer = 0 }
+inline disconnect_client() { server = nobody; connected = false; read_timer = 0; awaits_claim = false }
 
 inline close_at_zkd() {
   open = false; writing = false; overtaken = false; claimed = false; lease = 0; unreported = 0;
@@ -170,9 +175,19 @@ active proctype zkd_follower() {
   /* The write reaches the leader. In an epoch without an owner, the first server to send one becomes the owner. */
   :: d_step { resumed && writing && !expired ->
        if
-       :: owner == apache && !NO_OWNER_CHECK -> close_at_zkd()
+       :: owner != zkd && owner != nobody && !NO_OWNER_CHECK -> close_at_zkd()
        :: else -> CHECK(no_late_write, !overtaken); writing = false; owner = zkd; hear()
        fi }
+  od
+}
+
+/* C2. A claim that an election has lost is sent again, and is refused if the session has another owner by then. */
+active proctype second_server() {
+  do
+  :: d_step { !dead && !expired && server == nobody ->
+       server = second; connected = true; read_timer = GIVE_UP; awaits_claim = true; owner = second; hear() }
+  :: d_step { !expired && awaits_claim && (owner == second || owner == nobody) -> awaits_claim = false; owner = second; claimed = open }
+  :: d_step { !expired && server == second && (!awaits_claim || READ_BEFORE_CLAIM) -> overtaken = writing }
   od
 }
 

@@ -13,7 +13,9 @@ use zkd::wire::ids::{SessionId, Sid};
 use zkd::wire::jute::JuteWrite;
 use zkd::wire::proto::{AddWatchMode, ErrorCode, OPEN_ACL, OpCode};
 
-use crate::support::{ADMIN_SERVER, Client, EPHEMERAL, Ensemble, Server, admin_address, command, eventually, path_body, zkd};
+use crate::support::{
+    ADMIN_SERVER, Client, EPHEMERAL, Ensemble, Server, admin_address, command, eventually, path_body, zkd,
+};
 
 /// How long a client pauses between its requests, and between its attempts to connect.
 const PAUSE: Duration = Duration::from_millis(50);

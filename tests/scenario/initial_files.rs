@@ -13,7 +13,7 @@ use zkd_core::replication::peer::{DatabaseLoader, SnapshotStart};
 use zkd_core::replication::zab::{EnsembleRecord, EpochStart, LoggedTxn};
 use zkd_core::wire::ids::{SessionId, Zxid};
 use zkd_core::wire::proto::{OPEN_ACL, OpCode};
-use zkd_core::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnHeader};
+use zkd_core::wire::txn::{CreateKind, CreateTxn, LogEntry, Txn, TxnDigest, TxnHeader};
 
 use super::support::disk::SimDisk;
 use super::support::log_writer::{LogFiles, LogWriter, Started};
@@ -53,6 +53,16 @@ pub(crate) fn create(zxid: Zxid, path: &str, data: &str) -> LoggedTxn {
     let header = TxnHeader { session: SessionId::NONE, cxid: 0, zxid, time_ms: 0, op: create.op() };
     let mut body = Vec::new();
     LogEntry { header, txn: Txn::Create(create), digest: None }.encode(&mut body);
+    (zxid, body.into())
+}
+
+/// The usual txn of this zxid, with a digest that no tree has.
+pub(crate) fn txn_with_wrong_digest(zxid: Zxid) -> LoggedTxn {
+    let (_, usual) = txn(zxid);
+    let mut entry = LogEntry::decode(&usual).expect("a txn");
+    entry.digest = Some(TxnDigest { version: TxnDigest::VERSION, tree: 1 });
+    let mut body = Vec::new();
+    entry.encode(&mut body);
     (zxid, body.into())
 }
 

@@ -132,6 +132,7 @@ pub(crate) fn packet_bytes(from: Node, words: &[&str], requested: Option<Session
                 None => txn(zxid).1,
                 Some(&"create") => create(zxid, words[3], words.get(4).copied().unwrap_or_default()).1,
                 Some(&"createSession") => create_session(zxid, requested.ok_or("no session was requested")?).1,
+                Some(&"wrongDigest") => super::initial_files::txn_with_wrong_digest(zxid).1,
                 Some(&"unknown") => {
                     let mut bytes = txn(zxid).1.to_vec();
                     bytes[31] = 99;

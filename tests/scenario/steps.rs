@@ -46,6 +46,7 @@
 //! A create|set|get|delete|check /path [data] [ephemeral] [watch] · A multi create /a , set /b 1 · A sync · A close
 //! N -> M PACKET …                      a scripted peer sends a packet to the quorum port; FOLLOWERINFO connects
 //! N -> M PROPOSAL 0x… createSession    the txn for the session that was last requested from N
+//! N -> M PROPOSAL 0x… wrongDigest      a txn whose digest does not fit the tree
 //! N -> M SNAP 0x… unfinished           the packet, without the database that follows it
 //! N -> M vote LOOKING leader=3 zxid=0x… epoch=1 round=1 [version=] [config=] [bytes=]
 //! N -> M REQUEST createSession session=4 [timeout=1000]      a scripted learner has a new client

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
@@ -21,6 +21,8 @@ use crate::workers::FILE_WORK;
 
 /// `flushedZxid` is written at most this often.
 const FLUSHED_EVERY: Duration = Duration::from_millis(100);
+/// It is flushed at most this often, and at most this long after a write. Otherwise the kernel would keep it for half a minute.
+const SYNCED_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct LastLoggedFile {
@@ -54,9 +56,27 @@ impl LastLoggedFile {
     pub(super) fn follow_log(self: &Arc<Self>) -> io::Result<()> {
         let this = Arc::downgrade(self);
         let work = move || {
-            while this.upgrade().map(|this| this.write_flushed()).is_some() {
+            let mut synced = None;
+            let mut sync_at = Instant::now() + SYNCED_EVERY;
+            while let Some(this) = this.upgrade() {
+                let written = Some(this.write_flushed());
+                if synced.is_none() {
+                    // The start has recorded this zxid in `lastLoggedZxid`.
+                    synced = written;
+                }
+                if written != synced && Instant::now() >= sync_at {
+                    // A failure is reported with `lastLoggedZxid`, like one of the write.
+                    let _lower_bound = this.disk.sync_file(Dir::Logs, FLUSHED_FILE);
+                    synced = written;
+                    sync_at = Instant::now() + SYNCED_EVERY;
+                }
+                drop(this);
                 thread::sleep(FLUSHED_EVERY);
-                thread::park();
+                if written == synced {
+                    thread::park();
+                } else {
+                    thread::park_timeout(sync_at.saturating_duration_since(Instant::now()));
+                }
             }
         };
         let thread = thread::Builder::new().name("flushed-zxid".to_owned()).spawn(work)?;
@@ -64,10 +84,13 @@ impl LastLoggedFile {
         Ok(())
     }
 
-    fn write_flushed(&self) {
+    /// Returns the zxid that it has written.
+    fn write_flushed(&self) -> Zxid {
         let _one_at_a_time = self.writing.lock();
+        let durable = Zxid(self.durable.load(Relaxed));
         // A directory that cannot be written is reported with `lastLoggedZxid`, which is written less often.
-        let _lower_bound = write_flushed(&*self.disk, Zxid(self.durable.load(Relaxed)));
+        let _lower_bound = write_flushed(&*self.disk, durable);
+        durable
     }
 
     /// Notes that the log thread has written every txn up to `zxid`.

@@ -1,7 +1,7 @@
 //! The file `flushedZxid`: how far the log was flushed a moment ago. It shows that a disk has lost the end of the log.
 //!
-//! Unlike `lastLoggedZxid` it follows the log closely, and costs no flush. So in a copy of a running server's directory it is often
-//! newer than the log. The file names its own inode, by which a copy is recognised.
+//! Unlike `lastLoggedZxid` it follows the log closely, and no write waits for it. So in a copy of a running server's directory it is
+//! often newer than the log. The file names its own inode, by which a copy is recognised.
 //!
 //! The file exists from the start of a server to its orderly stop. So even without a zxid it shows that the end of the log may not
 //! have been flushed.

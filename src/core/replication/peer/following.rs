@@ -483,16 +483,12 @@ impl Learner {
     /// This server's log is synced up to `core.log.durable`.
     pub(super) fn log_synced(&mut self, core: &mut Core, now: Now) {
         core.outbox.log_synced(core.log.durable);
-        if let LearnerPhase::Synchronising(synchronisation) = &mut self.phase {
-            synchronisation.log_history(core, now);
-        }
+        self.log_history(core, now);
     }
 
     /// A snapshot file is written, or could not be written.
     pub(super) fn snapshot_written(&mut self, core: &mut Core, now: Now) -> Outcome {
-        if let LearnerPhase::Synchronising(synchronisation) = &mut self.phase {
-            synchronisation.log_history(core, now);
-        }
+        self.log_history(core, now);
         self.handle_inbox(core, now)
     }
 

@@ -72,7 +72,9 @@ fn synchronise(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId, ep
     let (has_more, is_of_this_epoch) = (has_more(learner, zxid, last), zxid.epoch() >= epoch.epoch());
     // An Apache server waits until this one has overtaken it, unless there is no quorum without it. An observer may come from another
     // server, with txns whose COMMIT has not reached this master yet.
-    if has_more && (is_of_this_epoch || !is_needed(learners, core, link, last))
+    // The epoch's first txn is no reason to wait: a snapshot from an earlier attempt has that zxid.
+    let has_writes_of_this_epoch = zxid > Zxid::new(epoch.epoch(), 1);
+    if has_more && (has_writes_of_this_epoch || !is_needed(learners, core, link, last))
         || is_master && is_of_this_epoch && zxid > last
         || learner.may_have_committed > Some(last)
     {
@@ -88,6 +90,7 @@ fn synchronise(learners: &mut LearnerHandlers, core: &mut Core, link: LinkId, ep
         return Some((link, "too many other learners are being synchronised; it has to reconnect later"));
     }
     let learner = learners.get_mut(&link)?;
+    core.members.releases.extend(learner.sid.map(|sid| (sid, learner.features)));
     // Whoever has a part of this history must know who may be serving its sessions.
     learner.send_unleased(core);
     debug!(learner = learner.sid.map(|sid| sid.0), has = %zxid, last = %last, ?plan, "synchronising a learner");

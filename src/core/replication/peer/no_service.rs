@@ -163,12 +163,16 @@ fn why_no_leader(core: &Core, election: &Election) -> String {
         }
         HistoryState::Known => {}
     }
+    if let Some(reason) = core.why_members_are_in_doubt() {
+        return reason;
+    }
     let quorums = core.quorums();
     let silent = election.silent(core.membership());
     if quorums.is_quorum(|sid| !silent.contains(&sid)) {
         return "the reachable members have not agreed on a leader yet; members that have lost their logs do not vote"
             .to_owned();
     }
+    let silent = silent.into_iter().filter(|sid| core.membership().server(*sid).is_some()).collect();
     let silent = list(core, silent, |address| address.election_port);
     let oracle = if quorums.oracle() == Oracle::Denies {
         ", and the oracle does not allow this server to serve alone"

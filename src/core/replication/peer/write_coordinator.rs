@@ -425,9 +425,19 @@ impl WriteCoordinator {
             let membership = core.members.membership.as_ref().ok_or(ErrorCode::UNIMPLEMENTED)?;
             let follows = |sid: Sid| sid == core.me() || followers.contains(&sid);
             let next = next_members(membership, request, zxid, &core.config.settings, follows)?;
-            let warn = |reason: &_| warn!(%reason, "refusing a reconfiguration: a new voter has too little memory");
-            let has_room = |next: &_| core.check_voter_sizes(next, tree.memory_bytes()).inspect_err(warn).is_ok();
-            Ok(next.filter(has_room).map(|next| next.text()))
+            let Some(next) = next else { return Ok(None) };
+            if let Err(reason) = core.check_voter_sizes(&next, tree.memory_bytes()) {
+                warn!(%reason, "refusing a reconfiguration: a new voter has too little memory");
+                return Ok(None);
+            }
+            if let Some(sid) = core.member_that_cannot_apply(&next) {
+                warn!(
+                    server = sid.0,
+                    "refusing a reconfiguration: a member's release knows no IDs above 255; upgrade it first"
+                );
+                return Ok(None);
+            }
+            Ok(Some(next.text()))
         })
     }
 

@@ -228,7 +228,7 @@ impl Election {
         let (Phase::Decided(decision), Some(wait_ms)) = (&self.phase, context.config.bootstrap_wait_ms) else { return };
         if context.calls_at_ms.is_none_or(|at_ms| at_ms <= now.steady_ms) {
             context.calls_at_ms = Some(now.steady_ms + wait_ms.div_ceil(CALLS_PER_WAIT));
-            let missing = &context.unreachable & &membership.voters();
+            let missing = &context.unreachable & &membership.addressed_voters();
             context.send(missing, decision.state, decision.vote, membership);
         }
     }

@@ -206,9 +206,11 @@ impl Ensemble {
         self.voters == other.voters && own.groups == theirs.groups && own.weights == theirs.weights
     }
 
-    /// Both entries of each server that is in both configurations.
-    pub fn common<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (&'a ServerSpec, &'a ServerSpec)> {
-        self.servers().filter_map(|(sid, server)| Some((server, other.server(sid)?)))
+    /// Whether a server has the same address in both. A wildcard is no address.
+    #[must_use]
+    pub fn shares_address(&self, other: &Self) -> bool {
+        let is_same = |one: &ServerSpec, other: &ServerSpec| !one.has_wildcard() && one.shares_address(other);
+        self.servers().any(|(sid, server)| other.server(sid).is_some_and(|known| is_same(server, known)))
     }
 
     /// Whether both have the same servers with the same roles, addresses and quorums. Like Apache, this treats two configurations

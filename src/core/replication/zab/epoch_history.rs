@@ -6,7 +6,7 @@
 //! If a member knows that a txn is committed, it can then check whether a leader's history includes that txn.
 //!
 //! A standalone server that writes on a member's data goes on with the zxids of that member's epoch, as Apache does. It gives the
-//! epoch a mark of a kind that matches no other, not even a missing one.
+//! epoch a mark of a kind that matches no other, not even a missing one, and notes after which txn it began to write.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -37,7 +37,7 @@ impl fmt::Display for EnsembleId {
 pub struct EpochStart {
     /// The epoch.
     pub epoch: Epoch,
-    /// The last txn before the epoch.
+    /// The last txn before the epoch. With a standalone server's mark, the last txn that the ensemble has written.
     pub after: Zxid,
     /// The random mark of its leader; 0 for an Apache leader, which has none.
     pub mark: u64,
@@ -89,9 +89,11 @@ impl EpochHistory {
         self.starts.iter().find(|start| start.has_leaders_mark()).map(|first| EnsembleId(first.mark as u32))
     }
 
-    /// A standalone server goes on in `epoch`, so that its txns differ from those with the same zxids in any ensemble.
-    pub fn fork(&mut self, epoch: Epoch, random: &mut fastrand::Rng) {
-        let after = self.start_of(epoch).map_or_else(|| Zxid::new(epoch, 0), |start| start.after);
+    /// A standalone server goes on after the txn `last`, so that its txns differ from those with the same zxids in any ensemble.
+    pub fn fork(&mut self, last: Zxid, random: &mut fastrand::Rng) {
+        let epoch = last.epoch();
+        let earlier_fork = self.start_of(epoch).filter(|start| is_standalone(start.mark));
+        let after = earlier_fork.map_or(last, |start| start.after);
         self.begin(EpochStart { epoch, after, mark: STANDALONE | u64::from(random.u32(..)) });
     }
 
@@ -139,10 +141,15 @@ impl EpochHistory {
         self.starts.iter().any(|start| start.mark != 0 && start.mark == other.mark_of(start.epoch))
     }
 
-    /// Whether `epoch` is known to have different txns in the two histories.
+    /// Whether this history is known to have another txn with the zxid `txn` than the history with the epochs `other`.
     #[must_use]
-    pub fn differs_in(&self, epoch: Epoch, other: &Self) -> bool {
-        let (here, there) = (self.mark_of(epoch), other.mark_of(epoch));
+    pub fn differs_at(&self, txn: Zxid, other: &Self) -> bool {
+        let here = self.mark_of(txn.epoch());
+        let there = other.mark_of(txn.epoch());
+        let is_before_fork = self.start_of(txn.epoch()).is_some_and(|start| txn <= start.after);
+        if is_standalone(here) && !is_standalone(there) && is_before_fork {
+            return false;
+        }
         here != there && (here != 0 && there != 0 || is_standalone(here) || is_standalone(there))
     }
 
@@ -151,7 +158,7 @@ impl EpochHistory {
     #[must_use]
     pub fn lacks(&self, txn: Zxid, of: &Self) -> bool {
         let next = self.starts.iter().find(|start| start.epoch > txn.epoch());
-        self.differs_in(txn.epoch(), of) || next.is_some_and(|next| next.after < txn)
+        self.differs_at(txn, of) || next.is_some_and(|next| next.after < txn)
     }
 
     /// The last txn before each epoch, as far as the list tells it exactly. An epoch without txns has none.
@@ -246,17 +253,26 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_that_a_standalone_server_has_continued_matches_only_itself() {
+    fn an_epoch_that_a_standalone_server_has_continued_matches_others_only_up_to_the_fork() {
         let txn = Zxid::new(2, 5);
         for ensemble in
             [history(&[(1, Zxid::ZERO, 7), (2, Zxid::new(1, 9), 8)]), history(&[(2, Zxid::new(1, 9), 0)]), history(&[])]
         {
             let mut alone = ensemble.clone();
-            alone.fork(2, &mut fastrand::Rng::with_seed(1));
+            alone.fork(Zxid::new(2, 4), &mut fastrand::Rng::with_seed(1));
             assert!(alone.is_standalone(2) && !ensemble.is_standalone(2));
             assert!(ensemble.lacks(txn, &alone) && alone.lacks(txn, &ensemble) && !alone.lacks(txn, &alone));
             assert!(!alone.lacks(Zxid::new(1, 9), &ensemble), "earlier epochs are the same");
             assert!(!alone.last_txns().contains_key(&2));
+
+            let common = Zxid::new(2, 4);
+            assert!(!alone.lacks(common, &ensemble), "it only extends a history that ends there");
+            let mut restarted = alone.clone();
+            restarted.fork(Zxid::new(2, 9), &mut fastrand::Rng::with_seed(2));
+            assert!(restarted.lacks(txn, &ensemble) && !restarted.lacks(common, &ensemble));
+            let mut other = ensemble.clone();
+            other.fork(Zxid::new(2, 2), &mut fastrand::Rng::with_seed(3));
+            assert!(alone.lacks(common, &other), "another standalone server has written that txn");
         }
     }
 

@@ -12,8 +12,11 @@ use crate::wire::ids::{Sid, Zxid};
 pub struct Membership {
     committed: Ensemble,
     transition: Transition,
-    /// Servers that may lead according to other members' configurations, and not according to this server's. They can be
-    /// voted for and followed, and are never part of a quorum here.
+    /// With `reconfigEnabled`: members that the database has and the files lack, oldest first. Their quorums are required too,
+    /// because those have the acknowledged writes. Their addresses are never used: the data may be a copy.
+    in_database: Vec<Ensemble>,
+    /// Servers that may lead according to other members' configurations, and of which this server has no address itself. They
+    /// can be voted for and followed.
     reported: BTreeMap<Sid, ServerSpec>,
     /// A server that is an observer whatever the configurations say: that of `zkd migrate trial`, which no member lists.
     guest: Option<Sid>,
@@ -34,7 +37,13 @@ impl Membership {
     /// A membership with no change in progress.
     #[must_use]
     pub const fn settled(committed: Ensemble) -> Self {
-        Self { committed, transition: Transition::None, reported: BTreeMap::new(), guest: None }
+        Self {
+            committed,
+            transition: Transition::None,
+            in_database: Vec::new(),
+            reported: BTreeMap::new(),
+            guest: None,
+        }
     }
 
     /// The same, for a server that observes whatever the configurations say.
@@ -71,7 +80,39 @@ impl Membership {
 
     /// Every configuration of which a quorum is required, the active one first.
     pub fn configurations(&self) -> impl Iterator<Item = &Ensemble> {
-        std::iter::once(&self.committed).chain(self.proposed()).chain(self.previous())
+        std::iter::once(&self.committed).chain(self.proposed()).chain(self.earlier())
+    }
+
+    /// The configurations of which a quorum is required only because this server's data come from them.
+    pub fn earlier(&self) -> impl Iterator<Item = &Ensemble> {
+        self.previous().iter().chain(&self.in_database)
+    }
+
+    /// The configurations whose addresses this server uses. A previous one counts only if the files name one of its servers:
+    /// otherwise the data were copied or moved, and its servers are another ensemble or are gone.
+    pub fn addressed(&self) -> impl Iterator<Item = &Ensemble> {
+        let previous = self.previous().iter().filter(|members| members.shares_address(&self.committed));
+        std::iter::once(&self.committed).chain(self.proposed()).chain(previous)
+    }
+
+    /// The voters that this server calls by itself.
+    #[must_use]
+    pub fn addressed_voters(&self) -> BTreeSet<Sid> {
+        let mut voters = self.voters();
+        voters.retain(|sid| self.addressed().any(|members| members.server(*sid).is_some()));
+        voters
+    }
+
+    /// Whether the voters with addresses can form a quorum of each [earlier](Self::earlier) configuration. If not, no leader can
+    /// be elected until another server tells more.
+    #[must_use]
+    pub fn can_reach_earlier_quorums(&self) -> bool {
+        let can_vote = |sid| self.addressed().any(|members| members.is_voter(sid)) || self.reported.contains_key(&sid);
+        self.earlier().all(|members| members.is_quorum(can_vote))
+    }
+
+    fn has_address_of_candidate(&self, sid: Sid) -> bool {
+        self.addressed().any(|members| members.may_lead(sid))
     }
 
     /// Whether a server has a vote in any of the [configurations](Self::configurations).
@@ -144,7 +185,7 @@ impl Membership {
     /// One server. A proposed address takes precedence.
     #[must_use]
     pub fn server(&self, sid: Sid) -> Option<&ServerSpec> {
-        let own = self.proposed().into_iter().chain(self.configurations()).find_map(|members| members.server(sid));
+        let own = self.proposed().into_iter().chain(self.addressed()).find_map(|members| members.server(sid));
         own.or_else(|| self.reported.get(&sid))
     }
 
@@ -156,17 +197,24 @@ impl Membership {
     /// Everything up to this txn is committed. Returns true if that activates new members.
     pub fn commit(&mut self, upto: Zxid) -> bool {
         match self.proposed() {
-            Some(proposed) if proposed.zxid() <= upto => self.adopt(proposed.clone()),
+            Some(proposed) if proposed.zxid() <= upto => {
+                let members = proposed.clone();
+                self.in_database.clear();
+                self.adopt(members)
+            }
             Some(_) | None => false,
         }
     }
 
     /// These members are committed. Returns true if this server did not know.
     pub fn adopt(&mut self, members: Ensemble) -> bool {
-        if members.version() <= self.committed.version() {
+        let is_older_than_database = self.in_database.first().is_some_and(|known| members.version() < known.version());
+        if members.version() <= self.committed.version() || is_older_than_database {
             return false;
         }
-        let proposed = self.proposed().cloned();
+        // What the log has after these members is their successor, not a sign of other files.
+        let in_log = std::mem::take(&mut self.in_database).pop();
+        let proposed = self.proposed().cloned().into_iter().chain(in_log).max_by_key(Ensemble::version);
         self.committed = members.without_wildcards(self.newest());
         self.reported.clear();
         self.rewrite(proposed);
@@ -190,6 +238,26 @@ impl Membership {
         self.rewrite(history.into_iter().chain(in_file.cloned()).max_by_key(Ensemble::version))
     }
 
+    /// The files are older than these members in the database, so an operator has installed them. They apply as a new
+    /// ensemble's first members do: without a version, until a leader gives them one or another server tells newer members.
+    pub fn keep_files_over(&mut self, in_database: Vec<Ensemble>) -> bool {
+        let newest = in_database.iter().map(Ensemble::version).max().unwrap_or(0);
+        let proposed = self.proposed().filter(|proposed| proposed.version() > newest).cloned();
+        self.committed.set_version(0);
+        self.in_database = in_database;
+        self.rewrite(proposed);
+        true
+    }
+
+    /// This server's members have no version yet, and it has got a database with these. Returns true if they are news.
+    pub fn require_of_database(&mut self, members: Ensemble) -> bool {
+        let is_news = self.in_database.last().is_none_or(|known| known.version() < members.version());
+        if is_news {
+            self.in_database.push(members);
+        }
+        is_news
+    }
+
     /// Without `reconfigEnabled`: the last leader required quorums of these configurations, so this server does too. Returns
     /// true if that changes something.
     pub fn require(&mut self, of_leader: &[Ensemble]) -> bool {
@@ -204,8 +272,8 @@ impl Membership {
 
     /// Another member has this configuration. Returns true if it names a possible leader that this server did not know.
     pub fn learn(&mut self, members: &Ensemble) -> bool {
-        let unknown: Vec<_> =
-            members.servers().filter(|(sid, _)| members.may_lead(*sid) && !self.is_electable(*sid)).collect();
+        let is_known = |sid: Sid| self.has_address_of_candidate(sid) || self.reported.contains_key(&sid);
+        let unknown: Vec<_> = members.servers().filter(|(sid, _)| members.may_lead(*sid) && !is_known(*sid)).collect();
         self.reported.extend(unknown.iter().map(|(sid, server)| (*sid, (*server).clone())));
         self.check();
         !unknown.is_empty()
@@ -227,8 +295,10 @@ impl Membership {
     fn change(&mut self, transition: Transition) -> bool {
         let is_news = self.transition != transition;
         self.transition = transition;
-        self.reported =
-            std::mem::take(&mut self.reported).into_iter().filter(|(sid, _)| !self.may_lead(*sid)).collect();
+        self.reported = std::mem::take(&mut self.reported)
+            .into_iter()
+            .filter(|(sid, _)| !self.has_address_of_candidate(*sid))
+            .collect();
         self.check();
         is_news
     }
@@ -242,7 +312,10 @@ impl Membership {
             }
         };
         assert!(is_valid, "a transition that changes nothing: {self:?}");
-        assert!(!self.reported.keys().any(|sid| self.may_lead(*sid)), "a member is known twice: {self:?}");
+        assert!(
+            !self.reported.keys().any(|sid| self.has_address_of_candidate(*sid)),
+            "a member is known twice: {self:?}"
+        );
     }
 }
 

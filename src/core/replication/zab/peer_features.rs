@@ -1,5 +1,7 @@
 //! What another server can do. It is decoded from that server's first message on a connection (zab.md 15).
 
+use crate::wire::ids::Sid;
+
 /// The oldest release that another server can be running. Each release has the features of the earlier ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum PeerFeatures {
@@ -63,6 +65,12 @@ impl PeerFeatures {
     #[must_use]
     pub fn logs_moved_writes(self) -> bool {
         self >= Self::V0_3
+    }
+
+    /// Whether it can be in an ensemble with this server ID.
+    #[must_use]
+    pub fn accepts_id(self, sid: Sid) -> bool {
+        sid.0 <= 255 || !self.is_zkd() || self >= Self::V0_4
     }
 
     /// Whether it understands UNLEASED.

@@ -143,7 +143,7 @@ impl Core {
     /// ensemble's (rule D2 of docs/replication.md).
     pub(crate) fn fork_if_written(&mut self) {
         let Some(after) = self.provenance.forks_after.take_if(|after| self.log.last > *after) else { return };
-        self.provenance.record.epochs.fork(after.epoch(), &mut self.random);
+        self.provenance.record.epochs.fork(after, &mut self.random);
         self.provenance.record.configurations.clear();
         // This overtakes the txns, which are still in the outbox.
         self.outbox.push(Output::WriteEnsembleRecord(Box::new(self.provenance.record.clone())));
@@ -162,7 +162,7 @@ impl Core {
         let last = self.last_in_files();
         self.has_history()
             && (self.provenance.known_committed > Zxid::ZERO && leader.lacks(self.provenance.known_committed, own)
-                || last.counter() != 0 && leader.differs_in(last.epoch(), own))
+                || last.counter() != 0 && leader.differs_at(last, own))
     }
 
     /// The last txn in the log, also if that is damaged and not loaded.

@@ -1,4 +1,4 @@
-//! The members of the ensemble, and their changes (zab.md 11). The log is authoritative, and the configuration files follow it:
+//! The members of the ensemble, and their changes (zab.md 11). While a server runs, its configuration files follow the log:
 //! members are proposed when their txn is about to be logged, and active once it is known to be committed.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,13 +13,12 @@ use crate::replication::peer::Output;
 use crate::replication::peer::leave::Leave;
 use crate::replication::peer::role_status::Mode;
 use crate::replication::zab::{
-    Ensemble, EnsembleRecord, EpochHistory, HistoryState, Membership, Notification, Quorums, reconfiguration,
+    Ensemble, EnsembleRecord, EpochHistory, HistoryState, Membership, Notification, PeerFeatures, Quorums,
+    reconfiguration,
 };
 use crate::wire::ids::{Now, Sid, Zxid};
 use crate::wire::path::CONFIG;
 
-const OTHER_ENSEMBLE: &str = "the members in the database share no address with the server.N entries, so this server does not \
-    vote until a leader has sent it the database; if the data are a copy for another ensemble, write them with `zkd restore`";
 const UNSTORED_EPOCH: &str = "this server is a voter in its database and an observer with syncEnabled=false in its \
     configuration, so it does not vote until a leader has sent it the database; see `zkd recover` if there is no quorum";
 
@@ -38,6 +37,8 @@ pub(crate) struct Members {
     last_heard: (Option<Bytes>, Option<Ensemble>),
     /// For each other server, the size of the tree that it can hold, bytes.
     pub(super) data_limits: BTreeMap<Sid, u64>,
+    /// For each server that has learned from this one, the release that it ran then.
+    pub(crate) releases: BTreeMap<Sid, PeerFeatures>,
     /// The largest tree with which this server has begun to serve, bytes.
     pub(super) given_tree_bytes: u64,
 }
@@ -113,77 +114,87 @@ impl Core {
         self.log.history.back_from(Zxid(newest.version() - 1)).find_map(|(_, txn)| reconfiguration(txn).ok().flatten())
     }
 
-    /// Whether these members are newer than all that this server knows, and share no address with the active ones. If they include
-    /// this server, an address must also differ. A wildcard shows neither.
-    fn is_foreign(&self, members: &Ensemble) -> bool {
-        let known =
-            || members.common(self.members()).filter(|(one, other)| !one.has_wildcard() && !other.has_wildcard());
-        members.version() > self.membership().newest().version()
-            && !known().any(|(one, other)| one.shares_address(other))
-            && (members.server(self.me()).is_none() || known().next().is_some())
-    }
-
-    /// Finds out the members at the start of the server. A reconfiguration or recovery outranks the files, which configuration
-    /// management may have put back. But a database that was copied to other hosts must not lead this server to the original's members.
+    /// Finds out the members at the start of the server (docs/membership.md). The files decide who is contacted. From the database
+    /// come only the quorums that have the acknowledged writes, and what this server was about to save when it ended.
     pub(crate) fn recover_members(&mut self, now: Now) {
-        if !self.reconfigures() {
+        if self.reconfigures() {
+            self.compare_files_with_database();
+        } else {
             self.require_recorded_quorums();
-            return self.publish_members(now);
         }
-        let (last, history) = (self.log.last, self.members_in_tree());
-        let committed = history.as_ref().and_then(|newest| self.committed_members(newest));
-        // Files that a server has written may lack a proposal, even one that replaces all members.
-        let is_in_doubt = |newest: &&Ensemble| {
-            // `zkd recover` writes a database that begins with its members, which may be on other hosts.
-            let is_recovered = newest.zxid() == last && last.counter() == 0;
-            let is_foreign =
-                committed.as_ref().map_or_else(|| self.members().version() == 0, |members| self.is_foreign(members));
-            !is_recovered && is_foreign && self.is_foreign(newest)
-        };
-        match history.as_ref().filter(is_in_doubt) {
-            Some(foreign) if foreign.server(self.me()).is_some() => self.keep_configured_members(foreign),
-            // This server may have been removed, and then its files name a quorum that no longer exists.
-            Some(_) => return self.abstain(OTHER_ENSEMBLE),
-            None => {
-                committed.into_iter().for_each(|members| self.recover_committed(members));
-                self.reconfigure(|membership| membership.recover(last, history));
-            }
+        if let Some(reason) = self.why_members_are_in_doubt() {
+            warn!("the configuration does not fit the database: {reason}");
+        } else if let Some(in_database) = self.other_members_in_database() {
+            warn!(
+                in_database = one_line(in_database),
+                "the server.N entries differ from the members in the database; the entries apply unless one of their servers \
+                 tells newer members, and a majority of both is required until a leader is established"
+            );
         }
         self.publish_members(now);
     }
 
-    /// The files apply. Without a version, they get one from the next leader that is newer than any in the log.
-    fn keep_configured_members(&mut self, foreign: &Ensemble) {
-        warn!(
-            in_database = one_line(foreign),
-            "the members in the database are at other addresses; this server takes the data for a copy, and uses the server.N \
-             entries of its configuration"
-        );
-        let mut configured = self.members().clone();
-        configured.set_version(0);
-        let settled = Membership::settled(configured);
-        self.change_members(|membership| std::mem::replace(membership, settled) != *membership);
+    fn compare_files_with_database(&mut self) {
+        let last = self.log.last;
+        let newest = self.members_in_tree();
+        let committed = newest.as_ref().and_then(|newest| self.committed_members(newest));
+        if let Some(committed) = &committed {
+            let saved_as_proposed = self.membership().proposed().filter(|next| next.version() == committed.version());
+            // `zkd recover` writes a database that begins with the members that the operator has chosen.
+            let is_recovered = committed.zxid() == last && last.counter() == 0 && is_epoch_of_restore(last.epoch());
+            if let Some(saved) = saved_as_proposed.cloned() {
+                self.recover_committed(saved);
+            } else if is_recovered {
+                self.recover_committed(committed.clone());
+            }
+        }
+        // A server saves a proposal before it logs anything else. So files that it has written lack at most the last one.
+        let version = self.members().version();
+        let lacks_committed = committed.as_ref().is_some_and(|committed| committed.version() > version);
+        let are_files_older = lacks_committed || version == 0 && newest.is_some();
+        if !are_files_older {
+            self.reconfigure(|membership| membership.recover(last, newest));
+            return;
+        }
+        let mut in_database: Vec<_> = committed.into_iter().chain(newest).collect();
+        in_database.dedup();
+        self.reconfigure(|membership| membership.keep_files_over(in_database));
+    }
+
+    fn other_members_in_database(&self) -> Option<&Ensemble> {
+        if !self.reconfigures() {
+            return None;
+        }
+        self.membership().earlier().last().filter(|members| !members.same_members(self.members()))
+    }
+
+    /// If the files and the database can mean two things, explains both, with a command for each.
+    pub(crate) fn why_members_are_in_doubt(&self) -> Option<String> {
+        let membership = self.members.membership.as_ref()?;
+        if membership.can_reach_earlier_quorums() {
+            return None;
+        }
+        let in_database = membership.earlier().last()?;
+        let mut recover = "zkd recover --config zoo.cfg".to_owned();
+        for (sid, server) in self.members().servers() {
+            recover += " --member ";
+            recover += &quoted(&format!("{}={server}", sid.0));
+        }
+        // Sed appends before it deletes, because a deletion ends its work on a line.
+        let mut edit = "sed -i.old -E".to_owned();
+        for line in in_database.text().lines().filter(|line| !line.starts_with("version=")) {
+            edit += " -e ";
+            edit += &quoted(&format!("$a {line}"));
+        }
+        edit += " -e '/^ *(server[.]|group[.]|weight[.]|dynamicConfigFile)/d' zoo.cfg";
+        Some(format!(
+            "the server.N entries leave out a majority of the voters that these data come from, which may have newer writes, so \
+             this server elects no leader. If the entries are right, as for a copy, stop the servers and run `{recover}`. If they \
+             are outdated, run `{edit}` and restart"
+        ))
     }
 
     fn recover_committed(&mut self, members: Ensemble) {
-        let configured = self.membership().newest();
-        if members.version() > configured.version() && !members.same_members(configured) {
-            // A leader took these from its files. A later one may have taken others, of which no log knows. So they
-            // count only as proposed, which requires both quorums.
-            if members.zxid().counter() == 0 && !is_epoch_of_restore(members.zxid().epoch()) {
-                warn!(
-                    in_database = one_line(&members),
-                    "the server.N entries differ from the first members in the database; a majority of both is required until \
-                     another server tells the members, or a leader is established. Check them with `zkd member list`"
-                );
-                return;
-            }
-            warn!(
-                configured = one_line(configured),
-                "the server.N entries are older than the committed members in the database; this server uses the committed \
-                 ones. Change them with `zkd member`, or with `zkd recover --member` if their quorum is lost for good"
-            );
-        }
         self.change_members(|membership| membership.adopt(members));
         // The tree is on disk. But if this server has been an observer without a log, it has joined epochs without their txns.
         if std::mem::take(&mut self.snapshots.has_unlogged) && self.epochs.current > self.log.last.epoch() {
@@ -199,10 +210,14 @@ impl Core {
     pub(crate) fn reload_members(&mut self, now: Now) {
         let unapplied =
             self.log.in_flight.txns().filter_map(|(_, txn)| reconfiguration(txn).ok().flatten()).next_back();
-        // Until its first epoch, a copy has the members of the original on disk.
-        let is_own =
-            |members: &Ensemble| !self.reconfigures() || self.members().version() > 0 || !self.is_foreign(members);
-        self.rewrite_members(unapplied.or_else(|| self.members_in_tree()).filter(is_own));
+        let newest = unapplied.or_else(|| self.members_in_tree());
+        if self.members.membership.as_ref().is_some_and(|known| known.committed().version() == 0) {
+            // The database may be a copy, with the addresses of its original.
+            self.reconfigure(|membership| newest.is_some_and(|newest| membership.require_of_database(newest)));
+            self.rewrite_members(None);
+        } else {
+            self.rewrite_members(newest);
+        }
         self.publish_members(now);
     }
 
@@ -296,12 +311,24 @@ impl Core {
     /// itself. But the first configuration of an ensemble, and members that other servers have told, are in no log.
     pub(crate) fn publish_members(&mut self, now: Now) {
         let Some(membership) = &self.members.membership else { return };
-        let (text, version) = (membership.committed().text(), membership.committed().version());
+        let members = membership.committed();
+        let version = members.version();
+        // An operator may have edited the addresses in the file of this version.
+        let is_edited =
+            self.members_in_tree().is_some_and(|shown| shown.version() == version && !shown.same_members(members));
         let mut database = self.database.write();
         let known = database.tree().find(CONFIG).map_or(0, |znode| znode.stored_stat().mzxid);
-        if !self.config.settings.reconfig || version == 0 || known < version {
-            database.publish_config(&text, version, now.wall_ms);
+        if !self.config.settings.reconfig || version == 0 || known < version || is_edited {
+            database.publish_config(&members.text(), version, now.wall_ms);
         }
+    }
+
+    /// A present or future member whose release would stop following at these members.
+    pub(crate) fn member_that_cannot_apply(&self, next: &Ensemble) -> Option<Sid> {
+        let largest = next.servers().map(|(sid, _)| sid).max()?;
+        let is_member = |sid: Sid| self.members().server(sid).is_some() || next.server(sid).is_some();
+        let mut releases = self.members.releases.iter().filter(|(sid, _)| is_member(**sid));
+        releases.find(|(_, release)| !release.accepts_id(largest)).map(|(sid, _)| *sid)
     }
 
     /// Whether `leader` may lead on when the members `next` are active: it has to be a voter, and to keep its addresses
@@ -333,6 +360,10 @@ impl Core {
         if self.reconfigures() || !self.change_members(|membership| membership.require(recorded)) {
             return;
         }
+        if !self.membership().can_reach_earlier_quorums() {
+            // The start has a warning of its own for that.
+            return;
+        }
         for members in self.membership().previous() {
             warn!(
                 counted_last = one_line(members),
@@ -352,6 +383,11 @@ impl Core {
         self.outbox.push(Output::Fail(reason.to_owned()));
         Leave::because(reason)
     }
+}
+
+/// A word for a shell.
+fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "'\\''"))
 }
 
 fn one_line(members: &Ensemble) -> String {

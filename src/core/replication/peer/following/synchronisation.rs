@@ -42,6 +42,8 @@ pub(super) struct Synchronisation {
     designated: Option<i64>,
     /// Without `reconfigEnabled`: the leader's static configuration.
     leader_members: Option<Ensemble>,
+    /// Whether the leader's txns have not given the digests in them, and are being removed from the log again.
+    is_undoing: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -116,15 +118,26 @@ impl Synchronisation {
     }
 
     /// Logs the history that the epoch begins with. Once it is synced, the epoch is written to disk.
-    pub(super) fn log_history(&mut self, core: &mut Core, now: Now) {
+    fn log_history(&mut self, core: &mut Core, now: Now) {
         if self.step != SyncStep::Logging || core.snapshots.is_installing() {
             return;
         }
         let committed = self.committed_at_new_leader;
+        let own_last = core.log.last;
+        let mismatches_before = core.database.read().digests().mismatches;
         while let Some((zxid, txn)) = self.received.pop_front_if(|(zxid, _)| *zxid <= committed) {
             core.append(zxid, txn, Origin::NoClientRecorded);
         }
         let _no_role_has_sessions = core.apply(now, committed, &[]);
+        // Apache can send a discarded txn from its log, which the digests after it show. A zkd leader is left to rule R5, because
+        // there the leader's own tree may be the wrong one.
+        let is_diff_of_apache = self.epoch.history.is_none() && !self.is_by_snapshot && core.log.last > own_last;
+        if is_diff_of_apache && core.database.read().digests().mismatches > mismatches_before {
+            self.is_undoing = true;
+            core.unload_large_tree();
+            core.disk_work(Output::Truncate(own_last));
+            return;
+        }
         if !core.is_log_synced() {
             return;
         }
@@ -183,6 +196,15 @@ impl Synchronisation {
 }
 
 impl Learner {
+    /// Goes on with the history that the epoch begins with, if this server has received it.
+    pub(super) fn log_history(&mut self, core: &mut Core, now: Now) {
+        let LearnerPhase::Synchronising(synchronisation) = &mut self.phase else { return };
+        synchronisation.log_history(core, now);
+        if synchronisation.is_undoing {
+            self.phase = LearnerPhase::Truncating(std::mem::take(synchronisation));
+        }
+    }
+
     /// TRUNC: the leader has fewer txns than this server. A txn that is known to be committed is never removed (zab.md 12.2).
     pub(super) fn truncate(&mut self, core: &mut Core, now: Now, zxid: Zxid) -> Outcome {
         let LearnerPhase::AwaitingSync(epoch) = &mut self.phase else { return Ok(()) };
@@ -215,6 +237,13 @@ impl Learner {
     /// The log was truncated, or that was not possible.
     pub(in crate::replication::peer) fn truncated(&mut self, core: &mut Core, now: Now, is_truncated: bool) -> Outcome {
         let LearnerPhase::Truncating(synchronisation) = &mut self.phase else { return Ok(()) };
+        if synchronisation.is_undoing {
+            return self.ask_for_snapshot(
+                core,
+                now,
+                "the leader's transactions do not give the digests that they carry",
+            );
+        }
         if !is_truncated {
             return self.ask_for_snapshot(
                 core,
@@ -280,7 +309,7 @@ impl Learner {
                 synchronisation.take_members(core, config.as_deref())?;
                 synchronisation.committed_at_new_leader = synchronisation.committed;
                 synchronisation.step = SyncStep::Logging;
-                synchronisation.log_history(core, now);
+                self.log_history(core, now);
                 Ok(())
             }
             Packet::UpToDate if synchronisation.has_joined() => {

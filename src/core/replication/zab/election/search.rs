@@ -143,7 +143,7 @@ impl LeaderSearch {
         let waiting =
             self.heard.iter().filter(|(_, heard)| matches!(heard.state, PeerState::Looking | PeerState::Leading));
         let reported = membership.reported().map(|(sid, _)| sid);
-        membership.voters().into_iter().chain(reported).chain(waiting.map(|(sid, _)| *sid)).collect()
+        membership.addressed_voters().into_iter().chain(reported).chain(waiting.map(|(sid, _)| *sid)).collect()
     }
 
     /// The other servers that support the leader which `vote` names.
