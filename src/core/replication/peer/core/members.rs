@@ -315,7 +315,7 @@ impl Core {
         let version = members.version();
         // An operator may have edited the addresses in the file of this version.
         let is_edited =
-            self.members_in_tree().is_some_and(|shown| shown.version() == version && !shown.same_members(members));
+            self.members_in_tree().is_some_and(|shown| shown.version() == version && shown.text() != members.text());
         let mut database = self.database.write();
         let known = database.tree().find(CONFIG).map_or(0, |znode| znode.stored_stat().mzxid);
         if !self.config.settings.reconfig || version == 0 || known < version || is_edited {
