@@ -81,7 +81,7 @@ pub(super) fn warn_of_left_out<'a>(members: &Ensemble, earlier: impl Iterator<It
     }
     let ids: Vec<_> = left_out.iter().map(|sid| format!("server {}", sid.0)).collect();
     format!(
-        "left out: {}. Never start these again, because they could serve the old data as a second ensemble\n",
+        "left out: {}. Unless this is a copy, never start these again, because they could serve the old data as a second ensemble\n",
         ids.join(", ")
     )
 }

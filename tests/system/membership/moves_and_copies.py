@@ -168,14 +168,20 @@ def copy_all(site: Site) -> Outcome:
     return Outcome(entries(site.members))
 
 
-def copy_one(site: Site) -> Outcome:
+def copy_one(site: Site, edits_in_place: bool) -> Outcome:
     copy, *others = site.members
     site.move([copy])
     for other in others:
         site.vacate(other)
         site.members.remove(other)
         site.retired.append(other)
-    site.install(copy, [copy])
+    if edits_in_place:
+        file = Path(dynamic_file_in_use(copy) or config_file(copy))
+        kept = [line for line in file.read_text().splitlines() if not line.startswith("server.")]
+        file.write_text("\n".join([*kept, copy.server_line()]))
+        config_file(copy).write_text(config_file(copy).read_text().replace("127.77.1.", "127.77.2."))
+    else:
+        site.install(copy, [copy])
     copy.launch()
     return Outcome(entries([copy]))
 
@@ -262,10 +268,11 @@ TABLE = (
     Row("rename all hosts", lambda site: rename(site, 3), zkd=SERVES, apache=SERVES),
     Row("copy all members", copy_all, zkd=SERVES, apache=SERVES),
     # The one member may lack acknowledged writes, and the others may still serve.
-    Row("copy one member", copy_one, zkd=REFUSES, apache=SERVES),
+    Row("copy one member", lambda site: copy_one(site, edits_in_place=False), zkd=REFUSES, apache=SERVES),
+    Row("copy one member and edit its files", lambda site: copy_one(site, edits_in_place=True), zkd=REFUSES, apache=SERVES),
     Row("put an old file back on one", old_file_on_one, zkd=SERVES, apache=SERVES),
     Row("put old files back on all", old_files_on_all, zkd=SERVES, apache=SERVES),
-    Row("the same after most were replaced", old_files_after_a_replaced_majority, zkd=REFUSES, apache=REFUSES, variants=(RECONFIGURED,)),
+    Row("put old files back after most were replaced", old_files_after_a_replaced_majority, zkd=REFUSES, apache=REFUSES, variants=(RECONFIGURED,)),
     Row("scale down and up", scale_down_and_up, zkd=SERVES, apache=SERVES),
     Row("restore by hand", restore_by_hand, zkd=SERVES, apache=SERVES),
 )

@@ -7,7 +7,7 @@ use super::learner_sync::SyncMethod;
 use super::outbox::Outbox;
 use super::role_status::LearnerStatus;
 use crate::events::Event;
-use crate::replication::zab::{LearnerInfo, Membership, Packet, PeerFeatures};
+use crate::replication::zab::{Ensemble, LearnerInfo, Membership, Packet, PeerFeatures};
 use crate::wire::ids::{Epoch, LinkId, Now, Sid, Zxid};
 
 /// How far a learner has come (zab.md 3, 4, 6).
@@ -228,7 +228,8 @@ pub(super) fn too_new(info: LearnerInfo, core: &Core) -> Option<String> {
     if info.epoch == Epoch::MAX {
         return Some(format!("it has accepted the last possible epoch, {}", info.epoch));
     }
-    let config_version = core.membership().newest().version();
+    // A server whose files have no version may have newer members in its database than this learner has.
+    let config_version = core.membership().configurations().map(Ensemble::version).max().unwrap_or(0);
     let is_newer = info.config_version > config_version;
     is_newer.then(|| format!("its configuration {:x} is newer than {config_version:x}", info.config_version))
 }

@@ -238,7 +238,7 @@ impl Membership {
         self.rewrite(history.into_iter().chain(in_file.cloned()).max_by_key(Ensemble::version))
     }
 
-    /// The files are older than these members in the database, so an operator has installed them. They apply as a new
+    /// The files lack these members in the database, so an operator has edited them. They apply as a new
     /// ensemble's first members do: without a version, until a leader gives them one or another server tells newer members.
     pub fn keep_files_over(&mut self, in_database: Vec<Ensemble>) -> bool {
         let newest = in_database.iter().map(Ensemble::version).max().unwrap_or(0);

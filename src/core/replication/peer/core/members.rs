@@ -136,8 +136,11 @@ impl Core {
 
     fn compare_files_with_database(&mut self) {
         let last = self.log.last;
-        let newest = self.members_in_tree();
-        let committed = newest.as_ref().and_then(|newest| self.committed_members(newest));
+        let in_tree = self.members_in_tree();
+        let committed_in_tree = in_tree.as_ref().and_then(|newest| self.committed_members(newest));
+        // Members that begin an epoch are in no log. Of two with one version, the record has those that were last in effect.
+        let committed = committed_in_tree.into_iter().chain(self.recorded_members()).max_by_key(Ensemble::version);
+        let newest = in_tree.into_iter().chain(committed.clone()).max_by_key(Ensemble::version);
         if let Some(committed) = &committed {
             let saved_as_proposed = self.membership().proposed().filter(|next| next.version() == committed.version());
             // `zkd recover` writes a database that begins with the members that the operator has chosen.
@@ -151,14 +154,21 @@ impl Core {
         // A server saves a proposal before it logs anything else. So files that it has written lack at most the last one.
         let version = self.members().version();
         let lacks_committed = committed.as_ref().is_some_and(|committed| committed.version() > version);
-        let are_files_older = lacks_committed || version == 0 && newest.is_some();
-        if !are_files_older {
+        let has_edited_voters =
+            committed.as_ref().is_some_and(|known| known.version() == version && !known.same_quorums(self.members()));
+        let are_operators_files = lacks_committed || has_edited_voters || version == 0 && newest.is_some();
+        if !are_operators_files {
             self.reconfigure(|membership| membership.recover(last, newest));
             return;
         }
         let mut in_database: Vec<_> = committed.into_iter().chain(newest).collect();
         in_database.dedup();
         self.reconfigure(|membership| membership.keep_files_over(in_database));
+    }
+
+    /// With `reconfigEnabled`: the last members that this server has known to be committed.
+    fn recorded_members(&self) -> Option<Ensemble> {
+        self.provenance.record.configurations.last().filter(|members| members.version() > 0).cloned()
     }
 
     fn other_members_in_database(&self) -> Option<&Ensemble> {
@@ -175,7 +185,8 @@ impl Core {
             return None;
         }
         let in_database = membership.earlier().last()?;
-        let mut recover = "zkd recover --config zoo.cfg".to_owned();
+        let file = self.config.settings.file.as_ref().map_or_else(|| "zoo.cfg".to_owned(), |file| quoted(&file.to_string_lossy()));
+        let mut recover = format!("zkd recover --config {file}");
         for (sid, server) in self.members().servers() {
             recover += " --member ";
             recover += &quoted(&format!("{}={server}", sid.0));
@@ -186,7 +197,8 @@ impl Core {
             edit += " -e ";
             edit += &quoted(&format!("$a {line}"));
         }
-        edit += " -e '/^ *(server[.]|group[.]|weight[.]|dynamicConfigFile)/d' zoo.cfg";
+        edit += " -e '/^ *(server[.]|group[.]|weight[.]|dynamicConfigFile)/d' ";
+        edit += &file;
         Some(format!(
             "the server.N entries leave out a majority of the voters that these data come from, which may have newer writes, so \
              this server elects no leader. If the entries are right, as for a copy, stop the servers and run `{recover}`. If they \
@@ -294,13 +306,18 @@ impl Core {
         if !change(membership) {
             return false;
         }
-        if self.members().version() > version {
+        let is_newer = self.members().version() > version;
+        if is_newer {
             // The tree of a lost or damaged database must not reach the disk, where it would pass for a history.
             let has_database = self.log.last >= Zxid::ZERO && !self.awaits_repair();
             self.snapshots.has_unlogged |= !kept_log && self.wants_log() && has_database;
             Event::MembersChanged { version: self.members().zxid(), members: &one_line(self.members()) }.report();
         }
         self.outbox.after_log(Output::MembershipChanged(Box::new(self.membership().clone())));
+        // A damaged record must stay damaged until a leader has sent the history.
+        if is_newer && self.provenance.state != HistoryState::Lost {
+            self.write_record(self.provenance.record.epochs.clone(), Vec::new());
+        }
         if self.role_status.mode != Mode::Looking && self.role_status.membership.is_some() {
             self.report_status(self.role_status.clone());
         }
@@ -340,10 +357,12 @@ impl Core {
     }
 
     /// Writes what this server has to know after a restart: the epochs of its history, and without `reconfigEnabled` the
-    /// configurations of which the leader of that history requires a quorum.
+    /// configurations of which the leader of that history requires a quorum. With that setting, the committed members are written
+    /// instead, to be compared with the files at the next start.
     pub(crate) fn write_record(&mut self, epochs: EpochHistory, mut configurations: Vec<Ensemble>) {
         if self.reconfigures() {
-            configurations.clear();
+            let committed = Some(self.members().clone()).filter(|members| members.version() > 0);
+            configurations = committed.or_else(|| self.recorded_members()).into_iter().collect();
         }
         let unleased = self.provenance.unleased.as_ref().map(|list| list.keys().copied().collect());
         let record = EnsembleRecord { epochs, configurations, unleased };
