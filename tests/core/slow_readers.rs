@@ -127,6 +127,16 @@ fn a_backlog_does_not_keep_the_session_of_a_dead_client() {
 }
 
 #[test]
+fn output_that_the_kernel_of_a_frozen_client_takes_does_not_keep_its_session() {
+    let mut site = Site::new(64 << 20);
+    site.read_large_value(1000);
+    for _ in 0..(TIMEOUT_MS + TICK_MS + 1000) / STEP_MS {
+        assert!(site.step(VALUE_BYTES / 4) > 0 || !site.has_session());
+    }
+    assert!(!site.has_session());
+}
+
+#[test]
 fn a_client_can_send_large_reads_and_writes_before_it_reads_any_response() {
     const PAIRS: usize = 20;
     let mut site = Site::new(64 << 20);

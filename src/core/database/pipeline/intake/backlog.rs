@@ -35,6 +35,8 @@ pub(super) struct RequestBacklog {
     pub(super) since_ms: u64,
     /// When bytes have last arrived, or could not for lack of room, ms.
     pub(super) heard_ms: u64,
+    /// Whether the requests have since waited for the client to read its responses.
+    has_waited_for_client: bool,
 }
 
 impl RequestBacklog {
@@ -80,9 +82,10 @@ impl RequestBacklog {
     }
 
     /// Whether the backlog has outlasted its release. Its requests renewed the session when they arrived, and now do so again: the
-    /// server is slow, and a client without pings would expire for that.
+    /// server is slow, and a client without pings would expire for that. A wait for the client itself is no such reason: the kernel
+    /// of a frozen process still takes output for a long time.
     pub(super) fn is_overdue(&self, state: &ConnectionState, now_ms: u64) -> bool {
-        !self.has_ended && now_ms >= self.heard_ms + timeout_part(state, 5) * 3
+        !self.has_ended && !self.has_waited_for_client && now_ms >= self.heard_ms + timeout_part(state, 5) * 3
     }
 }
 
@@ -135,6 +138,7 @@ impl IntakeTurn<'_> {
         if backlog.has_ended {
             return 0;
         }
+        backlog.has_waited_for_client |= reason == WaitReason::OwnOutput;
         let room = backlog.make_room(&self.context);
         if room > 0 {
             return room.min(self.context.admission.large_bytes());
@@ -179,6 +183,7 @@ impl IntakeTurn<'_> {
         };
         if std::mem::take(&mut self.has_heard) {
             backlog.heard_ms = now_ms;
+            backlog.has_waited_for_client = false;
             super::keep_alive(self.database, self.context.connection, &mut self.state, now_ms);
         }
         while backlog.pings > 0 && takes_pings(&self.state) {

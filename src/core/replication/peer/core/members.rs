@@ -185,7 +185,12 @@ impl Core {
             return None;
         }
         let in_database = membership.earlier().last()?;
-        let file = self.config.settings.file.as_ref().map_or_else(|| "zoo.cfg".to_owned(), |file| quoted(&file.to_string_lossy()));
+        let file = self
+            .config
+            .settings
+            .file
+            .as_ref()
+            .map_or_else(|| "zoo.cfg".to_owned(), |file| quoted(&file.to_string_lossy()));
         let mut recover = format!("zkd recover --config {file}");
         for (sid, server) in self.members().servers() {
             recover += " --member ";
