@@ -1,5 +1,6 @@
 //! Sockets by host name: DNS lookups, listening, and connecting to a host that has several addresses.
 
+pub(crate) mod caller_names;
 pub(crate) mod connect;
 pub(crate) mod listen;
 pub(crate) mod resolve;

@@ -18,7 +18,7 @@ use crate::workers::WorkerPool;
 const FRESH_WAIT: Duration = Duration::from_millis(20);
 /// How long a request waits for the first lookup of a name. By default, the C library waits 5 s for a name server that is down, and
 /// does so for each search domain.
-const FIRST_WAIT: Duration = Duration::from_secs(40);
+pub(super) const FIRST_WAIT: Duration = Duration::from_secs(40);
 /// How long a request waits for a name whose lookups have all failed.
 const RETRY_WAIT: Duration = Duration::from_secs(1);
 /// The maximum number of cached names. No ensemble has this many.
@@ -82,6 +82,20 @@ pub(crate) fn has_cached_address(host: &str, ip: IpAddr) -> bool {
 /// Caches the addresses of a host, so that it can be reached later without DNS.
 pub(crate) async fn cache_addresses(host: String) {
     let _ignored = CACHE.resolve(look_up, &host, |_| true).await;
+}
+
+/// The names that have had an address.
+pub(crate) fn cached_names() -> Vec<String> {
+    let names = CACHE.0.lock();
+    names.iter().filter(|(_, name)| !name.addresses.is_empty()).map(|(host, _)| host.clone()).collect()
+}
+
+/// Caches a name from a caller's certificate. Callers cannot take the room that the members' names need.
+pub(super) fn cache_callers_name(host: &str, addresses: Vec<SocketAddr>) {
+    let mut names = CACHE.0.lock();
+    if names.len() < CACHED_NAMES_MAX / 2 {
+        names.entry(host.to_owned()).or_default().addresses = addresses;
+    }
 }
 
 /// Makes an HTTP client use the cache.

@@ -37,6 +37,7 @@ mod keytabs;
 mod large_reports;
 mod leader_move;
 mod members;
+mod members_with_tls;
 mod metrics_https;
 mod migrate;
 mod misread_directories;

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 use zkd::wire::ids::Sid;
 
 use crate::backup::{Continuous, text};
-use crate::support::hosts::has_own_hosts;
 use crate::support::{
     ADMIN_SERVER, Authority, EPHEMERAL, Ensemble, LOCALHOST_ADMIN_SERVER, Server, admin_address, ask_admin, eventually,
     zkd,
@@ -17,13 +16,13 @@ use crate::support::{
 const RECONFIG: &str = "reconfigEnabled=true\n";
 
 /// Runs `zkd member WORDS --server SERVER`. Returns its exit status, and all that it prints.
-fn member(server: &str, words: &[&str]) -> (i32, String) {
+pub(crate) fn member(server: &str, words: &[&str]) -> (i32, String) {
     let output = zkd(&[&["member"], words, &["--server", server]].concat());
     (output.status.code().expect("no signal"), String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into())
 }
 
 #[track_caller]
-fn expect(server: &str, words: &[&str], status: i32, text: &str) -> String {
+pub(crate) fn expect(server: &str, words: &[&str], status: i32, text: &str) -> String {
     let (found, said) = member(server, words);
     assert!(found == status && said.contains(text), "{words:?} exited with {found}:\n{said}");
     said
@@ -170,22 +169,6 @@ fn without_reconfig_the_steps_are_printed() {
     assert_eq!(voters(&at), [1, 2, 3]);
 }
 
-/// A known fault: a server accepts only the names of current members. A newcomer is none at first, and again while `member add`
-/// makes it a voter, so it never becomes one. This asserts the fault, and then gives the newcomer a certificate for its address.
-fn work_around_the_refused_newcomer(leader: &Server, newcomer: &mut Server, authority: &Authority) {
-    if !has_own_hosts() {
-        return;
-    }
-    let address = newcomer.client_address().ip().to_string();
-    let refusal = format!("the certificate is not for {address}");
-    eventually("the leader refuses the newcomer; if that is mended, remove this function", || {
-        leader.log().contains(&refusal).then_some(())
-    });
-    newcomer.kill();
-    newcomer.install_certificate(authority, &[&address]);
-    newcomer.launch();
-}
-
 /// The second voter is needed for the new quorum, so the leader does not accept it straight from the observers.
 #[test]
 fn an_ensemble_with_tls_only_grows_from_one_voter_to_two() {
@@ -208,7 +191,6 @@ fn an_ensemble_with_tls_only_grows_from_one_voter_to_two() {
     let at = first.config_file().display().to_string();
     eventually("the first server leads", || member(&at, &["list"]).1.contains("leader  ").then_some(()));
     launch(&mut second, 2, &format!("{own}{}:observer\n", entry.trim()));
-    work_around_the_refused_newcomer(&first, &mut second, &authority);
 
     expect(&at, &["remove", "1"], 1, "no voter would be left");
     expect(&at, &["add", &format!("{};2181", entry.trim())], 1, "without TLS");

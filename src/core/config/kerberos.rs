@@ -48,7 +48,7 @@ pub enum TicketCache {
 const ANY_PRINCIPAL: &str = "*";
 
 pub(super) fn no_reverse_lookups(value: &mut ValueText<'_>) -> ValueResult<()> {
-    let form = "false, because zkd does no reverse DNS lookups; use the principals' host names in the server.N entries";
+    let form = "false, because zkd does no reverse DNS lookups for Kerberos; use the principals' host names in the server.N entries";
     if value.text.eq_ignore_ascii_case("true") { expected(form) } else { Ok(()) }
 }
 

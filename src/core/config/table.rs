@@ -456,7 +456,7 @@ settings! {
         remove_host: bool = key("kerberos.removeHostFromPrincipal", "false", kerberos::exact_flag);
         /// Removes the realm from the name that is matched against ACLs.
         remove_realm: bool = key("kerberos.removeRealmFromPrincipal", "false", kerberos::exact_flag);
-        /// Must not be true, because zkd does no reverse DNS lookups.
+        /// Must not be true, because zkd does no reverse DNS lookups for Kerberos.
         canonicalizes_hosts: () = key("kerberos.canonicalizeHostNames", "false", kerberos::no_reverse_lookups);
 
         in "quorum authentication"
@@ -522,8 +522,9 @@ settings! {
         detection_ms: u64 = key("handshakeDetectionTimeoutMillis", "5000", |v| Ok(limit(v)?.unwrap_or(5000)));
         /// Authentication provider for TLS clients. The only valid value is `x509`.
         provider: () = key("authProvider", "x509", |v| only(v, &["x509"], "x509; zkd cannot run Java classes"));
-        /// Has no effect: zkd does no reverse DNS lookups.
-        reverse_lookups: () = key("allowReverseDnsLookup", "false", tls::reverse_lookups);
+        /// Only with `ssl.quorum.`: [whether a server that is not a member can connect](security.md#which-servers-can-connect) with a
+        /// certificate for its host name.
+        reverse_lookups: Option<bool> = optional("allowReverseDnsLookup", "forward lookups only", tls::reverse_lookups);
         /// These configure Java, and have no effect.
         java: () = no_key().and("context.supplier.class", "", tls::for_java).and("sslProvider", "", tls::for_java);
     }

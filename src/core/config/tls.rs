@@ -248,11 +248,12 @@ pub(super) fn client_auth(value: &mut ValueText<'_>) -> ValueResult<ClientAuth> 
     )
 }
 
-pub(super) fn reverse_lookups(value: &mut ValueText<'_>) -> ValueResult<()> {
-    if flag(value)? {
-        value.ignored("has no effect: zkd does no reverse DNS lookups");
+pub(super) fn reverse_lookups(value: &mut ValueText<'_>) -> ValueResult<bool> {
+    let is_allowed = flag(value)?;
+    if is_allowed && !value.setting.name().starts_with("ssl.quorum.") {
+        value.ignored("has no effect: zkd does no reverse DNS lookups for clients");
     }
-    Ok(())
+    Ok(is_allowed)
 }
 
 pub(super) fn for_java((): &mut (), value: &mut ValueText<'_>) -> ValueResult<()> {

@@ -1,13 +1,13 @@
 //! Metrics for each learner (follower or observer) connected to this server (ops-surface.md 2).
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
+use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
 
-use super::Summary;
+use super::{Summary, Warning};
 use crate::wire::ids::Sid;
 
 /// The metrics of one learner.
@@ -59,6 +59,38 @@ impl ObserverConnection {
             unsent_bytes,
             last_zxid: AtomicI64::new(-1),
         }
+    }
+}
+
+/// A learner that is connected now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ConnectedLearner {
+    /// `None` if it has told no valid id.
+    pub sid: Option<Sid>,
+    /// Where it has connected from.
+    pub address: IpAddr,
+}
+
+/// The learners that are connected now, members or not.
+#[derive(Debug, Default)]
+pub struct ConnectedLearners(Mutex<Vec<Weak<ConnectedLearner>>>);
+
+impl ConnectedLearners {
+    /// Lists a learner until the result is dropped.
+    #[must_use]
+    pub fn add(&self, learner: ConnectedLearner) -> Arc<ConnectedLearner> {
+        let listed = Arc::new(learner);
+        let mut all = self.0.lock();
+        all.retain(|other| other.strong_count() > 0);
+        all.push(Arc::downgrade(&listed));
+        listed
+    }
+
+    /// What `zkd status` says about those that are not members.
+    pub fn notice(&self, is_member: impl Fn(Sid) -> bool) -> Option<Warning> {
+        let mut learners: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).map(|learner| *learner).collect();
+        learners.retain(|learner| !learner.sid.is_some_and(&is_member));
+        if learners.is_empty() { None } else { Some(Warning::ReplicatesToNonMembers { learners }) }
     }
 }
 

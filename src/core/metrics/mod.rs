@@ -33,7 +33,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 pub use disk_space::DiskSpaceMetrics;
 pub use files::{FileMetrics, UnsavedMembers};
-pub use learners::{LearnerMetrics, LearnersMetrics, ObserverConnection};
+pub use learners::{ConnectedLearner, ConnectedLearners, LearnerMetrics, LearnersMetrics, ObserverConnection};
 pub use namespaces::{CachedNamespace, Namespace, Namespaces, namespace_of};
 pub use number::{format_java_double, format_java_rounded, round_to_4_decimals};
 pub use overload::{ClientLimit, MemoryUsage, OverloadMetrics};
@@ -129,6 +129,8 @@ pub struct Metrics {
     namespaces: Arc<Namespaces>,
     /// The metrics of each learner of this server.
     pub learners: LearnersMetrics,
+    /// The learners that are connected to this server now.
+    pub connected_learners: ConnectedLearners,
     /// Whether the server makes progress.
     pub pulse: Pulse,
     /// Memory, and the requests that limits have refused or delayed.
@@ -157,6 +159,7 @@ impl Default for Metrics {
             advanced: AdvancedSummary::ALL.iter().map(|_| Summary::default()).collect(),
             namespaces: Arc::default(),
             learners: LearnersMetrics::default(),
+            connected_learners: ConnectedLearners::default(),
             pulse: Pulse::default(),
             overload: Arc::default(),
             disk_space: DiskSpaceMetrics::default(),

@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use super::SettingsTrust;
+use super::{ConnectedLearner, SettingsTrust};
 use crate::config::ProtectionKind;
 
 /// A longer path is cut, characters.
 const PATH_CHARS_MAX: usize = 200;
+
+/// How many learners a text names.
+const NAMED_LEARNERS_MAX: usize = 5;
 
 /// What `zkd status` and the console say about a server. Sizes are in bytes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,6 +37,7 @@ pub enum Warning {
     DamagedSettings { trust: SettingsTrust },
     IgnoresSettings { protections: BTreeSet<ProtectionKind> },
     FullQuota { name: String, path: String },
+    ReplicatesToNonMembers { learners: Vec<ConnectedLearner> },
 }
 
 impl Warning {
@@ -109,6 +113,14 @@ impl Warning {
             Self::FullQuota { .. } => {
                 "refuses writes of an application whose quota is full; `zkd app list` names it".into()
             }
+            Self::ReplicatesToNonMembers { learners } => {
+                let mut names: Vec<_> = learners.iter().take(NAMED_LEARNERS_MAX).map(learner_name).collect();
+                if learners.len() > NAMED_LEARNERS_MAX {
+                    names.push(format!("{} more", learners.len() - NAMED_LEARNERS_MAX));
+                }
+                let which = if learners.len() == 1 { "which is not a member" } else { "which are not members" };
+                format!("replicates to {}, {which}", names.join(", "))
+            }
             Self::KeepsOldCertificate => {
                 "cannot read its changed keys or certificates: see its log before a restart".into()
             }
@@ -116,5 +128,12 @@ impl Warning {
                 format!("does not use its new certificate, but would after a restart ({reason})")
             }
         }
+    }
+}
+
+fn learner_name(learner: &ConnectedLearner) -> String {
+    match learner.sid {
+        Some(sid) => format!("server {} at {}", sid.0, learner.address),
+        None => format!("a server at {}", learner.address),
     }
 }

@@ -15,7 +15,7 @@ use super::sender::send_all;
 use super::signs_of_life::SharedSender;
 use super::{KnownLearner, Learners, Link, QuorumPortConfig};
 use crate::database::pipeline::SharedDatabase;
-use crate::metrics::{BasicSummary, LearnerMetrics, Metrics, ObserverConnection};
+use crate::metrics::{BasicSummary, ConnectedLearner, LearnerMetrics, Metrics, ObserverConnection};
 use crate::net::PeerInputSink;
 use crate::net::ensemble_addresses::EnsembleAddresses;
 use crate::replication::peer::Input;
@@ -91,12 +91,18 @@ impl LearnerAcceptor {
                 }
                 inputs.send(Input::LearnerConnected(link));
             }
+            let certified_hosts = stream.certified_hosts();
+            // `zkd status` shows the learner for as long as this task holds its entry.
+            let listed = OnceLock::new();
             let (reader, writer) = stream.into_split();
             let on_packet = |packet: &Packet| {
                 if let Packet::LearnerInfo(info) = packet {
-                    warn_if_unknown(info, from, addresses);
+                    warn_if_unknown(info, from, certified_hosts.as_deref(), addresses);
                     let sid = info.sid.and_then(Sid::new);
                     sid.map(|sid| addresses.admit(sid)).transpose()?;
+                    listed.get_or_init(|| {
+                        metrics.connected_learners.add(ConnectedLearner { sid, address: from.ip().to_canonical() })
+                    });
                     if sid.is_some_and(|sid| addresses.is_configured_at(sid, from.ip())) {
                         inputs.send(Input::LearnerAtConfiguredAddress(link));
                     }
@@ -185,12 +191,13 @@ fn register_traffic(
 }
 
 /// Warns if a learner identifies itself with an id that has no `server.N` entry.
-fn warn_if_unknown(info: &LearnerInfo, from: SocketAddr, addresses: &EnsembleAddresses) {
+fn warn_if_unknown(info: &LearnerInfo, from: SocketAddr, certificate_for: Option<&str>, addresses: &EnsembleAddresses) {
     let is_known = |sid: i64| Sid::new(sid).is_some_and(|sid| addresses.knows(sid));
     if !info.sid.is_some_and(is_known) {
         tracing::warn!(
             sid = info.sid,
             %from,
+            certificate_for,
             "a connecting learner is not in this server's configuration; it may receive the whole database. If you do not \
              recognize it, use a firewall to restrict the port to the ensemble's servers, or set sslQuorum or \
              quorum.auth.serverRequireSasl"

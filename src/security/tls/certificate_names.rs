@@ -153,7 +153,30 @@ pub(super) fn is_for_host(certificate: &[u8], host: &str) -> bool {
     }
     match host.parse::<IpAddr>() {
         Ok(address) => addresses.iter().any(|ours| ours.to_canonical() == address.to_canonical()),
-        Err(_) => names.iter().any(|name| matches(name, host)),
+        Err(_) => names.iter().any(|name| matches(name, host) || matches(name, without_final_dot(host))),
+    }
+}
+
+/// A final dot only tells the resolver not to try its search domains. The name is the same. Names in
+/// certificates have no such dot (RFC 5280), and ignoring one there would evade name constraints on the common name.
+fn without_final_dot(name: &str) -> &str {
+    name.strip_suffix('.').unwrap_or(name)
+}
+
+/// The DNS names among the subject alternative names, without wildcards.
+pub(super) fn exact_dns_names(certificate: &[u8]) -> Vec<String> {
+    let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return Vec::new() };
+    let (names, _addresses) = alternative_hosts(&certificate);
+    names.into_iter().filter(|name| !name.contains('*')).map(str::to_owned).collect()
+}
+
+/// Whether the extended key usage lets a server present this certificate.
+pub(super) fn allows_server_auth(certificate: &[u8]) -> bool {
+    let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return false };
+    match certificate.extended_key_usage() {
+        Ok(Some(usage)) => usage.value.server_auth || usage.value.any,
+        Ok(None) => true,
+        Err(_) => false,
     }
 }
 
@@ -247,7 +270,10 @@ mod tests {
         for good in ["localhost", "LOCALHOST", "a.example.com", "127.0.0.1", "::1", "[::1]", "::ffff:127.0.0.1"] {
             assert!(is_for_host(&server, good), "{good}");
         }
-        for bad in ["server", "example.com", "a.b.example.com", "127.0.0.2", "::2", "localhost.", ""] {
+        assert!(is_for_host(&server, "localhost.") && is_for_host(&server, "a.example.com."));
+        for bad in
+            ["server", "example.com", "a.b.example.com", "127.0.0.2", "::2", "localhost..", "127.0.0.1.", ".", ""]
+        {
             assert!(!is_for_host(&server, bad), "{bad}");
         }
     }

@@ -211,3 +211,13 @@ pub(super) fn wrong_host(certificate: &[u8], ip: IpAddr) -> io::Error {
     );
     io::Error::new(io::ErrorKind::PermissionDenied, reason)
 }
+
+/// The error for a server that has connected from `ip` with a certificate that does not belong to that address.
+pub(super) fn wrong_caller(certificate: &[u8], ip: IpAddr) -> io::Error {
+    let reason = format!(
+        "the certificate is not for {ip}, but for {}: it must contain that address, or a name that resolves to it here. For a \
+         server that is not a member, see also ssl.quorum.allowReverseDnsLookup",
+        hosts(certificate)
+    );
+    io::Error::new(io::ErrorKind::PermissionDenied, reason)
+}

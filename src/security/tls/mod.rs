@@ -1,6 +1,7 @@
 //! TLS: the only module that uses the TLS library. It reads keys and certificates, reads them again when their files
 //! change, and turns sockets into [`Stream`]s.
 
+mod caller_check;
 mod certificate_names;
 mod certificate_path;
 mod certificate_serial;

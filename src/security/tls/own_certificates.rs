@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use rustls::pki_types::UnixTime;
 
+use super::caller_check::CallerCheck;
 use super::certificate_names::{hosts, is_for_host};
 use super::certificate_path::{CertificateFault, ShownBy, TrustAnchors};
 use super::config::provider;
@@ -58,12 +59,17 @@ pub fn own_host_problem(config: &TlsConfig, own: &[String], sources: &[IpAddr], 
         .map(|certificate| hosts(certificate))
         .filter(|_| own.is_empty());
     let named = named.collect::<Vec<_>>().join(" ");
-    let hosts: Vec<_> = members.iter().map(String::as_str).chain(named.split([',', ' '])).collect();
-    let is_accepted = |ip: &IpAddr| {
-        is_for(&keys, &ip.to_string()) || hosts.iter().any(|host| is_for(&keys, host) && addresses(host).contains(ip))
+    let mut hosts = members.to_vec();
+    hosts.extend(named.split([',', ' ']).map(str::to_owned));
+    if settings.client_auth == ClientAuth::None {
+        return None;
+    }
+    let check = CallerCheck::new(settings)?;
+    let is_accepted = |ip: IpAddr| {
+        let mut certificates = keys.chains().filter_map(|chain| chain.first());
+        certificates.any(|certificate| run_blocking(check.accepts(certificate, ip, hosts.clone())).unwrap_or(false))
     };
-    let is_checked = settings.verify_client_hosts.unwrap_or(true) && settings.client_auth != ClientAuth::None;
-    let source = sources.iter().find(|ip| is_checked && !is_accepted(ip))?;
+    let source = sources.iter().find(|ip| !is_accepted(**ip))?;
     let setting = if own.is_empty() { "hostnameVerification" } else { "clientHostnameVerification" };
     Some(format!("{start} when it connects from {source}, which the certificate does not name; {}", advice(setting)))
 }

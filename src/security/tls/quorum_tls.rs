@@ -1,20 +1,17 @@
 //! Mutual TLS between servers (quorum TLS), including hostname verification.
 
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 use tokio::net::TcpStream;
 
+use super::caller_check::CallerCheck;
 use super::certificate_names::is_for_host;
-use super::handshake_errors::{explain, wrong_host};
+use super::handshake_errors::{explain, wrong_caller, wrong_host};
 use super::tls_mode::with_timeout;
 use super::{Stream, Tls, TlsMode};
 use crate::config::ClientAuth;
 use crate::config::HostPort;
-use crate::sockets::resolve::has_address;
 
 /// TLS between servers. The default is plaintext.
 #[derive(Clone, Debug, Default)]
@@ -25,8 +22,8 @@ pub struct QuorumTls {
     connect: Option<Arc<Tls>>,
     /// Whether the certificate of a server that this one connects to must be for that server's host.
     checks_host: bool,
-    /// Whether the certificate of a server that has connected must be for a host of the ensemble.
-    checks_client_host: bool,
+    /// Verifies the host of a server that has connected; `None` accepts every trusted certificate.
+    caller_check: Option<CallerCheck>,
 }
 
 impl QuorumTls {
@@ -34,10 +31,10 @@ impl QuorumTls {
     #[must_use]
     pub fn new(tls: Arc<Tls>, connects: bool, port_unification: bool) -> Self {
         let checks_host = tls.settings.verify_hosts;
-        let checks_client_host = checks_host && tls.settings.verify_client_hosts.unwrap_or(true);
+        let caller_check = CallerCheck::new(&tls.settings);
         let connect = connects.then(|| Arc::clone(&tls));
         let accept = if port_unification { TlsMode::Either(tls) } else { TlsMode::Secure(tls) };
-        Self { accept, connect, checks_host, checks_client_host }
+        Self { accept, connect, checks_host, caller_check }
     }
 
     /// Whether every server that connects must present a trusted certificate.
@@ -46,7 +43,7 @@ impl QuorumTls {
     }
 
     /// Opens an incoming connection from another server. Its certificate must be for the address that it connects from, or for a
-    /// host of the ensemble that has this address.
+    /// name that has this address: see [`CallerCheck`].
     ///
     /// # Errors
     /// When the handshake fails or takes too long, or the certificate is for another host.
@@ -57,14 +54,12 @@ impl QuorumTls {
         let from = socket.peer_addr()?;
         let opened = async {
             let stream = self.accept.open(socket).await?;
-            if let Some(certificate) = stream.certificate().filter(|_| self.checks_client_host) {
-                let ip = from.ip().to_canonical();
-                if !is_for_host(certificate, &ip.to_string()) {
-                    let hosts = member_hosts.into_iter().filter(|host| is_for_host(certificate, host));
-                    if !has_any(ip, hosts).await {
-                        return Err(wrong_host(certificate, ip));
-                    }
-                }
+            let ip = from.ip().to_canonical();
+            if let Some(check) = self.caller_check
+                && let Some(certificate) = stream.certificate()
+                && !check.accepts(certificate, ip, member_hosts).await
+            {
+                return Err(wrong_caller(certificate, ip));
             }
             Ok(stream)
         };
@@ -100,9 +95,4 @@ impl QuorumTls {
             );
         })
     }
-}
-
-/// Whether one of these hosts has this address.
-async fn has_any(ip: IpAddr, hosts: impl Iterator<Item = String>) -> bool {
-    hosts.map(|host| has_address(host, ip)).collect::<FuturesUnordered<_>>().any(std::future::ready).await
 }

@@ -231,6 +231,11 @@ impl Stream {
         self.certificate().is_some_and(|certificate| certificate_names::is_for_host(certificate, host))
     }
 
+    /// The hosts that the other side's certificate is for, for a message.
+    pub(crate) fn certified_hosts(&self) -> Option<String> {
+        self.certificate().map(|certificate| certificate_names::hosts(certificate))
+    }
+
     /// The id that the other side's certificate gives it in the ACL scheme x509. `None` if it has presented none, or one that
     /// identifies nobody.
     pub(crate) fn client_id(&self, kind: ClientIdentity) -> Option<String> {

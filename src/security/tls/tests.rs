@@ -241,6 +241,11 @@ fn host_names_are_checked_unless_a_setting_forbids_it() {
         let (accepted, connected) = handshake(&lenient, &lenient, &["elsewhere"]).await;
         assert!(accepted.is_ok() && connected.is_ok());
         let (accepted, _) = handshake(&checks, &lenient, &["elsewhere"]).await;
+        assert!(accepted.is_ok(), "it is not a member, but its name has its address");
+        let members_only = quorum_tls(&TlsSettings { reverse_lookups: Some(false), ..named.clone() });
+        let (accepted, _) = handshake(&members_only, &lenient, &["localhost"]).await;
+        assert!(accepted.is_ok());
+        let (accepted, _) = handshake(&members_only, &lenient, &["elsewhere"]).await;
         assert!(accepted.unwrap_err().to_string().contains("not for 127.0.0.1"));
         let (_, connected) = handshake(&quorum_tls(&not_clients), &checks, &["elsewhere"]).await;
         assert!(connected.unwrap_err().to_string().contains("not for 127.0.0.1"));

@@ -52,9 +52,10 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         age_seconds: u64::try_from(wall_ms.saturating_sub(end.time_ms) / 1000).unwrap_or_default(),
         zxid: end.zxid.to_string(),
     });
-    // Several ports often have the same certificate.
-    let notices =
-        view.certificates.iter().flat_map(|tls| tls.notices(wall_ms / 1000)).chain(view.metrics.files.notice());
+    let is_member = |sid| role_status.membership.as_ref().is_some_and(|members| members.server(sid).is_some());
+    let mut notices: Vec<_> = view.certificates.iter().flat_map(|tls| tls.notices(wall_ms / 1000)).collect();
+    notices.extend(view.metrics.files.notice());
+    notices.extend(view.metrics.connected_learners.notice(is_member));
     let lacks_inodes = *view.metrics.disk_space.last_inodes.lock() == Some(0);
     let sharing = view.metrics.settings.health.lock().clone();
     MemberInfo {
@@ -65,7 +66,8 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         protections: Some(sharing.protections.iter().map(|protection| protection.name().to_owned()).collect()),
         unenforced: sharing.warnings().iter().map(|warning| warning.text(|_| false)).collect(),
         host_socket: view.info.admin_url.as_ref().and_then(|url| url.host_socket.clone()),
-        notices: notices.map(|notice| notice.text(|_| false)).collect::<BTreeSet<_>>(),
+        // A set, because several ports often have the same certificate.
+        notices: notices.iter().map(|notice| notice.text(|_| false)).collect::<BTreeSet<_>>(),
         settings: owned(&view.settings.get().settings_to_match()),
         secrets: BTreeMap::new(),
         id: me.map(|me| me.0),

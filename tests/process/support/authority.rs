@@ -1,8 +1,8 @@
 //! A certificate authority for members that are not set up by `zkd init`.
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 
-use super::hosts::{Host, has_own_hosts};
+use super::hosts::has_own_hosts;
 
 pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>);
 
@@ -20,16 +20,16 @@ impl Authority {
         self.0.pem()
     }
 
-    /// A new key and its certificate for this host and these other names, as PEM.
-    pub(crate) fn issue(&self, host: Host, other_names: &[&str]) -> String {
-        let mut names = vec![host.name()];
-        names.extend(other_names.iter().map(|name| (*name).to_owned()));
+    /// A new key and its certificate for this name and these purposes, as PEM. Without purposes, it is valid for all.
+    pub(crate) fn issue(&self, name: &str, purposes: &[ExtendedKeyUsagePurpose]) -> String {
+        let mut names = vec![name.to_owned()];
         if !has_own_hosts() {
             // All connections come from there.
             names.push("127.0.0.1".to_owned());
         }
         let mut params = CertificateParams::new(names).expect("valid names");
-        params.distinguished_name.push(DnType::CommonName, host.name());
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.extended_key_usages = purposes.to_vec();
         let key = KeyPair::generate().expect("a key");
         let certificate = params.signed_by(&key, &self.0).expect("signed");
         key.serialize_pem() + &certificate.pem()

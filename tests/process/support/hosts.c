@@ -1,6 +1,6 @@
 /* Makes a process behave as if it ran on a host of its own, without root and without a name server. hosts.rs preloads it.
  *
- * - The name 127-1-2-3.localhost resolves to 127.1.2.3.
+ * - The name 127-1-2-3.localhost resolves to 127.1.2.3, and that address back to the name. Names below .invalid do not exist.
  * - If TEST_HOST_ADDRESS is set, connections come from that address, and not from 127.0.0.1. It also takes the place of
  *   "all addresses" and of 127.0.0.1 itself. */
 #define _GNU_SOURCE
@@ -85,6 +85,19 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
     if (name != NULL && sscanf(name, "127-%hhu-%hhu-%hhu.localhost%n", &second, &third, &fourth, &end) == 3 && end > 0) {
         snprintf(address, sizeof address, "127.%u.%u.%u", second, third, fourth);
         name = address;
+    } else if (name != NULL && strstr(name, ".invalid") != NULL) {
+        return EAI_NONAME;
     }
     return NEXT(getaddrinfo)(name, service, hints, found);
+}
+
+int getnameinfo(const struct sockaddr *address, socklen_t length, char *name, socklen_t name_size, char *service,
+                socklen_t service_size, int flags) {
+    int failure = NEXT(getnameinfo)(address, length, name, name_size, service, service_size, flags | NI_NUMERICHOST);
+    unsigned char second, third, fourth;
+    bool wants_name = failure == 0 && name != NULL && !(flags & NI_NUMERICHOST);
+    if (wants_name && sscanf(name, "127.%hhu.%hhu.%hhu", &second, &third, &fourth) == 3) {
+        snprintf(name, name_size, "127-%u-%u-%u.localhost", second, third, fourth);
+    }
+    return failure;
 }

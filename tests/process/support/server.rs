@@ -63,16 +63,24 @@ impl Server {
     pub(crate) fn with_quorum_tls(authority: &Authority) -> Self {
         let mut server = Self::new("");
         server.host = Some(Host { address: server.address });
-        server.install_certificate(authority, &[]);
-        fs::write(server.directory.path().join("ca.pem"), authority.certificate()).expect("written");
+        server.install("server.pem", &authority.issue(&server.host_name(), &[]));
+        server.install("ca.pem", &authority.certificate());
         server.configure("");
         server
     }
 
-    /// Replaces the member's certificate by one for its host's name, and for these other names or addresses.
-    pub(crate) fn install_certificate(&self, authority: &Authority, other_names: &[&str]) {
-        let pem = authority.issue(self.host.expect("a member with TLS"), other_names);
-        fs::write(self.directory.path().join("server.pem"), pem).expect("written");
+    /// Writes a file next to zoo.cfg, or replaces it in one step. Returns its path.
+    pub(crate) fn install(&self, name: &str, text: &str) -> String {
+        let file = self.directory.path().join(name);
+        let new = file.with_added_extension("new");
+        fs::write(&new, text).expect("written");
+        fs::rename(new, &file).expect("renamed");
+        file.display().to_string()
+    }
+
+    /// The host in this server's `server.N` entry.
+    pub(crate) fn host_name(&self) -> String {
+        self.host.map_or_else(|| self.address.to_string(), Host::name)
     }
 
     /// The lines of zoo.cfg for the stores of [`Self::with_quorum_tls`]. `prefix` is `ssl` or `ssl.quorum`.
@@ -104,7 +112,7 @@ impl Server {
 
     /// The server line of this server, for the zoo.cfg of all members.
     pub(crate) fn member_line(&self, sid: Sid) -> String {
-        let host = self.host.map_or_else(|| self.address.to_string(), Host::name);
+        let host = self.host_name();
         format!("server.{}={host}:{}:{}\n", sid.0, self.quorum_port, self.election_port)
     }
 

@@ -32,6 +32,13 @@ pub(crate) struct Site {
 impl Site {
     /// Runs `zkd init` for three servers, starts them, and waits until they are healthy.
     pub(crate) fn start(options: &str) -> Self {
+        let site = Self::start_servers(3, options);
+        site.wait_until_healthy();
+        site
+    }
+
+    /// Runs `zkd init` for any number of servers, and launches them.
+    pub(crate) fn start_servers(count: u8, options: &str) -> Self {
         let hosts = Host::several();
         let first_port = eventually("consecutive ports are free", || {
             // Below the ports of outgoing connections, which come from the same addresses.
@@ -42,7 +49,7 @@ impl Site {
         let directory = tempfile::Builder::new().prefix("it's é ").tempdir().expect("a directory");
         let mut site = Self { directory, hosts, first_port, servers: BTreeMap::new() };
         let [client, quorum, election, admin] = [0, 1, 2, 3].map(|kind| first_port + kind * SERVERS_MAX);
-        let names = [1, 2, 3].map(|id| site.host(id).name()).join(" ");
+        let names = (1..=count).map(|id| site.host(id).name()).collect::<Vec<_>>().join(" ");
         let mut options = options.to_owned();
         if !has_own_hosts() {
             // Otherwise the servers would listen on the addresses of other tests, too.
@@ -55,8 +62,7 @@ impl Site {
             "init {names} --install-dir installed --data-dir data --client-port {client} \
              --quorum-port {quorum} --election-port {election} --admin-port {admin} --setting peerTimeoutMs=9000 {options}"
         ));
-        (1..=3).for_each(|id| site.launch(id));
-        site.wait_until_healthy();
+        (1..=count).for_each(|id| site.launch(id));
         site
     }
 
@@ -108,6 +114,15 @@ impl Site {
             let status = self.run_as("admin", "status");
             let roles = said(&status).matches("  follower  ").count() + said(&status).matches("  leader  ").count();
             (matches!(status.status.code(), Some(0 | 3)) && roles == self.servers.len()).then_some(())
+        });
+    }
+
+    /// For an ensemble that is not healthy, because it is small or a member is down.
+    pub(crate) fn wait_until_running_members_serve(&self) {
+        eventually("all running members serve", || {
+            let list = said(&self.run_as("admin", "member list"));
+            let followers = list.matches("  follower  ").count();
+            (list.contains("  leader  ") && followers + 1 == self.servers.len()).then_some(())
         });
     }
 
