@@ -167,7 +167,8 @@ impl ConnectArgs {
         if let Some(file) = &self.ca {
             client.tls.trust_store = store("--ca", file);
         }
-        let has_stores = client.tls.key_store.location.is_some() || client.tls.trust_store.location.is_some();
+        let has_stores =
+            client.tls.outgoing_key_store().location.is_some() || client.tls.trust_store.location.is_some();
         if self.ca.is_some() || has_stores && !security.has_tls() {
             let tls = ClientTls::new(&client.tls)?;
             client.warnings.extend_from_slice(tls.warnings());
@@ -179,7 +180,7 @@ impl ConnectArgs {
         let has_https = targets.servers.iter().flat_map(|server| &server.routes).any(is_https);
         connector.guards_password = (security.has_tls() || has_https) && !allows_http;
         connector.login = logins.last().cloned();
-        connector.is_host_user = logins.is_empty() && client.tls.key_store.location.is_none();
+        connector.is_host_user = logins.is_empty() && client.tls.outgoing_key_store().location.is_none();
         connector.timeout = match self.timeout {
             None => timeout_of_environment()?,
             given => given,
@@ -281,7 +282,7 @@ impl ConnectArgs {
                 fs::metadata(key).with_context(|| format!("--key: read {}", key.display()))?;
             }
             let key_file = key.and_then(|key| store("--key", &key).location);
-            config.tls.key_store = StoreConfig { key_file, ..store("--cert", cert) };
+            config.tls.set_outgoing_keys(StoreConfig { key_file, ..store("--cert", cert) });
         }
         Ok(config)
     }

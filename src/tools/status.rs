@@ -133,7 +133,7 @@ pub(crate) fn tls_for_status(file: &Path, mut own: Overrides, client: Overrides)
     let is_tls = |(key, _): &(String, String)| key.strip_prefix("zookeeper.").unwrap_or(key).starts_with("ssl.");
     let client: Overrides = client.into_iter().filter(is_tls).collect();
     let shown = Config::parse_embedded(&client)?.tls.client;
-    let (shows_key, trusts) = (shown.key_store.location.is_some(), shown.trust_store.location.is_some());
+    let (shows_key, trusts) = (shown.outgoing_key_store().location.is_some(), shown.trust_store.location.is_some());
     own.extend(client);
     let mut side = match load(Some(file), &own) {
         Ok(config) => config.tls.client,
@@ -142,9 +142,9 @@ pub(crate) fn tls_for_status(file: &Path, mut own: Overrides, client: Overrides)
         Err(error) => return Err(error),
     };
     if shows_key {
-        side.key_store = shown.key_store;
+        side.set_outgoing_keys(shown.outgoing_key_store().clone());
     } else if trusts && side.client_auth == ClientAuth::None {
-        side.key_store = StoreConfig::default();
+        side.set_outgoing_keys(StoreConfig::default());
     }
     if trusts {
         side.trust_store = shown.trust_store;

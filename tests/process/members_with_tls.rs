@@ -171,3 +171,32 @@ fn a_host_with_a_final_dot_matches_its_certificate() {
     }
     servers.iter_mut().for_each(Server::wait_until_serving);
 }
+
+#[test]
+fn members_with_a_certificate_for_each_direction_grow_and_are_operators() {
+    let public = Authority::new();
+    let private = Authority::new();
+    let mut servers = [(); 2].map(|()| Server::with_quorum_tls(&public));
+    let mut entries = servers[0].member_line(Sid(1));
+    for (id, server) in (1..).zip(&mut servers) {
+        let name = server.host_name();
+        server.install("server.pem", &public.issue(&name, &[ExtendedKeyUsagePurpose::ServerAuth]));
+        let keys = server.install("client.pem", &private.issue(&name, &[ExtendedKeyUsagePurpose::ClientAuth]));
+        let callers = server.install("callers.pem", &private.certificate());
+        let lines = format!(
+            "ssl.quorum.client.keyStore.location={keys}\nssl.quorum.server.trustStore.location={callers}\n\
+             admin.forceHttps=true\nadmin.needClientAuth=true\n"
+        );
+        if id > 1 {
+            entries += &observer_entry(server, id);
+        }
+        launch(server, id, &format!("{lines}{entries}"));
+        server.wait_until_serving();
+    }
+    // With zoo.cfg, the command presents that member's certificate.
+    let at = servers[0].config_file().display().to_string();
+    expect(&at, &["add", &servers[1].member_line(Sid(2))], 0, "Voters: 1, 2;");
+    // This asks the admin server of each member, which accepts only an operator.
+    let reloaded = zkd(&["reload", "--server", &at]);
+    assert!(reloaded.status.success(), "{}", said(&reloaded));
+}

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::units::ServiceUnit;
-use crate::config::{AcceptedLogins, Config, OwnLogin};
+use crate::config::{AcceptedLogins, Config, OwnLogin, TlsSettings};
 
 const HOMES: [&str; 3] = ["/home", "/root", "/run/user"];
 const READ: u32 = 4;
@@ -33,7 +33,7 @@ impl UsedPath {
         let written =
             [&config.data_dir, config.log_dir()].into_iter().chain(rewritten.as_deref().and_then(Path::parent));
         let stores = [&config.tls.client, &config.tls.quorum_settings, &config.prometheus.tls];
-        let stores = stores.into_iter().flat_map(|tls| [&tls.key_store, &tls.trust_store]);
+        let stores = stores.into_iter().flat_map(TlsSettings::stores);
         let stores =
             stores.flat_map(|store| [&store.location, &store.password_file]).flatten().map(|file| file.path.as_path());
         let services =

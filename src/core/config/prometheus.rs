@@ -59,7 +59,8 @@ pub(super) fn is_prometheus(value: &mut ValueText<'_>) -> ValueResult<bool> {
 
 /// Whether a key after `ssl.` also exists after `metricsProvider.ssl.`.
 pub(super) fn has_tls_key(name: &str) -> bool {
-    name.contains("Store.") && !name.ends_with("passwordPath") || ["enabledProtocols", "ciphersuites"].contains(&name)
+    let is_of_store = name.starts_with("keyStore.") || name.starts_with("trustStore.");
+    is_of_store && !name.ends_with("passwordPath") || ["enabledProtocols", "ciphersuites"].contains(&name)
 }
 
 #[cfg(test)]

@@ -476,13 +476,13 @@ settings! {
         is_port_from_entry: bool = no_key();
         /// Accepts both TLS and plaintext on `clientPort`.
         client_unification: bool = key("client.portUnification", "false", flag);
-        /// Reloads the `ssl.*` key store and trust store when they change.
+        /// Reloads the `ssl.*` key stores and trust stores when they change.
         client_reload: bool = key("client.certReload", "false", flag);
         /// Uses TLS between servers.
         quorum: bool = key("sslQuorum", "false", flag).file_only();
         /// Accepts both TLS and plaintext from other servers, so that TLS can be enabled with a rolling restart.
         quorum_unification: bool = key("portUnification", "false", flag).file_only();
-        /// Reloads the `ssl.quorum.*` key store and trust store when they change.
+        /// Reloads the `ssl.quorum.*` key stores and trust stores when they change.
         quorum_reload: bool = key("sslQuorumReloadCertFiles", "false", flag).file_only();
         /// If false, members also verify each other's host names on ports whose certificate is not that of `sslQuorum`.
         fips: bool = key("fips-mode", "true", flag);
@@ -499,6 +499,10 @@ settings! {
         key_store: StoreConfig = prefixed("keyStore.", |_| true);
         /// Trust store with the certificates of the trusted CAs. It is required between servers, and unless `ssl.clientAuth=none`.
         trust_store: StoreConfig = prefixed("trustStore.", |_| true);
+        /// Key store [for outgoing connections](key-stores.md#separate-stores-for-each-direction), instead of `ssl.keyStore`.
+        client_key_store: StoreConfig = prefixed("client.keyStore.", |_| true);
+        /// Trust store [for incoming connections](key-stores.md#separate-stores-for-each-direction), instead of `ssl.trustStore`.
+        server_trust_store: StoreConfig = prefixed("server.trustStore.", |_| true);
         /// Whether clients must present a certificate (mutual TLS): `need`, `want` or `none`.
         client_auth: ClientAuth = key("clientAuth", "need", tls::client_auth);
         /// [Which name in a client's certificate is its `x509` ID](certificate-checks.md#identify-clients-by-a-uri-or-a-dns-name):
@@ -532,12 +536,12 @@ settings! {
     /// A key store or a trust store.
     struct StoreConfig {
         /// The file. The manual shows the description of the store.
-        location: Option<ConfiguredFile> = optional("location", "", tls::store_file);
+        location: Option<ConfiguredFile> = unset("location", "", tls::store_file);
         in "tls"
         /// Password of the store.
         password: Secret = unset("password", "", password).secret();
         /// File that contains the password of the store.
-        password_file: Option<ConfiguredFile> = optional("passwordPath", "", tls::configured_file);
+        password_file: Option<ConfiguredFile> = unset("passwordPath", "", tls::optional_file);
         /// Format of the store: `JKS`, `PKCS12` or `PEM`.
         kind: Option<StoreType> = unset("type", "from the contents", tls::store_type);
         /// The tools' option `--key`: a PEM file with the private key.

@@ -172,12 +172,41 @@ impl TlsConfig {
         if self.serves_servers() {
             let needed_by = if self.quorum { "sslQuorum" } else { "portUnification" };
             self.quorum_settings.check(needed_by, "ssl.quorum.", true)?;
+            if self.quorum_settings.trust_store.location.is_none() {
+                return Err(format!(
+                    "{needed_by} needs ssl.quorum.trustStore.location=FILE, the CAs of the servers that this one connects to"
+                ));
+            }
         }
         Ok(())
     }
 }
 
 impl TlsSettings {
+    /// The keys that this side presents when it connects. When it accepts a connection, it presents those of `key_store`.
+    #[must_use]
+    pub const fn outgoing_key_store(&self) -> &StoreConfig {
+        if self.client_key_store.location.is_some() { &self.client_key_store } else { &self.key_store }
+    }
+
+    /// The CAs of those who may connect. Those of the servers that this side connects to are in `trust_store`.
+    #[must_use]
+    pub const fn incoming_trust_store(&self) -> &StoreConfig {
+        if self.server_trust_store.location.is_some() { &self.server_trust_store } else { &self.trust_store }
+    }
+
+    /// All stores, configured or not.
+    #[must_use]
+    pub const fn stores(&self) -> [&StoreConfig; 4] {
+        [&self.key_store, &self.trust_store, &self.client_key_store, &self.server_trust_store]
+    }
+
+    /// Makes a client present these keys, whatever the other stores are.
+    pub fn set_outgoing_keys(&mut self, keys: StoreConfig) {
+        self.key_store = keys;
+        self.client_key_store = StoreConfig::default();
+    }
+
     /// The enabled TLS versions. If only `protocol` is set, the client port accepts just that version, while connections between
     /// servers also accept older ones, as in Apache (SC-04). If neither key is set, zkd accepts 1.3 and 1.2; Apache accepts only
     /// 1.3 from clients (3.8: 1.2).
@@ -198,7 +227,7 @@ impl TlsSettings {
                 "{needed_by} needs {prefix}keyStore.location=FILE, this server's key and certificates"
             ));
         }
-        if needs_trust_store && self.trust_store.location.is_none() {
+        if needs_trust_store && self.incoming_trust_store().location.is_none() {
             let unless = match prefix {
                 "ssl." => ", or ssl.clientAuth=none",
                 "metricsProvider.ssl." => ", or metricsProvider.ssl.need.client.auth=false",
@@ -228,8 +257,13 @@ pub(super) fn configured_file(value: &mut ValueText<'_>) -> ValueResult<Configur
 
 const NO_BCFKS: &str = "JKS, PEM or PKCS12; zkd cannot read BCFKS. Convert the store with keytool -importkeystore";
 
-pub(super) fn store_file(value: &mut ValueText<'_>) -> ValueResult<ConfiguredFile> {
-    if value.text.ends_with(".bcfks") { expected(NO_BCFKS) } else { configured_file(value) }
+/// As in Apache, an empty value names no file.
+pub(super) fn optional_file(value: &mut ValueText<'_>) -> ValueResult<Option<ConfiguredFile>> {
+    if value.text.is_empty() { Ok(None) } else { configured_file(value).map(Some) }
+}
+
+pub(super) fn store_file(value: &mut ValueText<'_>) -> ValueResult<Option<ConfiguredFile>> {
+    if value.text.ends_with(".bcfks") { expected(NO_BCFKS) } else { optional_file(value) }
 }
 
 pub(super) fn store_type(value: &mut ValueText<'_>) -> ValueResult<Option<StoreType>> {
@@ -339,6 +373,24 @@ mod tests {
         assert_eq!(identity("zookeeper.ssl.clientIdentity=URI"), Ok(ClientIdentity::Uri));
         assert!(identity("ssl.clientIdentity=san").unwrap_err().contains("expected subject, uri or dns"));
         assert_eq!(parse("X509AuthenticationProvider.superUser=").unwrap().x509_super, None);
+    }
+
+    #[test]
+    fn a_direction_without_a_store_of_its_own_uses_the_common_one() {
+        let files = |lines: &str| {
+            let tls = parse(&format!("{STORES}secureClientPort=2281\n{lines}")).unwrap().tls.client;
+            [tls.outgoing_key_store(), tls.incoming_trust_store()].map(|store| store.location.clone().unwrap().path)
+        };
+        let common = ["/k.jks", "/t.pem"].map(PathBuf::from);
+        assert_eq!(files(""), common);
+        assert_eq!(files("ssl.client.keyStore.location=\nssl.server.trustStore.password=x"), common);
+        let own = files("ssl.client.keyStore.location=/c.pem\nssl.server.trustStore.location=/s.pem");
+        assert_eq!(own, ["/c.pem", "/s.pem"].map(PathBuf::from));
+
+        let only_incoming = "ssl.keyStore.location=/k.pem\nssl.server.trustStore.location=/s.pem\n";
+        assert!(parse(&format!("{only_incoming}secureClientPort=2281")).is_ok());
+        let between_servers = only_incoming.replace("ssl.", "ssl.quorum.") + "sslQuorum=true";
+        assert!(parse(&between_servers).unwrap_err().contains("needs ssl.quorum.trustStore.location"));
     }
 
     #[test]

@@ -11,22 +11,22 @@ use crate::config::TlsSettings;
 use crate::sockets::caller_names::NameService;
 use crate::sockets::resolve::{cached_names, has_address};
 
-/// Whose names are looked up. A certificate that contains the caller's IP address needs no lookup.
+/// Which certificates are accepted for a name that no member has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum AcceptedNames {
-    /// Only the hosts in the `server.N` entries.
-    Members,
-    /// Also those of a certificate that a server could have. A new server must connect before it is a member.
-    Servers,
-    /// Those of any trusted certificate, also by a reverse lookup, as in Apache with `allowReverseDnsLookup=true`. It is not the
-    /// default there either (CVE-2026-24281).
+enum Newcomers {
+    None,
+    /// Those that are valid for a server too, as the members' own are. That keeps the clients of the same CA out.
+    WithServerAuth,
     All,
 }
 
 /// The check of `ssl.quorum.clientHostnameVerification`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CallerCheck {
-    accepted: AcceptedNames,
+    /// A new server must connect before it is a member.
+    newcomers: Newcomers,
+    /// As in Apache, only on request (CVE-2026-24281).
+    uses_reverse_lookup: bool,
     dns: NameService,
 }
 
@@ -36,12 +36,14 @@ impl CallerCheck {
         if !settings.verify_hosts || settings.verify_client_hosts == Some(false) {
             return None;
         }
-        let accepted = match settings.reverse_lookups {
-            Some(false) => AcceptedNames::Members,
-            Some(true) => AcceptedNames::All,
-            None => AcceptedNames::Servers,
+        let newcomers = match settings.reverse_lookups {
+            Some(false) => Newcomers::None,
+            Some(true) => Newcomers::All,
+            // The members themselves connect with certificates that are only for clients.
+            None if settings.client_key_store.location.is_some() => Newcomers::All,
+            None => Newcomers::WithServerAuth,
         };
-        Some(Self { accepted, dns: NameService::SYSTEM })
+        Some(Self { newcomers, uses_reverse_lookup: settings.reverse_lookups == Some(true), dns: NameService::SYSTEM })
     }
 
     /// Whether the certificate contains `ip`, or an accepted name that resolves to it.
@@ -49,10 +51,10 @@ impl CallerCheck {
         if is_for_host(certificate, &ip.to_string()) {
             return true;
         }
-        let may_be_newcomer = match self.accepted {
-            AcceptedNames::Members => false,
-            AcceptedNames::Servers => allows_server_auth(certificate),
-            AcceptedNames::All => true,
+        let may_be_newcomer = match self.newcomers {
+            Newcomers::None => false,
+            Newcomers::WithServerAuth => allows_server_auth(certificate),
+            Newcomers::All => true,
         };
         // Cached names come first, because they work while DNS is down. One of them is that of a newcomer which
         // `zkd member add` has removed again for a moment.
@@ -70,7 +72,7 @@ impl CallerCheck {
         }
         // A wildcard cannot be looked up, and a common name may be a person's. Those need the reverse lookup.
         let mut lookups = FuturesUnordered::new();
-        if self.accepted == AcceptedNames::All {
+        if self.uses_reverse_lookup {
             let certificate = certificate.to_vec();
             lookups.push(self.dns.confirms_reverse_name(ip, move |name| is_for_host(&certificate, name)));
         }

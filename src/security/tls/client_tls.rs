@@ -19,7 +19,7 @@ use super::revocation::{RevocationChecks, RevocationConfig};
 use super::stream::OutgoingTls;
 use super::verifier::CertificateVerifier;
 use super::{Stream, TlsError, check_path, store_files};
-use crate::config::TlsSettings;
+use crate::config::{StoreConfig, TlsSettings};
 use crate::security::watched_files::WatchedFiles;
 
 /// Performs the TLS handshake with servers. It reads the stores again if they have changed, since a command may run for longer
@@ -53,8 +53,8 @@ impl ClientTls {
         Self::load(settings, false)
     }
 
-    /// Uses a server's own stores, for that server or for a command on its host. It presents the server's certificate, and also
-    /// trusts that certificate itself, since the other side may present the same one. A certificate need not name a loopback
+    /// Uses a server's own stores, for that server or for a command on its host. It presents the certificate for outgoing
+    /// connections, and also trusts the one for incoming connections, since the other side may present the same one. A certificate need not name a loopback
     /// address at which it is presented.
     ///
     /// # Errors
@@ -126,14 +126,23 @@ impl ClientTls {
 impl ClientStores {
     fn read(settings: &TlsSettings, is_of_server: bool, warnings: &mut Vec<String>) -> Result<Self, TlsError> {
         let provider = Arc::new(provider(settings));
-        let keys = settings.key_store.location.as_ref().map(|_| read_key_store(&settings.key_store, warnings));
-        let keys = keys.transpose()?;
-        let own: Vec<_> =
-            keys.iter().filter(|_| is_of_server).flat_map(StoredKeys::chains).flatten().cloned().collect();
+        let mut read_keys =
+            |store: &StoreConfig| store.location.as_ref().map(|_| read_key_store(store, warnings)).transpose();
+        let keys = read_keys(settings.outgoing_key_store())?;
+        // The certificates that this server presents to its own clients.
+        let certificates =
+            |keys: &Option<StoredKeys>| keys.iter().flat_map(StoredKeys::chains).flatten().cloned().collect();
+        let own: Vec<_> = if !is_of_server {
+            Vec::new()
+        } else if settings.client_key_store.location.is_some() {
+            certificates(&read_keys(&settings.key_store)?)
+        } else {
+            certificates(&keys)
+        };
         let trust_file = settings.trust_store.location.as_ref();
         let fail = |reason: String| trust_file.map_or(TlsError::NoAuthorities, |file| TlsError::new(file, reason));
         let trusted = match trust_file {
-            Some(_) => [read_trust_store(settings, warnings)?, own].concat(),
+            Some(_) => [read_trust_store(&settings.trust_store, settings, warnings)?, own].concat(),
             None if own.is_empty() => system_authorities(),
             None => own,
         };

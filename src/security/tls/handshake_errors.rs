@@ -75,10 +75,10 @@ struct Wording {
 pub(super) fn explain(error: &io::Error) -> String {
     let wording = Wording {
         own: "this server's certificate",
-        key_store: "this server's ssl.quorum.keyStore",
-        trust_store: "this server's ssl.quorum.trustStore",
-        other_trust_store: "its ssl.quorum.trustStore",
-        purpose: "both serverAuth and clientAuth",
+        key_store: "this server's ssl.quorum.keyStore (or ssl.quorum.client.keyStore)",
+        trust_store: "this server's ssl.quorum.trustStore (or ssl.quorum.server.trustStore)",
+        other_trust_store: "its ssl.quorum.trustStore (or ssl.quorum.server.trustStore)",
+        purpose: "both serverAuth and clientAuth, unless each of these stores has one of them",
         no_certificate: "it presented no certificate",
         not_tls: "it does not speak TLS: set sslQuorum=true on that server",
     };
@@ -90,7 +90,7 @@ pub(crate) fn explain_for_client(error: &io::Error) -> String {
     let wording = Wording {
         own: "this server's certificate",
         key_store: "this server's ssl.keyStore",
-        trust_store: "this server's ssl.trustStore",
+        trust_store: "this server's ssl.trustStore (or ssl.server.trustStore)",
         other_trust_store: "the client's trust store",
         purpose: "serverAuth",
         no_certificate: "it presented no certificate; to accept such clients, set ssl.clientAuth to want or none",

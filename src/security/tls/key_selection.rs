@@ -56,12 +56,11 @@ impl StoredKeys {
     }
 
     /// When the last of them expires, or one of its CAs: until then there is a valid one to choose.
-    pub(super) fn expiry_s(&self, verifier: Option<&CertificateVerifier>) -> Option<i64> {
+    pub(super) fn expiry_s(&self, verifier: Option<&CertificateVerifier>, shown_by: ShownBy) -> Option<i64> {
         let end =
             |der: &CertificateDer<'_>| Some(X509Certificate::from_der(der).ok()?.1.validity().not_after.timestamp());
         let ends = self.0.iter().map(|KeyCandidate { certified, facts }| {
-            let path =
-                verifier.and_then(|verifier| verifier.path(&certified.cert, UnixTime::now(), ShownBy::Server).ok());
+            let path = verifier.and_then(|verifier| verifier.path(&certified.cert, UnixTime::now(), shown_by).ok());
             path.iter().flatten().filter_map(end).fold(*facts.valid.end(), i64::min)
         });
         ends.max()

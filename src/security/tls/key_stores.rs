@@ -266,18 +266,20 @@ pub(super) fn read_key_store(config: &StoreConfig, warnings: &mut Vec<String>) -
     beside.report(&key_file, keys, warnings)
 }
 
-/// Reads the certificates of a trust store: at least one. Adds the entries that are skipped to `warnings`.
+/// Reads the certificates of `config`, a trust store of `settings`: at least one. Adds the entries that are skipped to `warnings`.
 ///
 /// # Errors
 /// See [`TlsError`].
 pub(super) fn read_trust_store(
+    config: &StoreConfig,
     settings: &TlsSettings,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let location = settings.trust_store.location.as_ref().ok_or(TlsError::Missing)?;
-    let mut store = read(location, &settings.trust_store, StoreRole::Trust)?;
+    let location = config.location.as_ref().ok_or(TlsError::Missing)?;
+    let mut store = read(location, config, StoreRole::Trust)?;
     let anchors = store.take_anchors();
-    if anchors.is_ok() && settings.key_store.location.as_ref().is_some_and(|keys| keys.path == location.path) {
+    let mut key_files = [&settings.key_store, &settings.client_key_store].into_iter().flat_map(|keys| &keys.location);
+    if anchors.is_ok() && key_files.any(|keys| keys.path == location.path) {
         store.skipped.retain(|entry| !entry.suits_key_store);
     }
     store.report(location, anchors, warnings)
@@ -299,13 +301,22 @@ pub struct StoreFindings {
 }
 
 impl Tls {
-    /// Reads the key store, and the trust store if `uses_trust_store`, as a server would.
+    /// Reads the key stores, and the trust stores if `uses_trust_store`, as a server would.
     #[must_use]
     pub fn check_stores(settings: &TlsSettings, uses_trust_store: bool) -> StoreFindings {
         let mut warnings = Vec::new();
-        let keys = read_key_store(&settings.key_store, &mut warnings).err();
-        let trust = uses_trust_store.then(|| read_trust_store(settings, &mut warnings).err()).flatten();
-        StoreFindings { problems: keys.iter().chain(&trust).map(ToString::to_string).collect(), warnings }
+        let mut errors = Vec::new();
+        errors.extend(read_key_store(&settings.key_store, &mut warnings).err());
+        if settings.client_key_store.location.is_some() {
+            errors.extend(read_key_store(&settings.client_key_store, &mut warnings).err());
+        }
+        if uses_trust_store {
+            errors.extend(read_trust_store(settings.incoming_trust_store(), settings, &mut warnings).err());
+        }
+        if settings.server_trust_store.location.is_some() && settings.trust_store.location.is_some() {
+            errors.extend(read_trust_store(&settings.trust_store, settings, &mut warnings).err());
+        }
+        StoreFindings { problems: errors.iter().map(ToString::to_string).collect(), warnings }
     }
 
     /// For the fuzz targets: how many usable keys and how many trusted certificates the bytes of a store have. All key derivations

@@ -32,11 +32,12 @@ use tokio::net::TcpStream;
 
 use self::certificate_path::ShownBy;
 pub use self::client_tls::{ClientTls, is_not_tls, is_tls_error};
-use self::config::Configs;
+use self::config::{Configs, OutgoingConfig};
 pub use self::handshake_errors::explain_for_user;
 pub(crate) use self::handshake_errors::{certificate_fault, explain_for_client, is_refusal};
 pub use self::own_certificates::{own_certificate_problems, own_host_problem};
 pub use self::quorum_tls::QuorumTls;
+use self::renewal::Objection;
 pub use self::renewal::PeerDemands;
 use self::revocation::{RevocationChecks, RevocationConfig};
 use self::stream::OutgoingTls;
@@ -163,7 +164,7 @@ impl Tls {
         })
     }
 
-    /// When this side's certificate expires, in seconds since 1970.
+    /// When the first of this side's certificates expires, in seconds since 1970.
     #[must_use]
     pub fn expiry_s(&self) -> Option<i64> {
         self.current.read().expiry_s
@@ -185,11 +186,10 @@ impl Tls {
         let mut warning = Warning::KeepsOldCertificate;
         let reloaded = self.files.reload(|| {
             let configs = Configs::load(&self.settings, self.purpose).map_err(|error| error.to_string())?;
-            let old = Arc::clone(&self.current.read().keys);
-            if let Some(reason) = peers.objection(&self.settings, &old, &configs.keys) {
+            let old = self.current.read().clone();
+            if let Some(Objection { file, reason }) = peers.objection(&self.settings, &old, &configs) {
                 warning = Warning::RefusesNewCertificate { reason: reason.clone() };
-                let file = self.settings.key_store.location.as_ref();
-                return Err(file.map_or(TlsError::Missing, |file| TlsError::new(file, reason)).to_string());
+                return Err(TlsError::new(file, reason).to_string());
             }
             key_stores::log_warnings(&configs.warnings);
             *self.current.write() = configs;
@@ -218,31 +218,35 @@ impl Tls {
     /// made with other settings.
     pub async fn trusted_client_id(&self, stream: &Stream) -> Option<String> {
         stream.certificate()?;
-        if let Err(reason) = self.check_path(stream, ShownBy::Client).await {
+        if let Err(reason) = self.check_caller(stream).await {
             tracing::debug!(%reason, "an HTTP client's certificate is not accepted for authentication");
             return None;
         }
         stream.client_id(self.settings.client_identity)
     }
 
-    /// Checks that the other side's certificates are trusted, and that their CAs have not revoked them.
-    async fn check_path(&self, stream: &Stream, shown_by: ShownBy) -> io::Result<()> {
-        let verifier = self.current.read().verifier.clone();
-        check_path(verifier.as_deref(), self.revocation.as_ref(), stream, shown_by).await
+    /// Whether these are the keys for other servers, and a server could connect with the other side's certificate. The handshake
+    /// may have been made with other settings.
+    pub(crate) fn trusts_as_server(&self, stream: &Stream) -> bool {
+        let Some(verifier) = self.current.read().verifier.clone() else { return false };
+        self.purpose == Purpose::Servers
+            && verifier.path(stream.certificates(), UnixTime::now(), ShownBy::Client).is_ok()
     }
 
-    /// Rejects a connection whose certificate was revoked, if revocation checks are enabled.
-    async fn unless_revoked(&self, stream: Stream, shown_by: ShownBy) -> io::Result<Stream> {
-        if self.revocation.is_some() && stream.certificate().is_some() {
-            self.check_path(&stream, shown_by).await?;
-        }
-        Ok(stream)
+    /// Checks that the certificates of an incoming connection are trusted, and that their CAs have not revoked them.
+    async fn check_caller(&self, stream: &Stream) -> io::Result<()> {
+        let verifier = self.current.read().verifier.clone();
+        check_path(verifier.as_deref(), self.revocation.as_ref(), stream, ShownBy::Client).await
     }
 
     /// Performs the handshake on an incoming connection.
     async fn accept(&self, socket: TcpStream) -> io::Result<Stream> {
         let config = Arc::clone(&self.current.read().accept);
-        self.unless_revoked(Stream::accept(config, socket).await?, ShownBy::Client).await
+        let stream = Stream::accept(config, socket).await?;
+        if self.revocation.is_some() && stream.certificate().is_some() {
+            self.check_caller(&stream).await?;
+        }
+        Ok(stream)
     }
 
     /// Performs the handshake on an outgoing connection.
@@ -250,14 +254,18 @@ impl Tls {
     /// # Errors
     /// When the handshake fails, or these settings are not for outgoing connections.
     pub async fn connect(&self, socket: TcpStream) -> io::Result<Stream> {
-        let Configs { connect: Some(config), verifier: Some(verifier), .. } = self.current.read().clone() else {
+        let Some(OutgoingConfig { config, verifier }) = self.current.read().connect.clone() else {
             return Err(io::Error::other("these keys are not for outgoing connections"));
         };
         // The verifier ignores this name. Host names are checked after the handshake: a server may have several, and its IP
         // address is accepted as well.
         let name = ServerName::IpAddress(socket.peer_addr()?.ip().into());
-        let stream = OutgoingTls { config, verifier, is_between_servers: true }.connect(name, socket).await?;
-        self.unless_revoked(stream, ShownBy::Server).await
+        let outgoing = OutgoingTls { config, verifier: Arc::clone(&verifier), is_between_servers: true };
+        let stream = outgoing.connect(name, socket).await?;
+        if self.revocation.is_some() {
+            check_path(Some(&verifier), self.revocation.as_ref(), &stream, ShownBy::Server).await?;
+        }
+        Ok(stream)
     }
 }
 
@@ -278,8 +286,7 @@ async fn check_path(
 }
 
 fn store_files(settings: &TlsSettings) -> WatchedFiles {
-    let stores = [&settings.key_store, &settings.trust_store];
-    let files = stores.into_iter().flat_map(|store| {
+    let files = settings.stores().into_iter().flat_map(|store| {
         [store.location.clone(), store.key_file_beside(), store.password_file.clone()].into_iter().flatten()
     });
     WatchedFiles::new(files.map(|file| file.path).collect())

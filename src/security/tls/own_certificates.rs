@@ -10,7 +10,7 @@ use super::certificate_path::{CertificateFault, ShownBy, TrustAnchors};
 use super::config::provider;
 use super::key_selection::StoredKeys;
 use super::key_stores::{read_key_store, read_trust_store};
-use crate::config::{ClientAuth, TlsConfig, TlsSettings};
+use crate::config::{ClientAuth, StoreConfig, TlsConfig, TlsSettings};
 use crate::security::kerberos::run_blocking;
 use crate::sockets::resolve::locate;
 
@@ -24,20 +24,39 @@ pub fn own_certificate_problems(config: &TlsConfig) -> Vec<String> {
     {
         problems.push(format!("ssl.keyStore.location: clients refuse this server: {fault}"));
     }
+    if config.serves_clients()
+        && config.client.client_key_store.location.is_some()
+        && let Some(fault) = fault(&config.client, ShownBy::Client).filter(|fault| !fault.is_untrusted())
+    {
+        problems.push(format!("ssl.client.keyStore.location: servers refuse this certificate: {fault}"));
+    }
     if config.serves_servers() {
         let settings = &config.quorum_settings;
         let is_asked = config.quorum && settings.client_auth != ClientAuth::None;
-        let connecting = is_asked.then(|| fault(settings, ShownBy::Client)).flatten();
-        let refusal = match (fault(settings, ShownBy::Server), connecting) {
-            (Some(fault), _) => Some(("refuse this server", fault)),
-            (None, Some(fault)) => Some(("refuse this server when it connects to them", fault)),
-            (None, None) => None,
-        };
-        problems.extend(refusal.map(|(what, fault)| {
-            format!("ssl.quorum.keyStore.location: other servers with the same ssl.quorum.trustStore {what}: {fault}")
-        }));
+        let mut refusals = Vec::new();
+        refusals.extend(fault(settings, ShownBy::Server).map(|fault| (ShownBy::Server, "", fault)));
+        // One fault of one file is reported once.
+        if is_asked && (refusals.is_empty() || settings.client_key_store.location.is_some()) {
+            let fault = fault(settings, ShownBy::Client);
+            refusals.extend(fault.map(|fault| (ShownBy::Client, " when it connects to them", fault)));
+        }
+        for (shown_by, when, fault) in refusals {
+            let (key_store, trust_store) = quorum_store_names(settings, shown_by);
+            problems.push(format!(
+                "{key_store}.location: other servers with the same {trust_store} refuse this server{when}: {fault}"
+            ));
+        }
     }
     problems
+}
+
+/// The key store with the certificate that a member presents in this role, and the trust store by which the others verify it.
+fn quorum_store_names(settings: &TlsSettings, shown_by: ShownBy) -> (&'static str, &'static str) {
+    let is_used = |store: &StoreConfig| shown_by == ShownBy::Client && store.location.is_some();
+    let keys = if is_used(&settings.client_key_store) { "ssl.quorum.client.keyStore" } else { "ssl.quorum.keyStore" };
+    let trust =
+        if is_used(&settings.server_trust_store) { "ssl.quorum.server.trustStore" } else { "ssl.quorum.trustStore" };
+    (keys, trust)
 }
 
 /// Why members that verify host names would refuse this server. `own` are the hosts in its `server.N` entry,
@@ -48,10 +67,15 @@ pub fn own_host_problem(config: &TlsConfig, own: &[String], sources: &[IpAddr], 
     let keys = read_key_store(&settings.key_store, &mut Vec::new()).ok()?;
     let advice =
         |setting: &str| format!("get a certificate with that name, or set ssl.quorum.{setting}=false on all servers");
-    let start = "ssl.quorum.keyStore.location: other servers refuse this server's certificate";
+    let start = |shown_by| {
+        let (key_store, _) = quorum_store_names(settings, shown_by);
+        format!("{key_store}.location: other servers refuse this server's certificate")
+    };
     if let Some(why) = wrong_host(&keys, own) {
-        return Some(format!("{start}: {why}; {}", advice("hostnameVerification")));
+        return Some(format!("{}: {why}; {}", start(ShownBy::Server), advice("hostnameVerification")));
     }
+    let keys = read_key_store(settings.outgoing_key_store(), &mut Vec::new()).ok()?;
+    let start = start(ShownBy::Client);
     // The others know a host for this server, which its own entry may not name.
     let named = keys
         .chains()
@@ -92,11 +116,13 @@ fn addresses(host: &str) -> Vec<IpAddr> {
 /// `None` if the key store has a certificate that its own trust store accepts. Otherwise the fault of one, preferably that
 /// another trust store would accept it.
 fn fault(settings: &TlsSettings, shown_by: ShownBy) -> Option<CertificateFault> {
-    fault_of(&read_key_store(&settings.key_store, &mut Vec::new()).ok()?, settings, shown_by)
+    let store = if shown_by == ShownBy::Client { settings.outgoing_key_store() } else { &settings.key_store };
+    fault_of(&read_key_store(store, &mut Vec::new()).ok()?, settings, shown_by)
 }
 
 pub(super) fn fault_of(keys: &StoredKeys, settings: &TlsSettings, shown_by: ShownBy) -> Option<CertificateFault> {
-    let trusted = settings.trust_store.location.as_ref().map(|_| read_trust_store(settings, &mut Vec::new()));
+    let store = if shown_by == ShownBy::Client { settings.incoming_trust_store() } else { &settings.trust_store };
+    let trusted = store.location.as_ref().map(|_| read_trust_store(store, settings, &mut Vec::new()));
     let anchors = TrustAnchors::new(trusted.transpose().ok()?.unwrap_or_default()).ok()?;
     let algorithms = provider(settings).signature_verification_algorithms.all;
     let faults = keys.chains().map(|chain| anchors.verify(chain, algorithms, UnixTime::now(), shown_by).err());

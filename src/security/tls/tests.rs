@@ -1,3 +1,5 @@
+mod directions;
+
 use std::fs;
 use std::future::Future;
 use std::path::{Path, PathBuf};

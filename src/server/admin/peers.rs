@@ -50,8 +50,12 @@ impl Peers {
         connector
     }
 
-    /// Whether a certificate that `ssl.quorum.trustStore` trusts is a member's: with it, its holder could join the ensemble.
+    /// Whether the caller's certificate is a member's: with it, its holder could join the ensemble.
     pub(super) fn is_member(&self, view: &ServerView, stream: &Stream) -> bool {
+        // The admin server may trust more CAs than the quorum ports do.
+        if !view.certificates.iter().any(|tls| tls.trusts_as_server(stream)) {
+            return false;
+        }
         let role_status = view.role_status.read();
         let servers = role_status.membership.iter().flat_map(|membership| membership.committed().servers());
         self.tls.quorum && servers.flat_map(|(_, server)| &server.addresses).any(|at| stream.is_for_host(&at.host))

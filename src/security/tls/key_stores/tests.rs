@@ -77,7 +77,7 @@ fn keys(bytes: impl AsRef<[u8]>, password: &str) -> Outcome {
 fn trusted(bytes: impl AsRef<[u8]>, password: &str) -> Outcome {
     with_store(bytes, password, |trust_store| {
         let mut warnings = Vec::new();
-        let anchors = read_trust_store(&TlsSettings { trust_store, ..TlsSettings::default() }, &mut warnings);
+        let anchors = read_trust_store(&trust_store, &TlsSettings::default(), &mut warnings);
         Ok((anchors.map_err(|error| error.to_string())?.iter().map(|der| der.to_vec()).collect(), warnings))
     })
 }
