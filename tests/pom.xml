@@ -15,14 +15,56 @@
       <properties>
         <zookeeper.version>3.8.6</zookeeper.version>
         <jackson.version>2.15.2</jackson.version>
+        <jetty.version>9.4.58.v20250814</jetty.version>
       </properties>
+      <dependencies>
+        <dependency>
+          <groupId>org.eclipse.jetty</groupId>
+          <artifactId>jetty-servlet</artifactId>
+          <version>${jetty.version}</version>
+        </dependency>
+      </dependencies>
     </profile>
     <profile>
       <id>apache-3.9</id>
       <properties>
         <zookeeper.version>3.9.6</zookeeper.version>
         <jackson.version>2.22.2</jackson.version>
+        <jetty.version>9.4.58.v20250814</jetty.version>
       </properties>
+      <dependencies>
+        <dependency>
+          <groupId>org.eclipse.jetty</groupId>
+          <artifactId>jetty-servlet</artifactId>
+          <version>${jetty.version}</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>apache-3.10</id>
+      <properties>
+        <zookeeper.version>3.10.0</zookeeper.version>
+        <jackson.version>2.22.3</jackson.version>
+        <jetty.version>12.1.12</jetty.version>
+      </properties>
+      <dependencies>
+        <dependency>
+          <groupId>org.eclipse.jetty.ee10</groupId>
+          <artifactId>jetty-ee10-servlet</artifactId>
+          <version>${jetty.version}</version>
+        </dependency>
+        <!-- From 3.10 on, Netty is optional. TLS needs it, also between servers. -->
+        <dependency>
+          <groupId>io.netty</groupId>
+          <artifactId>netty-handler</artifactId>
+          <version>4.1.138.Final</version>
+        </dependency>
+        <dependency>
+          <groupId>io.netty</groupId>
+          <artifactId>netty-transport-native-epoll</artifactId>
+          <version>4.1.138.Final</version>
+        </dependency>
+      </dependencies>
     </profile>
   </profiles>
 
@@ -69,12 +111,7 @@
     <dependency>
       <groupId>org.eclipse.jetty</groupId>
       <artifactId>jetty-server</artifactId>
-      <version>9.4.58.v20250814</version>
-    </dependency>
-    <dependency>
-      <groupId>org.eclipse.jetty</groupId>
-      <artifactId>jetty-servlet</artifactId>
-      <version>9.4.58.v20250814</version>
+      <version>${jetty.version}</version>
     </dependency>
   </dependencies>
 

@@ -42,6 +42,7 @@ mod metrics_https;
 mod migrate;
 mod misread_directories;
 mod monitoring;
+mod multi_read_limits;
 mod offline_reports;
 mod operation_counts;
 mod operator_rights;

@@ -12,6 +12,7 @@ use anyhow::Context;
 use clap::Args;
 use indicatif::HumanBytes;
 
+use super::apache_release::{self, ApacheRelease, UNKNOWN_RELEASE_NOTE};
 use super::comparison::{SettingsComparison, ZkdHistory, lost_properties, shown};
 use super::launch::{ApacheLaunch, HostServices, PACKAGE_UNITS, ZkdLaunch, is_zkd};
 use super::logins::{check_certificates, check_sasl};
@@ -180,7 +181,13 @@ impl<'a> Takeover<'a> {
         self.check_service(&config, &mut report);
         apache.process.into_iter().for_each(|id| ports::check_admin_port(&config, id, &mut report));
         report.warnings.extend(self.edit_warning().filter(|_| !config.reconfig));
-        report.rollback = rollback::advice(&config, &shared, &self.comparison, apache);
+        let release = ApacheRelease::of(apache);
+        match release {
+            Some(release) => report.warnings.extend(apache_release::differences(release, &config)),
+            None if self.history == ZkdHistory::Never => report.notes.push(UNKNOWN_RELEASE_NOTE.to_owned()),
+            None => {}
+        }
+        report.rollback = rollback::advice(&config, &shared, &self.comparison, apache, release);
         // Sections and ports can share a file.
         for list in [&mut report.problems, &mut report.notes] {
             let mut seen = BTreeSet::new();

@@ -1,6 +1,7 @@
 //! `zkd migrate`: helps to replace Apache ZooKeeper servers.
 
 mod access;
+mod apache_release;
 mod check;
 mod comparison;
 mod cron_jobs;

@@ -2,39 +2,44 @@
 
 use std::collections::BTreeSet;
 
+use super::apache_release::ApacheRelease;
 use super::comparison::{SettingsComparison, property_of, shown};
 use super::launch::ApacheLaunch;
 use crate::config::{Config, SharedSettings};
 
 const FACTORY: &str = "zookeeper.serverCnxnFactory";
 
-/// One sentence for each thing to know. `shared` are the shared settings in the data.
+/// One sentence for each thing to know. `shared` are the shared settings in the data. If the `release` is unknown,
+/// the advice is for all.
 pub(super) fn advice(
     config: &Config,
     shared: &SharedSettings,
     comparison: &SettingsComparison,
     apache: &ApacheLaunch,
+    release: Option<ApacheRelease>,
 ) -> Vec<String> {
+    let may_be_before_3_10 = release.is_none_or(|release| release < ApacheRelease::V3_10);
     let mut advice = Vec::new();
     let value = |key: &str| config.written.effective().find(|(name, _)| *name == key).map(|(_, value)| value);
     let has_netty = value("serverCnxnFactory").into_iter().map(str::to_owned);
     let mut has_netty =
         has_netty.chain(apache.properties().into_iter().filter(|(name, _)| name == FACTORY).map(|(_, class)| class));
-    if config.tls.serves_clients() && !has_netty.any(|class| class.contains("Netty")) {
+    if may_be_before_3_10 && config.tls.serves_clients() && !has_netty.any(|class| class.contains("Netty")) {
         advice.push(
             "Apache needs this line for TLS: serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory"
                 .to_owned(),
         );
     }
     let is_refused = |key: &&str| match (*key, value(key)) {
-        ("autopurge.purgeInterval", Some(text)) => text.parse::<i32>().is_err(),
+        ("autopurge.purgeInterval", Some(text)) if may_be_before_3_10 => text.parse::<i32>().is_err(),
+        ("autopurge.purgeInterval", Some(text)) => without_unit_of_3_10(text).parse::<i32>().is_err(),
         (_, text) => text == Some("0"),
     };
     let refused = ["autopurge.purgeInterval", "snapSizeLimitInKb"].into_iter().filter(is_refused);
     advice.extend(
         refused.map(|key| format!("Apache does not work with this value of {key}; write a whole number above 0")),
     );
-    if config.members.servers.values().any(|server| server.secure_client.is_some()) {
+    if may_be_before_3_10 && config.members.servers.values().any(|server| server.secure_client.is_some()) {
         advice.push("Apache before 3.10 refuses a server.N entry with a TLS port; use secureClientPort".to_owned());
     }
     for one in comparison.others.iter().filter(|one| one.apache.is_none()) {
@@ -57,4 +62,11 @@ pub(super) fn advice(
         format!("Apache does not enforce the shared settings, so earlier passwords and revoked keys work again: {keys}")
     }));
     advice
+}
+
+/// Apache 3.10 accepts one of these units, in either letter case.
+fn without_unit_of_3_10(interval: &str) -> String {
+    let interval = interval.to_ascii_lowercase();
+    let number = ["ms", "s", "m", "h", "d"].iter().find_map(|unit| interval.strip_suffix(unit));
+    number.unwrap_or(&interval).to_owned()
 }

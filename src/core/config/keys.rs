@@ -38,6 +38,7 @@ pub const WITHOUT_EFFECT: &[&str] = &[
     "jmx.*",
     "jvm.*",
     "kerberos.minReLoginTimeMs",
+    "kerberos.shutdownTimeoutMs",
     "kinit",
     "leader.closeSocketAsync",
     "leader.nodelay",

@@ -330,6 +330,10 @@ settings! {
         /// Maximum total size of [unread responses and watch events](overload.md#slow-readers).
         unread_bytes_max: Option<u64> =
             optional("unreadAnswersMaxBytes", "a share of the memory", |v| total_size(v, i64::MAX)).zkd().shared();
+        /// Maximum number of operations in a multiRead. 0 leaves only [zkd's own limit](limits.md).
+        multi_read_ops_max: Option<usize> = key("multiRead.maxOps", "0", limit);
+        /// Maximum size of the data and names in the response to a multiRead, in bytes. 0 leaves only zkd's own limit.
+        multi_read_bytes_max: Option<usize> = key("multiRead.maxResponseBytes", "0", limit);
         /// Maximum number of paths that a session watches on one connection. 0 means unlimited.
         session_watches_max: Option<usize> = key("maxWatchesPerSession", "0", limit).zkd().shared();
         /// Maximum number of ephemeral znodes of one session. 0 means unlimited. The leader's value applies.

@@ -25,7 +25,7 @@ from clients.matrix_parts.trial import Trial
 from support.named_hosts import enter_network
 from support.timing import expect_in_time, run_with_time_limits
 
-QUICK_ROWS = ("java-3.4", "curator", "kazoo-2.8", "kazoo", "c")
+QUICK_ROWS = ("java-3.4", "java-3.10", "curator", "kazoo-2.8", "kazoo", "c")
 QUICK_COLUMNS = ("rate", "tls-election", "own-data", "others-data", "others-watch-memory")
 FAILED = "FAILED"
 

@@ -18,7 +18,7 @@ import collections
 import itertools
 import sys
 
-from support.ensemble import Ensemble, Member, apache38, apache39, zkd
+from support.ensemble import Ensemble, Member, apache38, apache39, apache310, zkd
 from support.program import argument_parser
 from support.steady_clients import SteadyClients
 
@@ -74,9 +74,9 @@ def main() -> int:
     parser = argument_parser(__doc__)
     parser.add_argument("--changes", type=int, default=50, metavar="N", help="changes of leader (default 50)")
     parser.add_argument("--ensemble", default="zkd,zkd,zkd,zkd,zkd", metavar="KINDS",
-                        help="the voters, each zkd, apache38 or apache39; the largest minority at the front has the clients")
+                        help="the voters, each zkd, apache38, apache39 or apache310; the largest minority at the front has the clients")
     args = parser.parse_args()
-    kinds = {"zkd": zkd(args.zkd), "apache38": apache38, "apache39": apache39}
+    kinds = {"zkd": zkd(args.zkd), "apache38": apache38, "apache39": apache39, "apache310": apache310}
     voters = args.ensemble.split(",")
     minority = (len(voters) - 1) // 2
     if not set(voters) <= set(kinds) or set(voters[:minority]) != {"zkd"}:

@@ -33,7 +33,7 @@ from support.client import Refused
 from support.client_threads import ClientThreads
 from support.codes import NEW_CONFIG_NO_QUORUM, RECONFIG_IN_PROGRESS
 from support.consistency import ConsistencyChecker
-from support.ensemble import LIMITS, apache38, apache39, zkd
+from support.ensemble import LIMITS, apache38, apache39, apache310, zkd
 from support.ports import reserve_port
 from support.program import argument_parser
 from support.reconfig_ensemble import (ReconfigEnsemble, ReconfigMember, dynamic_file, dynamic_file_in_use,
@@ -400,7 +400,7 @@ def main():
     parser.add_argument("--seed", type=int, default=1, help="of everything that is chosen at random")
     parser.add_argument("--logs", metavar="DIR", help="copy the servers' logs and data to this directory")
     args = parser.parse_args()
-    kinds = {"z": zkd(args.zkd), "a38": apache38, "a39": apache39}
+    kinds = {"z": zkd(args.zkd), "a38": apache38, "a39": apache39, "a310": apache310}
     lists = [names for argument in args.kinds or ["zkd"] for names in PREPARED_KINDS.get(argument, [argument])]
     for names in lists:
         if not re.fullmatch(r"(z|a38|a39)\*?(,(z|a38|a39)\*?){4}", names):

@@ -26,7 +26,7 @@ from kazoo.exceptions import KazooException, NodeExistsError
 from kazoo.protocol.states import KazooState
 
 from support.client_programs import compile_java
-from support.ensemble import Ensemble, Member, apache38, apache39, zkd
+from support.ensemble import Ensemble, Member, apache38, apache39, apache310, zkd
 from support.program import argument_parser
 from support.waiting import PATIENCE_SECONDS, wait_until
 
@@ -209,7 +209,7 @@ def migrate(title, kinds, first_kind, args, curator_command):
 
 def main():
     parser = argument_parser(__doc__)
-    parser.add_argument("--apache", choices=("apache38", "apache39"), default="apache38", help="the version to migrate from")
+    parser.add_argument("--apache", choices=("apache38", "apache39", "apache310"), default="apache38", help="the version to migrate from")
     parser.add_argument("--earlier", metavar="PATH", help="upgrade from this zkd binary instead of from Apache, and not back")
     parser.add_argument("--leader-first", action="store_true", help="replace the leader first instead of last")
     parser.add_argument("--baseline", action="store_true", help="first restart Apache servers in the same order")
@@ -217,7 +217,7 @@ def main():
     args = parser.parse_args()
     # kazoo logs each lost connection, and this test loses many.
     logging.getLogger("kazoo").setLevel(logging.CRITICAL)
-    apache = {"apache38": apache38, "apache39": apache39}[args.apache]
+    apache = {"apache38": apache38, "apache39": apache39, "apache310": apache310}[args.apache]
     with tempfile.TemporaryDirectory(prefix="zk-curator-") as directory:
         command = compile_java(directory, "Load")
         if args.earlier:

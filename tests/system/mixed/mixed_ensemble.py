@@ -2,7 +2,7 @@
 
     tests/system/run mixed/mixed_ensemble.py --zkd target/release/zkd --ensemble zkd,apache38,zkd [--observers apache39] [--rounds N | --minutes N]
 
-The kinds are zkd, apache38 and apache39. Servers are numbered in this order; of servers with the same
+The kinds are zkd, apache38, apache39 and apache310. Servers are numbered in this order; of servers with the same
 history, the one with the highest number leads.
 
 In each round, clients make every kind of write (support/mixed_writers.py) while faults happen in random
@@ -20,7 +20,7 @@ import time
 from support import mixed_writers, txn_log
 from support.client_threads import ClientThreads
 from support.consistency import ConsistencyChecker
-from support.ensemble import Ensemble, apache38, apache39, zkd
+from support.ensemble import Ensemble, apache38, apache39, apache310, zkd
 from support.mixed_writers import ROOT
 from support.program import argument_parser
 from support.request_bodies import create_body, set_data_body
@@ -227,7 +227,7 @@ def main():
     parser.add_argument("--verbose", action="store_true", help="print a line for each round")
     parser.add_argument("--logs", metavar="DIR", help="copy the servers' logs and data to this directory")
     args = parser.parse_args()
-    kinds = {"zkd": zkd(args.zkd), "apache38": apache38, "apache39": apache39}
+    kinds = {"zkd": zkd(args.zkd), "apache38": apache38, "apache39": apache39, "apache310": apache310}
     observers = [name for name in args.observers.split(",") if name]
     for names in args.ensemble:
         servers = names.split(",")

@@ -1,8 +1,9 @@
 """Do servers use TLS between each other (sslQuorum) as Apache ZooKeeper's do, also in mixed ensembles?
 
-    tests/system/run security/tls_between_servers.py --zkd target/release/zkd [--only zkd|mixed|roll_out|certificates]
+    tests/system/run security/tls_between_servers.py --zkd target/release/zkd [--only zkd|mixed|two_stores|roll_out|certificates]
 
     zkd, mixed      Servers work together and refuse plaintext; two of them lead in turn.
+    two_stores      zkd and Apache 3.10 have one certificate for accepting, and one of another CA for connecting.
     roll_out        An ensemble goes from plaintext to TLS server by server, while a quorum serves.
     certificates    Each server has another kind of certificate, all of which Java accepts.
 
@@ -14,7 +15,7 @@ import sys
 import tempfile
 
 from support.certificates import PASSWORD, Authority, run, store_settings
-from support.ensemble import apache38, apache39, zkd
+from support.ensemble import apache38, apache39, apache310, zkd
 from support.named_hosts import enter_network, host_name
 from support.program import argument_parser, run_parts
 from support.tls_ensemble import MemberCertificates, TlsEnsemble
@@ -51,6 +52,23 @@ def check_ensemble(kinds, certificates):
     settings = {**SETTINGS, "fips-mode": "false", "sslQuorumReloadCertFiles": "true"}
     with TlsEnsemble(kinds, certificates.settings, extra=settings, observers=1) as ensemble:
         return "servers work together with TLS, led by %s" % ensemble.check_two_leaders(assert_refuses_plaintext)
+
+
+def check_two_stores(binary: str, directory: str) -> str:
+    public, private = Authority(directory, "public"), Authority(directory, "private")
+
+    def stores(number: int) -> dict[str, str]:
+        subject, names = "/CN=server%d" % number, "DNS:" + host_name(number)
+        accepting = public.issue("accepting%d" % number, subject, names, ["extendedKeyUsage=serverAuth"])
+        connecting = private.issue("connecting%d" % number, subject, names, ["extendedKeyUsage=clientAuth"])
+        return {**store_settings(accepting, public.pem, "ssl.quorum."),
+                "ssl.quorum.client.keyStore.location": connecting,
+                "ssl.quorum.server.trustStore.location": private.pem}
+
+    # Otherwise Apache 3.10 requires the address in the certificate of a server that connects.
+    settings = {**SETTINGS, "fips-mode": "false", "ssl.quorum.allowReverseDnsLookup": "true"}
+    with TlsEnsemble([zkd(binary), apache310, zkd(binary)], stores, extra=settings) as ensemble:
+        return "servers have stores for each direction, led by %s" % ensemble.check_two_leaders(assert_refuses_plaintext)
 
 
 def check_roll_out(binary, certificates):
@@ -152,6 +170,7 @@ def main():
         certificates = MemberCertificates(Authority(directory), as_jks=True)
         parts = {"zkd": lambda: check_ensemble([ours] * 4, certificates),
                  "mixed": lambda: check_ensemble([apache38, ours, apache39, ours], certificates),
+                 "two_stores": lambda: check_two_stores(args.zkd, directory),
                  "roll_out": lambda: check_roll_out(args.zkd, certificates),
                  "certificates": lambda: check_certificates(args.zkd, directory)}
         run_parts(parts, args.only)

@@ -6,7 +6,7 @@ ports.
         ensemble.leader().kill()
         ensemble.wait_for_roles()
 
-A "kind" is a function that makes a server (servers.Server): zkd(BINARY), apache38 or apache39. Members are
+A "kind" is a function that makes a server (servers.Server): zkd(BINARY), apache38, apache39 or apache310. Members are
 numbered from 1.
 """
 import glob
@@ -16,6 +16,7 @@ import shutil
 import signal
 import struct
 import time
+from typing import Any
 
 from support import servers
 from support.client import Client, Refused, error_code
@@ -45,6 +46,10 @@ def apache38(**kwargs):
 
 def apache39(**kwargs):
     return servers.Apache39(**kwargs)
+
+
+def apache310(**kwargs: Any) -> servers.Apache310:
+    return servers.Apache310(**kwargs)
 
 
 def thread_states(pid):

@@ -228,3 +228,7 @@ class Apache38(Apache):
 
 class Apache39(Apache):
     name = jars = "apache-3.9"
+
+
+class Apache310(Apache):
+    name = jars = "apache-3.10"

@@ -1,6 +1,6 @@
 """Installs the client libraries and compiles their drivers, in a cache.
 
-Java 3.9, Curator, the newest kazoo and chDB, and the source of the C client are those that scripts/install-test-deps installs
+Java 3.9 and 3.10, Curator, the newest kazoo and chDB, and the source of the C client are those that scripts/install-test-deps installs
 for other tests.
 """
 import hashlib
@@ -60,6 +60,7 @@ MAVEN = "mvn --quiet --batch-mode -Dstyle.color=never dependency:copy-dependenci
 JAVA_34 = java(MAVEN + "java-3.4", "ZkClientDriver")
 JAVA_36 = java(MAVEN + "java-3.6", "ApacheDriver")
 JAVA_39 = java('ln -s "$CACHE/servers/apache-3.9" lib', "ApacheDriver", "tests/pom.xml")
+JAVA_310 = java('ln -s "$CACHE/servers/apache-3.10" lib', "ApacheDriver", "tests/pom.xml")
 CURATOR = java('ln -s "$CACHE/examples/java/lib" lib', "CuratorDriver", "examples/java/pom.xml")
 NEWEST_PYTHON = Build("python", "true")
 OLD_KAZOO = pip("kazoo==2.8.0 six==1.17.0")

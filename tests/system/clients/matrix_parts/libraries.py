@@ -37,6 +37,7 @@ LIBRARIES = (
     Library("java-3.4", "Java 3.4.12", builds.JAVA_34, (*JAVA, "ApacheDriver"), has_tls=False),
     Library("java-3.6", "Java 3.6.4", builds.JAVA_36, (*JAVA, "ApacheDriver")),
     Library("java-3.9", "Java 3.9.6", builds.JAVA_39, (*JAVA, "ApacheDriver")),
+    Library("java-3.10", "Java 3.10.0", builds.JAVA_310, (*JAVA, "ApacheDriver")),
     Library("curator", "Curator 5.9.0", builds.CURATOR, (*JAVA, "CuratorDriver"),
             caches=("CuratorCache", "NodeCache", "TreeCache", "PathChildrenCache"), locks=(("lock", "lock-"), ("latch", "latch-"))),
     Library("zkclient", "ZkClient 0.11", builds.JAVA_34, (*JAVA, "ZkClientDriver"), has_tls=False, caches=("IZkDataListener",)),

@@ -9,14 +9,14 @@ from typing import Any
 
 from guarantees.check_parts.lock_outs import LockOuts
 from guarantees.check_parts.operator import Operator
-from support.ensemble import Member, apache38, apache39, zkd
+from support.ensemble import Member, apache38, apache39, apache310, zkd
 from support.network_namespaces import PartitionedEnsemble, RemoteMember
 from support.power_cuts import VolatileVolume
 from support.reconfig_ensemble import ReconfigMember
 from support.servers import Server
 from support.slow_ensemble import SlowEnsemble
 
-KINDS = ("zkd", "apache38", "apache39")
+KINDS = ("zkd", "apache38", "apache39", "apache310")
 VOLUME_MIB = 512
 # Leaders keep few txns in memory, so that learners also need the log or a snapshot. They remove containers and TTL znodes at once.
 SETTINGS = {"commitLogCount": "1000", "snapCount": "10000", "preAllocSize": "1024", "extendedTypesEnabled": "true",
@@ -63,7 +63,8 @@ class Cluster(PartitionedEnsemble):
 
         def make(kind: str, volume: VolatileVolume) -> Any:
             def server(**kwargs: Any) -> Server:
-                return {"zkd": zkd(binary), "apache38": apache38, "apache39": apache39}[kind](data_dir=str(volume.path / "data"), **kwargs)
+                known = {"zkd": zkd(binary), "apache38": apache38, "apache39": apache39, "apache310": apache310}
+                return known[kind](data_dir=str(volume.path / "data"), **kwargs)
             return server
 
         super().__init__([make(kind, volume) for kind, volume in zip(kinds, volumes)], len(kinds), SETTINGS | plan.timing.settings,

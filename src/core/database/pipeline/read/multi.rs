@@ -115,6 +115,16 @@ pub(super) fn answer(
         refuse(state, ErrorCode::BAD_ARGUMENTS);
         return true;
     }
+    if database.settings().memory.multi_read_ops_max.is_some_and(|max| reads.len() > max) {
+        log_too_large(
+            database.overload(),
+            first_path(reads),
+            reads.len(),
+            "multiRead.maxOps limits the operations in a multiRead",
+        );
+        refuse(state, ErrorCode::BAD_ARGUMENTS);
+        return true;
+    }
     if !(state.is_clickhouse || reads.iter().all(is_apaches)) {
         refuse(state, ErrorCode::MARSHALLING);
         return true;
@@ -160,6 +170,7 @@ impl<'a> ReadContext<'a> {
         traced: Option<&TracedRequest<'_>>,
     ) -> Option<ReadResponse<'a>> {
         let (mut total, mut work) = (0, 0);
+        let mut payload = 0;
         let mut results = Vec::with_capacity(reads.len());
         for read in reads {
             if self.long_list(read).is_some() {
@@ -169,7 +180,9 @@ impl<'a> ReadContext<'a> {
             let (bytes, names) = result.as_ref().map_or((0, 0), ReadResponse::size);
             total += bytes + 4 * names + RESULT_BYTES;
             work += bytes + NAME_BYTES * names;
-            if work > SLICE_BYTES {
+            payload += bytes;
+            // `long_results` refuses a response that is too large.
+            if work > SLICE_BYTES || self.exceeds_configured_size(payload) {
                 return None;
             }
             results.push((result_op(read), result, bytes));
@@ -185,6 +198,11 @@ impl<'a> ReadContext<'a> {
         Some(ReadResponse::Results { results, bytes: total, is_clickhouse: state.is_clickhouse })
     }
 
+    /// `payload`: the bytes of data and names in the results so far.
+    fn exceeds_configured_size(&self, payload: usize) -> bool {
+        self.database.settings().memory.multi_read_bytes_max.is_some_and(|max| payload > max)
+    }
+
     /// The record of the response, in pieces.
     fn long_results(
         &self,
@@ -194,10 +212,14 @@ impl<'a> ReadContext<'a> {
         traced: Option<&TracedRequest<'_>>,
     ) -> Result<Vec<OutputPiece>, ErrorCode> {
         let (mut results, mut total) = (Vec::with_capacity(reads.len()), 0);
+        let mut payload = 0;
         for read in reads {
             let result = self.encoded(state, read, encoded);
             total += result.as_ref().map_or(0, |(bytes, _)| bytes.len());
-            let (size, limit) = if total > self.response_bytes_max() {
+            payload += result.as_ref().map_or(0, |(_, payload)| *payload);
+            let (size, limit) = if self.exceeds_configured_size(payload) {
+                (payload, "multiRead.maxResponseBytes limits the response to a multiRead")
+            } else if total > self.response_bytes_max() {
                 (total, "the response to a multiRead may have three quarters of unreadAnswersMaxBytes")
             } else if encoded.unsliced_work > clickhouse::LIST_BYTES_MAX {
                 (encoded.unsliced_work, clickhouse::LIST_LIMIT)
