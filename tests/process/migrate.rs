@@ -345,3 +345,17 @@ fn migrate_check_says_what_a_rollback_needs_and_loses() {
     }
     assert_eq!(check_with(root.path(), "", &[]).rollback, [""; 0]);
 }
+
+#[test]
+fn an_unknown_key_about_tls_makes_the_check_fail_and_another_does_not() {
+    let root = tempfile::tempdir().expect("a directory");
+    fs::create_dir_all(root.path().join("data/version-2")).expect("created");
+    let is_reported = |report: &MigrationReport, key: &str| {
+        let start = format!("zkd does not know {key},");
+        report.problems.iter().any(|problem| problem.starts_with(&start))
+    };
+    fs::write(root.path().join("java.env"), "JVMFLAGS=-Dzookeeper.sasl.mechanisms=x").expect("written");
+    let report = check_with(root.path(), "ssl.peer.trustStore.location=/ca.pem\naccessLog=true\n", &[]);
+    assert!(!report.ready && is_reported(&report, "ssl.peer.trustStore.location"), "{report}");
+    assert!(is_reported(&report, "-Dzookeeper.sasl.mechanisms") && !is_reported(&report, "accessLog"), "{report}");
+}

@@ -100,3 +100,13 @@ fn a_mistyped_server_is_a_usage_error() {
         assert_eq!((output.status.code(), said.contains(cause)), (Some(2), true), "{said}");
     }
 }
+
+#[test]
+fn a_server_starts_with_an_unknown_key_about_tls_and_status_mentions_it() {
+    for (line, is_mentioned) in [("ssl.peer.trustStore.location=/ca.pem\n", true), ("accessLog=true\n", false)] {
+        let server = Server::standalone(line);
+        let output = zkd(&["status", &server.client_address().to_string()]);
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(text.contains("ignores an unknown key about TLS or logins"), is_mentioned, "{text}");
+    }
+}

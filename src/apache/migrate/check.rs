@@ -22,7 +22,7 @@ use super::{access, cron_jobs, java_only, ports, processes, rollback};
 use crate::apache::script::container_settings;
 use crate::config::{
     ApacheView, Config, DataLimit, HIDDEN, JavaProperties, MatchBy, NoteLevel, ServerRole, SettingEffect,
-    SharedSettings, is_zookeeper_property, key_value, parse_size,
+    SharedSettings, is_unknown_security_key, is_zookeeper_property, key_value, parse_size,
 };
 use crate::database::auth::{AuthConfig, SavedSettings, SettingsInForce};
 use crate::database::pipeline::Database;
@@ -178,6 +178,7 @@ impl<'a> Takeover<'a> {
         report.problems.extend(lost_properties(&jaas, apache, &properties));
         check_sasl(&config, &properties, &mut report);
         check_certificates(&config, &mut report);
+        report.problems.extend(unknown_security_keys(&config, apache));
         self.check_service(&config, &mut report);
         apache.process.into_iter().for_each(|id| ports::check_admin_port(&config, id, &mut report));
         report.warnings.extend(self.edit_warning().filter(|_| !config.reconfig));
@@ -260,6 +261,23 @@ impl<'a> Takeover<'a> {
             None => report.notes.push("no systemd service starts zkd with this file; if you install one, check again".to_owned()),
         }
     }
+}
+
+/// A problem for each unknown key about TLS or logins, in the settings or among Apache's options.
+fn unknown_security_keys(config: &Config, apache: &ApacheLaunch) -> Vec<String> {
+    let mut keys: Vec<_> = config.unknown_security_keys().map(str::to_owned).collect();
+    for (name, _) in apache.properties() {
+        if name.starts_with("zookeeper.") && is_unknown_security_key(&name) {
+            keys.push(format!("-D{name}"));
+        }
+    }
+    let problem = |key: &String| {
+        format!(
+            "zkd does not know {key}, which seems to be about TLS or logins, and would ignore it; correct its name, or \
+             remove it if Apache does not need it"
+        )
+    };
+    keys.iter().map(problem).collect()
 }
 
 fn zkd_history(database: &Path) -> ZkdHistory {

@@ -197,7 +197,7 @@ fn without_row(name: &str, typed: &str) -> (Option<NoteLevel>, String) {
             format!("{typed} has no effect on any ZooKeeper server{advice}"),
         );
     }
-    if WITHOUT_EFFECT.iter().any(|pattern| matches(pattern, name)) {
+    if is_without_effect(name) {
         return (Some(NoteLevel::Info), format!("{typed} has no effect in zkd"));
     }
     let similar = match name.to_ascii_lowercase().starts_with("server.") {
@@ -206,6 +206,18 @@ fn without_row(name: &str, typed: &str) -> (Option<NoteLevel>, String) {
     };
     let hint = similar.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
     (Some(NoteLevel::Warning), format!("unknown key {typed}{hint}"))
+}
+
+fn is_without_effect(name: &str) -> bool {
+    // The keys of a metrics provider are its own affair, except those that protect its port.
+    !name.starts_with("metricsProvider.ssl.") && WITHOUT_EFFECT.iter().any(|pattern| matches(pattern, name))
+}
+
+/// Whether neither the table nor a list of keys without effect has this name.
+pub(super) fn is_unknown(name: &str) -> bool {
+    let is_in_table = Key::all().any(|key| key.has_name(name) || key.misspelt == Some(name));
+    let is_read_by_no_server = READ_BY_NO_SERVER.iter().any(|(known, _)| *known == name);
+    !is_in_table && !is_read_by_no_server && !is_without_effect(name)
 }
 
 /// Copies the fields that a running server can change.

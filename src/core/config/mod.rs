@@ -43,6 +43,7 @@ mod threads;
 mod throttle;
 mod tls;
 mod tomlfile;
+mod unknown_keys;
 mod values;
 mod written;
 
@@ -84,6 +85,7 @@ pub use table::*;
 pub use threads::{HostResources, MappingLimits, ThreadPlan};
 pub use throttle::SessionWeights;
 pub use tls::{CIPHER_SUITES, ClientAuth, ClientIdentity, ConfiguredFile, Secret, StoreType, TlsVersion};
+pub use unknown_keys::is_unknown_security_key;
 pub use values::{
     LOG_FILTERS, SIZES, ValueContext, exact_size, log_filter, parse_duration, parse_size, rounded_size, znode_path,
 };

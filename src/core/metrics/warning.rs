@@ -38,6 +38,7 @@ pub enum Warning {
     IgnoresSettings { protections: BTreeSet<ProtectionKind> },
     FullQuota { name: String, path: String },
     ReplicatesToNonMembers { learners: Vec<ConnectedLearner> },
+    IgnoresSecurityKey,
 }
 
 impl Warning {
@@ -120,6 +121,11 @@ impl Warning {
                 }
                 let which = if learners.len() == 1 { "which is not a member" } else { "which are not members" };
                 format!("replicates to {}, {which}", names.join(", "))
+            }
+            // The key is not named, because a mistyped line can have a password in it.
+            Self::IgnoresSecurityKey => {
+                "ignores an unknown key about TLS or logins: see `unknown key` in its log, or `zkd migrate check`"
+                    .into()
             }
             Self::KeepsOldCertificate => {
                 "cannot read its changed keys or certificates: see its log before a restart".into()

@@ -11,6 +11,7 @@ use super::system::disk_space;
 use super::view::ServerView;
 use crate::client::overview::{KnownMember, LastBackup, MemberInfo, MemberPorts, SharingState};
 use crate::config::{HostPort, ServerSpec};
+use crate::metrics::Warning;
 use crate::replication::peer::{Input, MemberCard, RoleStatus};
 use crate::replication::zab::{Ensemble, Membership};
 use crate::wire::ids::{Now, Sid};
@@ -56,6 +57,9 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
     let mut notices: Vec<_> = view.certificates.iter().flat_map(|tls| tls.notices(wall_ms / 1000)).collect();
     notices.extend(view.metrics.files.notice());
     notices.extend(view.metrics.connected_learners.notice(is_member));
+    if view.settings.get().unknown_security_keys().next().is_some() {
+        notices.push(Warning::IgnoresSecurityKey);
+    }
     let lacks_inodes = *view.metrics.disk_space.last_inodes.lock() == Some(0);
     let sharing = view.metrics.settings.health.lock().clone();
     MemberInfo {
