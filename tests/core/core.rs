@@ -2,6 +2,7 @@
 //!
 //! Most drive one standalone server (`support::standalone`). What needs an ensemble is a scenario: see tests/README.md.
 
+mod advisories;
 mod apache_files;
 mod apache_traffic;
 mod bulk_work;

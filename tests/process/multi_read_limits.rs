@@ -5,7 +5,7 @@ use zkd::wire::proto::{ErrorCode, MultiHeader, OpCode};
 
 use crate::support::{Client, Server};
 
-fn read_many_times(client: &mut Client, path: &str, count: usize) -> Result<(), ErrorCode> {
+pub(crate) fn read_many_times(client: &mut Client, path: &str, count: usize) -> Result<(), ErrorCode> {
     let mut body = Vec::new();
     for _ in 0..count {
         MultiHeader { op: OpCode::GET_DATA, done: false, error: -1 }.encode(&mut body);

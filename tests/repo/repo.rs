@@ -1,5 +1,6 @@
 //! Checks of the repository itself: its texts, its layers and its lists. They read files, and run none of zkd's code.
 
+mod advisories;
 mod log_messages;
 mod references;
 mod texts;

@@ -48,8 +48,9 @@ pub use system::cpu_seconds;
 pub(crate) use system::memory_pages;
 pub use view::{EventLoopQueries, ServerInfo, ServerView, SharedRoleStatus, TRACE_MASK};
 
-/// The ZooKeeper version that this server replaces, and zkd's own version. Parsers read up to the first dash or comma.
-pub const VERSION: &str = concat!("3.9.3-zkd", env!("CARGO_PKG_VERSION"), ", built on 2026-11-24 00:00 UTC");
+/// The newest Apache ZooKeeper 3.9 that the tests compare zkd with, and zkd's own version.
+/// Parsers read up to the first dash or comma.
+pub const VERSION: &str = concat!("3.9.6-zkd", env!("CARGO_PKG_VERSION"), ", built on 2026-11-24 00:00 UTC");
 
 #[cfg(test)]
 mod tests;

@@ -296,7 +296,7 @@ fn words_that_are_not_in_the_whitelist_are_refused() {
     let words = words("ruok");
     assert_eq!(ask(&words, "ruok"), "imok");
     assert_eq!(ask(&words, "stat"), "stat is not executed because it is not in the whitelist.\n");
-    assert!(ask(&words, "srvr").starts_with("Zookeeper version: 3.9.3-"));
+    assert!(ask(&words, "srvr").starts_with("Zookeeper version: 3.9.6-"));
     assert!(matches!(words.answer(*b"\0\0\0\x2d", b"", ClientPortKind::Plain), WordResponse::NotAWord));
 }
 

@@ -1,10 +1,11 @@
 """Can clients log in with Kerberos exactly as with Apache ZooKeeper 3.9?
 
-    tests/system/run security/kerberos_clients.py --zkd target/release/zkd [--only identities|refusals|keytabs|settings|libraries]
+    tests/system/run security/kerberos_clients.py --zkd target/release/zkd [--only PART]
 
     identities  Users and services, also of another realm, log in to zkd and to Apache, under several rules for names.
                 Compared are the servers' tokens and the clients' identities.
     refusals    Wrong keys, another service, another realm, a replay, and a wrong clock: zkd refuses them and says why.
+    acting      A client cannot choose its identity with an authorization ID.
     keytabs     A keytab that changes is used without a restart.
     settings    Login files and keytabs that cannot work: zkd does not start, and names file and line.
     libraries   Apache's own client logs in, with a keytab and with a ticket cache, and so does kazoo.
@@ -148,6 +149,17 @@ def check_refusals(binary, realm):
     return "tickets for others, wrong keys, replays and wrong clocks are refused with the reason"
 
 
+def check_acting_as_another(binary: str, realm: Realm) -> str:
+    """No rule gives a user of the other realm a name. Apache up to 3.9.6 then takes the name that the client asks for."""
+    as_superuser = AUTHENTICATION_ONLY + b"root"
+    with servers.Zkd(binary, extra=realm.settings(superUser="root")) as server:
+        for user in ("bob@EXAMPLE.COM", "bob@OTHER.ORG"):
+            _, plain = log_in(server.port, realm.ticket(user))
+            _, acting = log_in(server.port, realm.ticket(user), as_superuser)
+            assert acting == plain and "root" not in str(acting), "%s asks to act as root, and gets %s" % (user, acting)
+    return "a client is who its ticket says, whoever it asks to act as"
+
+
 def check_keytabs(binary, realm):
     """The key of the service is changed, and the new one is exported later."""
     service = "zookeeper/localhost"
@@ -231,8 +243,8 @@ def main():
     with tempfile.TemporaryDirectory(prefix="zk-test-") as directory:
         realm = Realm(directory)
         try:
-            run_parts({"identities": check_identities, "refusals": check_refusals, "keytabs": check_keytabs,
-                       "settings": check_settings, "libraries": check_libraries}, args.only, args.zkd, realm)
+            run_parts({"identities": check_identities, "refusals": check_refusals, "acting": check_acting_as_another,
+                       "keytabs": check_keytabs, "settings": check_settings, "libraries": check_libraries}, args.only, args.zkd, realm)
         finally:
             realm.stop()
 
