@@ -390,19 +390,36 @@ impl Leader {
     /// A learner has told the limits on the tree's size that it knows. It is the authority only for its own.
     fn share_data_limits(&mut self, core: &mut Core, link: LinkId, limits: &[(Sid, u64)]) {
         let Some(learner) = self.learners.get(&link) else { return };
-        core.learn_data_limits(limits, |sid| learner.sid == Some(sid));
+        core.learn_data_limits(&self.credible(core, link, limits), |sid| learner.sid == Some(sid));
         self.send_to_all(core, Core::data_limits);
     }
 
     /// A learner has told the cards that it knows. It is the authority only for the first: its own, or that of an observer
     /// that learns from it.
     fn share_cards(&mut self, core: &mut Core, link: LinkId, cards: &[(Sid, MemberCard)]) {
+        let cards = self.credible(core, link, cards);
         cards.iter().take(1).for_each(|(sid, _)| self.unleased.connected(*sid));
-        if core.learn_cards(cards, 1) {
+        if core.learn_cards(&cards, 1) {
             self.send_to_all(core, Core::known_cards);
         } else if let Some(all) = core.known_cards() {
             core.outbox.send_to_learner(link, &all);
         }
+    }
+
+    /// Whether a learner is in one of this leader's configurations. As in Apache, others may follow too.
+    pub(super) fn is_member(&self, core: &Core, link: LinkId) -> bool {
+        let Some(sid) = self.learners.get(&link).and_then(|learner| learner.sid) else { return false };
+        core.membership().configurations().any(|members| members.server(sid).is_some())
+    }
+
+    /// What a learner has told about servers. One that is no member speaks only for itself.
+    fn credible<T: Clone>(&self, core: &Core, link: LinkId, told: &[(Sid, T)]) -> Vec<(Sid, T)> {
+        let mut told = told.to_vec();
+        if !self.is_member(core, link) {
+            let own = self.learners.get(&link).and_then(|learner| learner.sid);
+            told.retain(|(sid, _)| Some(*sid) == own);
+        }
+        told
     }
 
     /// Tells the learners all cards, or all limits on the tree's size.

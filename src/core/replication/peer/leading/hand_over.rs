@@ -89,6 +89,9 @@ impl Leader {
         request: MoveRequest,
         link: Option<LinkId>,
     ) {
+        if link.is_some_and(|link| !self.is_member(core, link)) {
+            return tell(core, (request, link), Err("this server is not a member; ask one that is".to_owned()));
+        }
         let successor = match self.is_busy(core) {
             Some(reason) => Err(reason.to_owned()),
             None if request.wanted == Some(core.me()) => Ok(core.me()),
