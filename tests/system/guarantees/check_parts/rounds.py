@@ -10,7 +10,7 @@ from typing import TypeVar
 from guarantees.check_parts import checker
 from guarantees.check_parts.checker import Verdict
 from guarantees.check_parts.cluster import Cluster, Plan, Timing, running_cluster
-from guarantees.check_parts.faults import Fault
+from guarantees.check_parts.faults import OVERLAPS, Fault
 
 HISTORY = "history.jsonl"
 Item = TypeVar("Item")
@@ -65,10 +65,12 @@ class Campaign:
         self.upcoming = self.shuffled_faults()
 
     def shuffled_faults(self) -> Iterator[Fault]:
-        """Every kind has its turn before one comes again, and so has every fault within its kind."""
+        """The kinds take turns, and so do the faults within each kind."""
         kinds = sorted({fault.kind for fault in self.faults})
         faults_of = {kind: self.shuffled([fault for fault in self.faults if fault.kind == kind]) for kind in kinds}
-        return (next(faults_of[kind]) for kind in self.shuffled(kinds))
+        # Overlapping faults have the most combinations.
+        turns = kinds + [OVERLAPS] * 2 if OVERLAPS in kinds else kinds
+        return (next(faults_of[kind]) for kind in self.shuffled(turns))
 
     def shuffled(self, items: list[Item]) -> Iterator[Item]:
         while True:

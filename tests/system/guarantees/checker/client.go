@@ -23,7 +23,7 @@ const (
 	connectTimeout = time.Second
 	reconnectDelay = 30 * time.Millisecond
 	// How long an abandoned connection stays open, so that its server does not notice.
-	lingerTime = 5 * time.Second
+	lingerTime = 10 * time.Second
 	readBytes  = 16 << 10
 )
 
