@@ -4,7 +4,7 @@
     scripts/check-guarantees --ensemble zkd,apache39,zkd         the promises that Apache makes too
     scripts/check-guarantees --history DIR/history.jsonl         checks a history again; needs no server
 
-Each half minute is one round with a new ensemble, which has short timeouts and the default ones in turn. About 80 clients record
+Each half minute is one round with a new ensemble, which has short timeouts and the default ones in turn. About 100 clients record
 every request, response and watch event while one fault follows or overlaps another. Then that history is checked, also against a
 model that replays the servers' logs. The first round that breaks a promise ends the run, and its history and the servers' logs and
 data are kept. A run also fails if a search for a linearization times out, if no history has put a promise to the test, if a

@@ -16,6 +16,8 @@ ABSENCE_SECONDS = 1.8
 SLOW_FLUSH_SECONDS = 0.1
 # A server that wakes up without a network keeps its role for `peerTimeoutMs`.
 WAKING_SECONDS = 0.4
+# Enough for the clients of a faulty server to give up, and to be served by another.
+MOVING_SECONDS = 0.8
 OVERLAPS = "overlapping faults"
 
 
@@ -29,7 +31,7 @@ class Span:
 
     def wait(self, seconds: float) -> None:
         if self.meanwhile:
-            time.sleep(seconds / 2)
+            time.sleep(max(seconds / 2, MOVING_SECONDS))
             self.meanwhile()
         else:
             time.sleep(seconds)

@@ -16,8 +16,6 @@ const (
 	recipesPath   = "/recipes"
 	// A waiter gives up after this time.
 	acquireTimeout = time.Second
-	// For at most this long, a client that has given up only reads.
-	restTime = 5 * time.Second
 )
 
 // guardOf returns the znode to which only the holder of this lock writes.
@@ -46,7 +44,6 @@ func hireContenders(t *team) {
 				deleteOwnZnodes(c, lock)
 			default:
 				deleteOwnZnodes(c, lock)
-				c.idle(c.upTo(restTime))
 			}
 		}
 	})

@@ -1,16 +1,21 @@
-// live-session and no-late-writes. They apply to all clients. The idlers only ping, and the caches are always behind on their events.
+// live-session and no-late-writes. They apply to all clients. The idlers only ping, the caches are always behind on their events,
+// and the quitters give up a write and then only read.
 
 package main
 
 import (
 	"fmt"
+	"math/rand"
 	"slices"
 	"time"
 )
 
 const (
 	roleIdler, roleCache, roleFlooder = "idler", "cache", "flooder"
-	presentPath, cachedPath           = "/present", "/cached"
+	roleQuitter                       = "quitter"
+	presentPath, cachedPath, quitPath = "/present", "/cached", "/quit"
+	// For this long, a quitter leaves its abandoned write the chance to return. A later write would supersede it.
+	quietTime = 6 * time.Second
 	// Shorter sessions are not judged: a busy machine can keep a server from reading its sockets for a good part of them.
 	judgedTimeoutMin = 2 * time.Second
 
@@ -22,7 +27,7 @@ const (
 
 func hireSessions(t *team) {
 	cached := enlarged(cachedPath+"/long", cachedNameBytes)
-	t.znodes = append(t.znodes, presentPath, cachedPath, cached)
+	t.znodes = append(t.znodes, presentPath, cachedPath, cached, quitPath)
 	announce := func(c *Client) {
 		c.send(&Record{Op: opCreate, Path: presentPath + "/" + c.name + sequenceMark, Value: c.newValue(), Mode: modeEphemeralSequential})
 	}
@@ -51,6 +56,18 @@ func hireSessions(t *team) {
 			c.idleUntil(end, func() bool { return time.Now().After(end) })
 		}
 	})
+	t.hire(roleQuitter, 3*len(t.servers), func(c *Client, number int) {
+		c.home, c.responseTimeout = 1+number%len(t.servers), shortWait
+		for ; c.ready(); c.idle(c.upTo(200 * time.Millisecond)) {
+			if !c.call(&Record{Op: opSetData, Path: quitPath, Value: c.newValue(), Version: anyVersion}).isDecided() {
+				// The session moves away, and a new one takes its place for the next fault.
+				moved := *c
+				moved.home, moved.random = 0, rand.New(rand.NewSource(c.random.Int63()))
+				go readAndRest(&moved)
+				c.forgetSession()
+			}
+		}
+	})
 	t.hire(roleFlooder, 1, func(c *Client, _ int) {
 		for next := time.Now(); c.ready(); c.idle(200 * time.Millisecond) {
 			if time.Now().After(next) {
@@ -59,6 +76,16 @@ func hireSessions(t *team) {
 			}
 		}
 	})
+}
+
+func readAndRest(c *Client) {
+	isRead := false
+	for end := time.Now().Add(quietTime); time.Now().Before(end) && c.resume(); c.idle(100 * time.Millisecond) {
+		if !isRead {
+			isRead = c.call(&Record{Op: opGetData, Path: quitPath}).isDecided()
+		}
+	}
+	c.disconnect()
 }
 
 func flood(c *Client, cached string) {
