@@ -2,7 +2,7 @@
 //! of a proposed reconfiguration. A restarted server reads them there.
 //!
 //! If a file cannot be written, the server continues, reports it, and tries again. After a restart with old files it depends on
-//! its database, or on another member, to learn the new members.
+//! another member to learn the new members.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -88,8 +88,11 @@ impl MemberFiles {
         if let Some(proposed) = self.wanted.proposed().filter(|proposed| self.proposed.as_ref() != Some(proposed)) {
             self.write(&self.beside("dynamic.next"), dynamic_file_text(&proposed.text(), true).as_bytes())?;
         }
-        if self.committed.version() != self.wanted.committed().version() {
-            let dynamic = self.write_committed(self.wanted.committed())?;
+        let wanted = self.wanted.committed();
+        let is_news = self.committed.version() != wanted.version() || !self.committed.same_quorums(wanted);
+        // Members without a version are those that an operator has written into the files.
+        if is_news && wanted.version() != 0 {
+            let dynamic = self.write_committed(wanted)?;
             self.dynamic.replace(dynamic.clone()).into_iter().for_each(|old| self.kept.forget(&old));
             self.kept.keep(dynamic);
             self.committed = self.wanted.committed().clone();
