@@ -13,7 +13,9 @@ use super::connect_args::ConnectArgs;
 use super::init::{SUPER_AUTH, new_super_login, update_directory};
 use super::remote::{any_member, value_context};
 use super::values::{self, read_logins};
-use crate::client::api::{Action, GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, UnsetSetting};
+use crate::client::api::{
+    Action, AdoptProtections, GetSetting, ListSettings, ListedSetting, SetPassword, SetSetting, UnsetSetting,
+};
 use crate::client::overview::server_names;
 use crate::config::{HIDDEN, Key, KeyDefault, SharedSettings, ValueContext, has_secret, key_value};
 use crate::disk::replace_file;
@@ -87,6 +89,23 @@ enum SettingsCommand {
         #[command(flatten)]
         change: SettingsChangeArgs,
     },
+    /// Store the protections that members have kept from before a restore or repair, and that the ensemble lacks.
+    ///
+    /// zkd status says when this is needed. Without a KEY, it stores only revocations and rules that refuse more, and lists the
+    /// remaining differences.
+    Adopt {
+        /// Also store this key as the member has it, even if that admits somebody. It needs --member.
+        #[arg(id = "setting", value_name = "KEY", requires = "member")]
+        keys: Vec<String>,
+        /// Ask only this member.
+        #[arg(long, value_name = "ID")]
+        member: Option<i64>,
+        /// Store nothing, and make the members forget what they have kept.
+        #[arg(long, conflicts_with = "setting")]
+        discard: bool,
+        #[command(flatten)]
+        change: SettingsChangeArgs,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -119,7 +138,24 @@ pub(crate) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
             send(&change.connect, |_| Ok(UnsetSetting { key: bare_key(key)?.to_owned(), dry_run: change.dry_run }))
         }
         SettingsCommand::Password { from, force, change } => change_password(from.as_ref(), *force, change),
+        SettingsCommand::Adopt { keys, member, discard, change } => {
+            let request = AdoptProtections { keys: keys.clone(), discard: *discard, dry_run: change.dry_run };
+            adopt(&request, *member, &change.connect)
+        }
     }
+}
+
+fn adopt(request: &AdoptProtections, member: Option<i64>, connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
+    let remote = connect.open()?;
+    let (results, is_complete) = remote.ask_members(&remote.overview()?, member, request)?;
+    let mut lines = Vec::new();
+    for (id, result) in &results {
+        let server = id.map(|id| format!("Server {id}: ")).unwrap_or_default();
+        lines.extend(result.message.lines().map(|line| format!("{server}{line}")));
+    }
+    let changed = results.iter().any(|(_, result)| result.changed);
+    remote.finish(&serde_json::json!({ "message": lines.join("\n"), "changed": changed }))?;
+    Ok(if is_complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// A value after the key may be a secret, so the error does not show it.

@@ -207,12 +207,91 @@ fn a_member_that_has_missed_changes_does_not_undo_them_after_a_restore() {
     for id in [1, 2, 3] {
         let file = site.path(&format!("data/{id}/version-2")).join(SavedSettings::FILE);
         let saved = || SavedSettings::parse(&fs::read(&file).unwrap()).unwrap();
-        eventually("the member has stored what it kept", || saved().replaced_by.is_none().then_some(()));
+        eventually("the member has stored what it kept", || saved().kept.is_none().then_some(()));
     }
     eventually("the newest password and operators", || {
         let output = site.run_as("admin", "config list");
         (output.status.success() && !said(&output).contains("admin.operators")).then_some(())
     });
+}
+
+fn is_operator_at(site: &Site, client: &str, id: u8) -> bool {
+    let line = format!("config get maxCnxns --member {id} --server {}", site.client_endpoint(id));
+    site.run_as(client, &line).status.success()
+}
+
+/// The key of the only revocation.
+fn revocation_key(site: &Site) -> Option<String> {
+    let list = said(&site.run_as("admin", "config list"));
+    list.split_whitespace().find(|word| word.starts_with("revokedClient.")).map(str::to_owned)
+}
+
+#[test]
+fn a_member_that_joins_late_does_not_bring_back_a_lifted_revocation() {
+    let mut site = Site::start("");
+    for line in ["cert client ann --superuser", "backup early", "cert revoke ann"] {
+        site.succeed(line);
+    }
+    let key = revocation_key(&site).unwrap();
+    for id in [1, 2, 3] {
+        site.stop(id, Signal::TERM);
+    }
+    for id in [1, 2, 3] {
+        site.succeed(&format!("restore early --force --config installed/{id}/zoo.cfg"));
+    }
+    [1, 2].into_iter().for_each(|id| site.launch(id));
+    eventually("it is lifted", || site.run_as("admin", &format!("config unset {key}")).status.success().then_some(()));
+    site.launch(3);
+    site.wait_until_healthy();
+    eventually("ann is admitted", || [1, 2, 3].into_iter().all(|id| is_operator_at(&site, "ann", id)).then_some(()));
+    assert_eq!(revocation_key(&site), None);
+}
+
+#[test]
+fn what_a_late_member_has_kept_is_named_once_an_operator_has_changed_the_protections() {
+    let mut site = Site::start("");
+    for line in ["cert client ann --superuser", "backup early", "cert revoke ann"] {
+        site.succeed(line);
+    }
+    for id in [1, 2, 3] {
+        site.stop(id, Signal::TERM);
+    }
+    for id in [1, 2] {
+        fs::remove_dir_all(site.path(&format!("data/{id}/version-2"))).unwrap();
+    }
+    for id in [1, 2, 3] {
+        site.succeed(&format!("restore early --force --config installed/{id}/zoo.cfg"));
+    }
+    [1, 2].into_iter().for_each(|id| site.launch(id));
+    let set = "config set superUser=bob --force";
+    eventually("a change", || site.run_as("admin", set).status.success().then_some(()));
+    site.launch(3);
+    let advice = "differ from the ensemble's (revocations, operators). Store them with `zkd config adopt`";
+    eventually("a warning", || said(&site.run_as("admin", "status")).contains(advice).then_some(()));
+    assert!(is_operator_at(&site, "ann", 1) && !is_operator_at(&site, "ann", 3));
+
+    assert!(site.succeed("config adopt --dry-run").contains("Server 3: Would store revokedClient.ann"));
+    assert!(is_operator_at(&site, "ann", 1));
+    let printed = site.succeed("config adopt");
+    assert!(printed.contains("superUser still differs: bob in the ensemble, (not set) on this member"), "{printed}");
+    assert!(!is_operator_at(&site, "ann", 1));
+    site.succeed("config adopt --discard");
+    site.wait_until_healthy();
+    assert!(!is_operator_at(&site, "ann", 3) && site.succeed("config get superUser").contains("bob"));
+}
+
+#[test]
+fn a_refresh_from_another_ensemble_leaves_the_protections_as_they_are() {
+    let mut staging = ProtectedSite::start();
+    let production = Site::start("");
+    production.succeed("config set superUser=bob");
+    production.succeed("backup nightly");
+    std::os::unix::fs::symlink(production.path("nightly"), staging.site.path("nightly")).unwrap();
+    let printed = staging.offline("restore nightly --force");
+    assert!(printed.contains("superUser of the source does not apply"), "{printed}");
+    staging.site.wait_until_healthy();
+    assert!(!is_operator_at(&staging.site, "stolen", 1));
+    assert!(!staging.run("config list").contains("bob"));
 }
 
 #[test]

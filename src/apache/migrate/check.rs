@@ -444,11 +444,8 @@ fn check_data(
 /// Reports damaged shared settings as a starting server would find them.
 fn check_shared_settings(config: &Config, disk: &ReadOnlyDisk, database: &Database, report: &mut MigrationReport) {
     let copy = read_if_exists(disk, Dir::Snapshots, SavedSettings::FILE).ok().flatten();
-    let in_force = SettingsInForce::new(copy.and_then(|file| SavedSettings::parse(&file))).follow(
-        config,
-        database.tree(),
-        database.last_zxid(),
-    );
+    let in_force =
+        SettingsInForce::new(copy.and_then(|file| SavedSettings::parse(&file))).follow(config, database.tree());
     let Some(in_force) = in_force.filter(|_| config.sharing.is_enabled) else { return };
     let trust = in_force.health(config).trust;
     let findings = match trust {

@@ -85,6 +85,7 @@ requests! {
     "config_set": SetSetting { key: String, value: String, force: bool, dry_run: bool } -> SettingsChanged;
     "config_unset": UnsetSetting { key: String, dry_run: bool } -> SettingsChanged;
     "config_password": SetPassword { login: String, force: bool, dry_run: bool } -> SettingsChanged;
+    "config_adopt": AdoptProtections { keys: Vec<String>, discard: bool, dry_run: bool } -> SettingsChanged;
     "app_list": ListApps {} -> AppList;
     "app_add": AddApp {
         name: String, rule: String, max_znodes: Option<u64>, max_bytes: Option<u64>, rate: Option<u64>, force: bool, dry_run: bool

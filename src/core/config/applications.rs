@@ -149,6 +149,13 @@ pub struct RevokedIdentity {
 }
 
 impl RevokedIdentity {
+    /// Reads the value of `revokedClient.NAME`.
+    #[must_use]
+    pub fn from_text(text: &str) -> Option<Self> {
+        let setting = Setting::new(SettingSource::CommandLine, "revokedClient", text);
+        Self::parse(&mut ValueText::new(&setting, ValueContext::default())).ok()
+    }
+
     pub(super) fn parse(value: &mut ValueText<'_>) -> ValueResult<Self> {
         let read = value.text.split_once(" for ").and_then(|(time, who)| {
             let until = time.trim().parse::<jiff::Timestamp>().ok()?.as_second();

@@ -6,7 +6,6 @@
 mod admin;
 mod apache_view;
 mod applications;
-mod change_times;
 mod changes;
 mod client;
 mod client_name;
@@ -53,7 +52,6 @@ use std::path::{Path, PathBuf};
 pub use admin::{ConsoleAccess, FOUR_LETTER_WORDS};
 pub use apache_view::{ApacheView, SettingDifference, with_settings};
 pub use applications::{AppMode, AppRule, RevokedIdentity};
-pub use change_times::ChangeTimes;
 pub use changes::{ConfigChanges, SettingChange};
 pub use client::{ClientConfig, ClientSaslConfig};
 pub use dynamic_config::DynamicConfig;

@@ -1,8 +1,8 @@
-//! The shared settings that keep somebody out, and how they outlast going back in time.
+//! The shared settings that keep somebody out. The table of settings marks their keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{AppRule, SharedSettings};
+use super::{AppMode, AppRule, Key, RevokedIdentity, SharedSettings};
 
 /// A kind of shared setting that keeps somebody out.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -29,13 +29,13 @@ impl ProtectionKind {
     /// The protection that a key belongs to.
     #[must_use]
     pub fn of(key: &str) -> Option<Self> {
-        match key.split_once('.').map_or(key, |(family, _)| family) {
-            "appRule" => Some(Self::Rules),
-            "revokedClient" => Some(Self::Revocations),
-            "superUser" | "X509AuthenticationProvider" => Some(Self::Operators),
-            "enforceQuota" | "protectQuotasAndRoot" => Some(Self::Quotas),
-            _ => Self::ALL.into_iter().find(|protection| protection.key() == key),
-        }
+        Key::find(key)?.protection
+    }
+
+    /// Like [`Self::of`], but an application's rate limit counts as part of its rule, with which it is set and removed.
+    #[must_use]
+    pub fn including_rates(key: &str) -> Option<Self> {
+        if key.starts_with("rateLimit.app.") { Some(Self::Rules) } else { Self::of(key) }
     }
 
     /// One of its keys.
@@ -68,24 +68,13 @@ impl ProtectionKind {
     }
 }
 
-/// Whether the newest value of a key outlasts a restore. Revocations add up instead.
-fn is_kept(key: &str) -> bool {
-    ProtectionKind::of(key).is_some_and(|kind| kind != ProtectionKind::Revocations) || application_of(key).is_some()
-}
-
-fn application_of(key: &str) -> Option<&str> {
-    key.strip_prefix("appRule.").or_else(|| key.strip_prefix("rateLimit.app."))
-}
-
 impl SharedSettings {
     /// The keys whose values refuse somebody, with their kinds.
     pub fn protections(&self) -> impl Iterator<Item = (&str, ProtectionKind)> {
         self.iter().filter_map(|(key, value)| {
             let protection = ProtectionKind::of(key)?;
             let is_idle = match protection {
-                ProtectionKind::Rules => {
-                    value.split(' ').take_while(|word| *word != "for").any(|word| word == "report")
-                }
+                ProtectionKind::Rules => AppRule::parse(value).is_ok_and(|rule| rule.mode == AppMode::Report),
                 ProtectionKind::Quotas => !value.eq_ignore_ascii_case("true"),
                 ProtectionKind::SessionSecret => value.split(',').any(|secret| secret.trim() == "none"),
                 ProtectionKind::Revocations | ProtectionKind::Password | ProtectionKind::Operators => false,
@@ -100,53 +89,37 @@ impl SharedSettings {
         self.filter(|key, _| !ProtectionKind::of(key).is_some_and(ProtectionKind::names_operators))
     }
 
-    /// Records the time of the protections that differ from those `before`.
-    pub fn record_changes(&mut self, before: &Self, now_ms: i64) {
-        let mut times = before.times.clone();
-        self.differences(before).filter(|key| is_kept(key)).for_each(|key| times.record(key, now_ms));
-        times.forget_oldest(|key| application_of(key).is_some() && self.get(key).is_none());
-        self.times = times;
-    }
-
-    /// Whether this key outlasts a restore, and was set or unset later here than in `other`.
+    /// The settings that a restore keeps.
     #[must_use]
-    pub fn has_later(&self, key: &str, other: &Self) -> bool {
-        is_kept(key) && self.times.of(key) > other.times.of(key)
+    pub fn only_protections(&self) -> Self {
+        self.filter(|key, _| ProtectionKind::including_rates(key).is_some())
     }
 
-    /// These settings, except that the `chosen` keys are as in `other`.
+    /// These settings with the protections of `other` in place of their own.
     #[must_use]
-    pub fn taking(&self, other: &Self, chosen: impl Fn(&str) -> bool) -> Self {
-        let mut result = self.filter(|key, _| !chosen(key)).overlaid(other.filter(|key, _| chosen(key)));
-        result.times = self.times.latest(&other.times);
-        result
+    pub fn with_protections_of(&self, other: &Self) -> Self {
+        self.filter(|key, _| ProtectionKind::including_rates(key).is_none()).overlaid(other.only_protections())
     }
 
-    /// These settings with the protections of `newer` ones, and with the rates of its applications. What was never set there, as on
-    /// rebuilt hosts, was not removed either.
-    #[must_use]
-    pub fn with_protections_of(&self, newer: &Self) -> Self {
-        let is_newer = |key: &str| {
-            let may_be_unset = ProtectionKind::of(key).is_some_and(ProtectionKind::names_operators);
-            is_kept(key) && !self.has_later(key, newer) && (may_be_unset || newer.get(key).is_some())
-        };
-        self.without_applications_replaced_in(newer).taking(newer, is_newer).with_revocations_of(newer)
-    }
-
-    /// A deleted rule comes back with the data that it has protected, unless its identity or subtree now belongs to another.
-    fn without_applications_replaced_in(&self, newer: &Self) -> Self {
-        let current: BTreeMap<_, _> = newer.rules().collect();
-        let deleted = self.rules().filter(|(name, _)| !current.contains_key(name));
-        let replaced: BTreeMap<_, _> =
-            deleted.filter(|(_, old)| current.values().any(|rule| old.intrudes_on(rule))).collect();
-        self.filter(|key, _| !application_of(key).is_some_and(|name| replaced.contains_key(name)))
+    /// These settings with what the `kept` protections refuse in addition, and with the `keys` as they are there.
+    ///
+    /// # Errors
+    /// If one of the keys is a protection on neither side.
+    pub fn adopting(&self, kept: &Self, keys: &[String]) -> Result<Self, String> {
+        let keys: Vec<_> = keys.iter().map(|key| Self::key(key)).collect();
+        let own = self.only_protections();
+        if let Some(unknown) = keys.iter().find(|key| own.get(key).or_else(|| kept.get(key)).is_none()) {
+            return Err(format!("neither this member nor the ensemble has a protection {unknown:?}"));
+        }
+        let others = self.with_refusals_of(kept).filter(|key, _| !keys.contains(&key));
+        Ok(others.overlaid(kept.filter(|key, _| keys.contains(&key))))
     }
 
     fn rules(&self) -> impl Iterator<Item = (&str, AppRule)> {
         self.iter().filter_map(|(key, value)| Some((key.strip_prefix("appRule.")?, AppRule::parse(value).ok()?)))
     }
 
-    /// These settings with the revocations and rules of a text that anybody may have written, as far as they only refuse more.
+    /// Takes from `untrusted` only what refuses more: revocations, stricter modes, and new rules that overlap no other.
     #[must_use]
     pub fn with_refusals_of(&self, untrusted: &Self) -> Self {
         let known: BTreeMap<_, _> = self.rules().collect();
@@ -169,9 +142,14 @@ impl SharedSettings {
     /// These settings with all revocations of `other` that reach further than their own.
     #[must_use]
     pub fn with_revocations_of(&self, other: &Self) -> Self {
-        let until = |value: &str| value.split(' ').next()?.parse::<jiff::Timestamp>().ok();
+        let reaches_further = |key: &str, new: RevokedIdentity| match self.get(key).and_then(RevokedIdentity::from_text)
+        {
+            Some(old) => old.id == new.id && old.until < new.until,
+            None => true,
+        };
         self.clone().overlaid(other.filter(|key, value| {
-            ProtectionKind::of(key) == Some(ProtectionKind::Revocations) && self.get(key).and_then(until) < until(value)
+            ProtectionKind::of(key) == Some(ProtectionKind::Revocations)
+                && RevokedIdentity::from_text(value).is_some_and(|new| reaches_further(key, new))
         }))
     }
 }
@@ -179,37 +157,23 @@ impl SharedSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Key;
 
     #[test]
-    fn going_back_readmits_nobody() {
+    fn adopting_admits_nobody_whose_key_is_not_named() {
         let [early, late] = ["2026-01-01T00:00:00Z for x509:CN=a", "2026-02-01T00:00:00Z for x509:CN=a"];
-        let old = format!(
-            "admin.operators=sasl:ann\nappRule.a=1\nappRule.b=1\nmaxCnxns=1\nrevokedClient.a={early}\nrevokedClient.b={late}\n"
-        );
-        let new = format!("appRule.a=2\nmaxCnxns=2\nrevokedClient.a={late}\nrevokedClient.b={early}\nsuperUser=bob\n");
-        let kept = format!(
-            "appRule.a=2\nappRule.b=1\nmaxCnxns=1\nrevokedClient.a={late}\nrevokedClient.b={late}\nsuperUser=bob\n"
-        );
-        let [old, new] = [old, new].map(|text| SharedSettings::parse(text.as_bytes()));
-        assert_eq!(old.with_protections_of(&new).text(), kept);
-    }
-
-    #[test]
-    fn a_deleted_rule_comes_back_only_if_no_other_has_its_place() {
-        let new = "appRule.new=path=/a/b read=/ for sasl:new\n";
-        for (rule, comes_back) in [
-            ("path=/a/b for sasl:old", false),
-            ("path=/a for sasl:old", false),
-            ("path=/c read=/a/b/c for sasl:old", false),
-            ("path=/c removed for sasl:new", false),
-            ("path=/a/bc for sasl:old", true),
-        ] {
-            let old = format!("appRule.old={rule}\nrateLimit.app.old=1\n");
-            let kept =
-                SharedSettings::parse(old.as_bytes()).with_protections_of(&SharedSettings::parse(new.as_bytes()));
-            assert_eq!(kept.text(), if comes_back { format!("{new}{old}") } else { new.to_owned() }, "{rule}");
-        }
+        let stored = format!("maxCnxns=1\nrevokedClient.a={early}\nrevokedClient.b={late}\nrevokedClient.c={late}\n");
+        let kept = format!("revokedClient.a={late}\nrevokedClient.b={early}\nsuperUser=bob\n");
+        let adopt = |keys: &[&str]| {
+            let keys: Vec<_> = keys.iter().map(|key| (*key).to_owned()).collect();
+            let adopted =
+                SharedSettings::parse(stored.as_bytes()).adopting(&SharedSettings::parse(kept.as_bytes()), &keys);
+            adopted.map(|settings| settings.text())
+        };
+        let stricter = stored.replace(early, late);
+        assert_eq!(adopt(&[]).unwrap(), stricter);
+        let named = stricter.replace(&format!("revokedClient.c={late}"), "superUser=bob");
+        assert_eq!(adopt(&["superUser", "revokedClient.c"]).unwrap(), named);
+        assert!(adopt(&["maxCnxns"]).is_err());
     }
 
     #[test]

@@ -59,6 +59,8 @@ pub struct Key {
     pub is_shared: bool,
     /// Whether logs and reports hide its value.
     pub is_secret: bool,
+    /// The kind of protection that it is, if it decides who gets in. A restore keeps its shared value.
+    pub protection: Option<super::ProtectionKind>,
     /// How members compare it, if it must be the same on all.
     pub must_match: Option<MatchBy>,
 }
@@ -287,6 +289,11 @@ impl<T> Row<T> {
     /// A shared setting applies at once, so it is reloadable too.
     pub(super) fn shared(self) -> Self {
         self.change(|key| key.is_shared = true).reloadable()
+    }
+
+    /// A shared key that decides who gets in.
+    pub(super) fn protection(self, kind: super::ProtectionKind) -> Self {
+        self.change(|key| key.protection = Some(kind)).shared()
     }
 
     pub(super) fn secret(self) -> Self {

@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::values::{ValueResult, ValueText, most_similar, names};
-use super::{
-    ChangeTimes, CheckedValue, Config, Key, Secret, Setting, SettingSource, SharingConfig, ValueContext, keys,
-};
+use super::{CheckedValue, Config, Key, Secret, Setting, SettingSource, SharingConfig, ValueContext, keys};
 
 /// Parses `sharedSettings.ignore`.
 pub(super) fn ignored_keys(value: &mut ValueText<'_>) -> ValueResult<Vec<String>> {
@@ -32,8 +30,6 @@ impl SharingConfig {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SharedSettings {
     values: BTreeMap<String, Secret>,
-    /// When the protections were changed. That is not part of the text.
-    pub times: ChangeTimes,
 }
 
 impl SharedSettings {
@@ -45,7 +41,7 @@ impl SharedSettings {
     pub fn parse(data: &[u8]) -> Self {
         let entry = |line: &str| line.split_once('=').map(|(key, value)| (key.to_owned(), Secret(value.to_owned())));
         let text = String::from_utf8_lossy(data);
-        Self { values: text.lines().filter_map(entry).collect(), times: ChangeTimes::default() }
+        Self { values: text.lines().filter_map(entry).collect() }
     }
 
     /// The text that [`SharedSettings::parse`] reads.
@@ -57,6 +53,12 @@ impl SharedSettings {
     /// The keys and values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.values.iter().map(|(key, value)| (key.as_str(), value.0.as_str()))
+    }
+
+    /// Whether no key is set.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.values.is_empty()
     }
 
     /// The value of a key.

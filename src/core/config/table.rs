@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::ProtectionKind::{Operators, Password, Quotas, Revocations, Rules, SessionSecret};
 use super::comparison::whole;
 use super::row::InApache::{BareProperty, File};
 use super::row::MatchBy::{Fingerprint, Limit, Safeguard, Value};
@@ -145,7 +146,7 @@ settings! {
         /// Sends persistent watches [the changes that they missed](operations.md#persistent-watches-catch-up) while their client was disconnected.
         watches_catch_up: bool = key("persistentWatchCatchUp", "true", flag).zkd().shared();
         /// Rejects writes that exceed a [hard quota](overload.md#quotas).
-        enforce_quota: bool = key("enforceQuota", "false", flag).shared().must_match(Value);
+        enforce_quota: bool = key("enforceQuota", "false", flag).protection(Quotas).must_match(Value);
         /// Interval between checks for empty containers and expired TTL znodes, in ms.
         container_check_ms: u64 = key("znode.container.checkIntervalMs", "60000", positive).apache(BareProperty);
         /// Maximum number of containers and TTL znodes deleted per minute.
@@ -164,10 +165,10 @@ settings! {
         digest_algorithm: DigestAlgorithm = key("DigestAuthenticationProvider.digestAlg", "SHA1", hash::algorithm);
         /// Credentials of the superuser: `super:` followed by the hash.
         super_digest: Option<String> =
-            optional(SharedSettings::SUPER_DIGEST, "", client_name::super_digest).shared().secret().must_match(Fingerprint(whole));
+            optional(SharedSettings::SUPER_DIGEST, "", client_name::super_digest).protection(Password).secret().must_match(Fingerprint(whole));
         /// `x509` ID of the superuser. An empty value matches nobody.
         x509_super: Option<String> =
-            unset("X509AuthenticationProvider.superUser", "", client_name::x509_super).shared().must_match(Fingerprint(whole));
+            unset("X509AuthenticationProvider.superUser", "", client_name::x509_super).protection(Operators).must_match(Fingerprint(whole));
         /// What keeps applications apart.
         applications: ApplicationConfig = section();
         /// Class name of one of Apache's providers for digest, ip, x509, sasl, ensemble or key. ACLs with the `sasl` scheme
@@ -386,18 +387,18 @@ settings! {
         in "authentication"
         /// `x509` IDs of further superusers. Its one `*` matches letters, digits and `._@-`.
         super_pattern: Option<(String, String)> = optional("X509AuthenticationProvider.superUserPattern", "", client_name::super_pattern)
-            .zkd().shared().must_match(Fingerprint(whole));
+            .zkd().protection(Operators).must_match(Fingerprint(whole));
         /// [Confines an application](confinement.md): `path=/a read=/b MODE for SCHEME:ID`. MODE is `enforce` (the default),
         /// `report` or `removed`. Write a space in a path as `%20`.
-        rules: BTreeMap<String, AppRule> = named("appRule.NAME", AppRule::read).zkd().shared().secret();
+        rules: BTreeMap<String, AppRule> = named("appRule.NAME", AppRule::read).zkd().protection(Rules).secret();
         /// `TIME for x509:ID` refuses that client's certificates whose validity begins at or before TIME.
-        revoked: BTreeMap<String, RevokedIdentity> = named("revokedClient.NAME", RevokedIdentity::parse).zkd().shared();
+        revoked: BTreeMap<String, RevokedIdentity> = named("revokedClient.NAME", RevokedIdentity::parse).zkd().protection(Revocations);
         /// Only operators can change quotas and the ACLs of `/` and of the system's znodes.
-        protects_root: bool = key("protectQuotasAndRoot", "false", flag).zkd().shared().must_match(Value);
+        protects_root: bool = key("protectQuotasAndRoot", "false", flag).zkd().protection(Quotas).must_match(Value);
         /// [Secrets for the passwords of sessions](confinement.md#protect-an-existing-ensemble), of at least 32 characters,
         /// separated by commas. `none` stands for Apache's passwords.
         session_secrets: Vec<Option<Secret>> = unset("sessionSecret", "", applications::session_secrets)
-            .zkd().shared().secret().must_match(Fingerprint(comparison::session_secrets));
+            .zkd().protection(SessionSecret).secret().must_match(Fingerprint(comparison::session_secrets));
     }
 
     /// SASL settings, and the credentials from the JAAS configuration (CF-22, CF-71, CF-73, CF-75, CF-76).
@@ -415,7 +416,7 @@ settings! {
         allow_failed: bool = key("allowSaslFailedClients", "false", flag);
         /// A SASL user with superuser rights. Each user needs a key of its own.
         super_users: BTreeMap<String, String> =
-            named("superUser", client_name::sasl_super).or("superUser.N").shared().must_match(Fingerprint(whole));
+            named("superUser", client_name::sasl_super).or("superUser.N").protection(Operators).must_match(Fingerprint(whole));
         /// Password of the SASL user `super`. It overrides the one in the JAAS configuration.
         super_password: Option<Secret> =
             optional("SASLAuthenticationProvider.superPassword", "", password).reloadable().secret().must_match(Fingerprint(whole));
@@ -584,7 +585,7 @@ settings! {
         /// The [operators](security.md#operator-rights) besides the superuser: `digest:USER:HASH`, `x509:SUBJECT` and
         /// `ip:NETWORK`, separated by commas.
         operators: Vec<(String, String)> = unset("admin.operators", "", client_name::operators)
-            .zkd().shared().secret().must_match(Fingerprint(comparison::operators));
+            .zkd().protection(Operators).secret().must_match(Fingerprint(comparison::operators));
         /// Makes everyone an operator who has the rights from the ACL of `/`.
         operators_by_root_acl: bool = key("admin.operatorsByRootAcl", "false", flag).zkd();
         /// Takes the caller's address from the `X-Forwarded-For` header of a [reverse proxy](admin-api.md#authentication-and-authorization).

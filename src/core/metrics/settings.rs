@@ -31,7 +31,9 @@ pub struct SettingsHealth {
     pub trust: SettingsTrust,
     /// The protections among them.
     pub protections: BTreeSet<ProtectionKind>,
-    /// Those of which it ignores a key.
+    /// The kinds in which the protections that it has kept differ from the ensemble's.
+    pub conflicts: BTreeSet<ProtectionKind>,
+    /// Those `protections` of which it ignores a key.
     pub unenforced: BTreeSet<ProtectionKind>,
 }
 
@@ -45,9 +47,17 @@ impl SettingsHealth {
     /// What `zkd status` says about them.
     #[must_use]
     pub fn warnings(&self) -> Vec<Warning> {
-        let damaged = (self.trust != SettingsTrust::Intact).then_some(Warning::DamagedSettings { trust: self.trust });
-        let ignored = Some(self.unenforced.clone()).filter(|protections| !protections.is_empty());
-        damaged.into_iter().chain(ignored.map(|protections| Warning::IgnoresSettings { protections })).collect()
+        let mut warnings = Vec::new();
+        if self.trust != SettingsTrust::Intact {
+            warnings.push(Warning::DamagedSettings { trust: self.trust });
+        }
+        if !self.unenforced.is_empty() {
+            warnings.push(Warning::IgnoresSettings { protections: self.unenforced.clone() });
+        }
+        if !self.conflicts.is_empty() {
+            warnings.push(Warning::KeptProtections { protections: self.conflicts.clone() });
+        }
+        warnings
     }
 }
 

@@ -36,6 +36,7 @@ pub enum Warning {
     RefusesNewCertificate { reason: String },
     DamagedSettings { trust: SettingsTrust },
     IgnoresSettings { protections: BTreeSet<ProtectionKind> },
+    KeptProtections { protections: BTreeSet<ProtectionKind> },
     FullQuota { name: String, path: String },
     ReplicatesToNonMembers { learners: Vec<ConnectedLearner> },
     IgnoresSecurityKey,
@@ -106,6 +107,11 @@ impl Warning {
             }
             Self::IgnoresSettings { protections } => format!(
                 "does not enforce the shared {}: check sharedSettings and sharedSettings.ignore in its zoo.cfg",
+                ProtectionKind::list(protections)
+            ),
+            Self::KeptProtections { protections } => format!(
+                "has kept protections from before a restore or repair that differ from the ensemble's ({}). Store them with \
+                 `zkd config adopt`",
                 ProtectionKind::list(protections)
             ),
             Self::FullQuota { name, path } if may_name(path) => {

@@ -6,6 +6,11 @@ use std::str::FromStr;
 /// The high half of a [`Zxid`]. Each leader begins a new epoch.
 pub type Epoch = i32;
 
+/// A restored history begins at a multiple of this number of epochs, and skips at least that many. So members that are restored
+/// one by one get the same zxid, even if the epochs that they have seen differ slightly. An ensemble can be restored 16,000
+/// times.
+pub const RESTORE_EPOCH_STEP: Epoch = 1 << 16;
+
 /// A transaction id: the leader's epoch in the high half, its counter in the low half.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Zxid(pub i64);

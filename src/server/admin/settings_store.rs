@@ -7,10 +7,11 @@ use super::own_client::own_client;
 use super::view::ServerView;
 use crate::client::{Client, ClientError, CreateMode, Op};
 use crate::config::{Config, SharedSettings};
-use crate::database::auth::SettingsInForce;
+use crate::database::auth::{ProtectionHistory, ProtectionVersion, SettingsInForce};
 use crate::database::tree::{SettingsZnode, Tree};
 use crate::metrics::SettingsTrust;
 use crate::net::OwnRights;
+use crate::platform::fill_random;
 use crate::wire::proto::{AclBytes, ErrorCode};
 
 /// How long a write is retried, and the pause between two attempts.
@@ -26,11 +27,15 @@ pub(super) struct SettingsEdit {
     /// The server's own configuration, and the shared settings that it applies.
     pub(super) server: (Config, SettingsInForce),
     pub(super) dry_run: bool,
+    /// Whether an operator has named a protection. That makes a new version even if its value stays the same, so that no member
+    /// that joins later replaces it.
+    pub(super) confirms_protections: bool,
 }
 
 /// What an edit has found and done.
 pub(super) struct EditedSettings {
     pub(super) old: SharedSettings,
+    pub(super) new: SharedSettings,
     pub(super) changed: bool,
     /// Where the old settings have come from.
     pub(super) trust: SettingsTrust,
@@ -52,7 +57,7 @@ impl SettingsEdit {
                 Ok(_) => match self.plan(view, &edit) {
                     // An attempt whose response was lost may have succeeded.
                     Ok((edited, None)) => break Ok(sent.unwrap_or(edited)),
-                    Ok((edited, Some((place, new)))) => match store(&client, &place, &new) {
+                    Ok((edited, Some((place, history)))) => match store(&client, &place, &edited.new, &history) {
                         Ok(()) => break Ok(edited),
                         Err(error) => {
                             sent = Some(edited).filter(|_| error.is(ErrorCode::CONNECTION_LOSS)).or(sent);
@@ -78,38 +83,41 @@ impl SettingsEdit {
         &self,
         view: &ServerView,
         edit: impl Fn(&mut SharedSettings, bool) -> ApiResult<()>,
-    ) -> ApiResult<(EditedSettings, Option<(SettingsPlace, SharedSettings)>)> {
+    ) -> ApiResult<(EditedSettings, Option<(SettingsPlace, ProtectionHistory)>)> {
         let (database, (own, known)) = (view.database.read(), &self.server);
-        let current = known.follow(own, database.tree(), database.last_zxid()).unwrap_or_else(|| known.clone());
+        let current = known.follow(own, database.tree()).unwrap_or_else(|| known.clone());
         let repaired = current.trust != SettingsTrust::Intact;
         let place = match SettingsZnode::find(database.tree()) {
             Some(znode) if !repaired => SettingsPlace::Taken(znode.version),
             _ => SettingsPlace::Free(znodes_in_the_way(database.tree())),
         };
+        let last_zxid = database.last_zxid();
         drop(database);
-        let mut new = current.values.clone();
+        let (old, mut history) = current.before_write();
+        let mut new = old.clone();
         edit(&mut new, repaired)?;
-        let changed = new != current.values;
-        if changed {
-            new.record_changes(&current.values, jiff::Timestamp::now().as_millisecond());
+        let changed = new != old;
+        let is_confirmed = self.confirms_protections && matches!(place, SettingsPlace::Taken(_));
+        if is_confirmed || repaired || new.only_protections() != old.only_protections() {
+            let mut random = [0; 8];
+            fill_random(&mut random).map_err(|error| ApiError::failed(error.to_string()))?;
+            history.push(ProtectionVersion::new(last_zxid, u64::from_ne_bytes(random)));
         }
-        let writes = !self.dry_run && (changed || repaired || current.must_be_stored());
-        Ok((EditedSettings { old: current.values, changed, trust: current.trust }, writes.then_some((place, new))))
+        let writes = !self.dry_run && (changed || is_confirmed || repaired || current.must_be_stored());
+        Ok((EditedSettings { old, new, changed, trust: current.trust }, writes.then_some((place, history))))
     }
 }
 
-/// Adds the protections that have outlasted a restore or damage to the znode. They are in force meanwhile, so a failure only needs another call.
+/// Stores the protections that have outlasted a restore. They are in force meanwhile, so a failure only needs another call.
 pub(crate) fn store_kept_settings(view: &ServerView, own: Config, shared: SettingsInForce) {
-    let edit = SettingsEdit { user: "zkd".to_owned(), server: (own, shared), dry_run: false };
+    let edit =
+        SettingsEdit { user: "zkd".to_owned(), server: (own, shared), dry_run: false, confirms_protections: false };
     let unless_damaged = |_: &mut SharedSettings, is_damaged| {
         if is_damaged { Err(ApiError::refused("they are damaged")) } else { Ok(()) }
     };
-    match edit.run(view, unless_damaged) {
-        Ok(_) => tracing::info!("the shared settings have the protections again that this server has kept"),
-        Err(error) => {
-            tracing::warn!(error = error.text, "cannot store the protections that this server has kept; trying again");
-            std::thread::sleep(Duration::from_secs(1));
-        }
+    if let Err(error) = edit.run(view, unless_damaged) {
+        tracing::warn!(error = error.text, "cannot store the protections that this server has kept; trying again");
+        std::thread::sleep(Duration::from_secs(1));
     }
 }
 
@@ -141,20 +149,25 @@ fn znodes_in_the_way(tree: &Tree) -> Vec<String> {
     znodes.take(PLANTED_MAX).map(|znode| znode.path()).collect()
 }
 
-fn store(client: &Client, place: &SettingsPlace, settings: &SharedSettings) -> Result<(), ClientError> {
-    let texts = [settings.text(), settings.times.text()];
-    let [data, times] = texts.each_ref().map(|text| Some(text.as_bytes()));
+fn store(
+    client: &Client,
+    place: &SettingsPlace,
+    settings: &SharedSettings,
+    history: &ProtectionHistory,
+) -> Result<(), ClientError> {
+    let texts = [settings.text(), history.to_string()];
+    let [data, history] = texts.each_ref().map(|text| Some(text.as_bytes()));
     match place {
         SettingsPlace::Taken(version) => {
             let set = |path, data, version| Op::SetData { path, data, version };
-            client.multi(&[set(SettingsZnode::PATH, data, *version), set(SettingsZnode::PARENT, times, -1)]).wait()
+            client.multi(&[set(SettingsZnode::PATH, data, *version), set(SettingsZnode::PARENT, history, -1)]).wait()
         }
         SettingsPlace::Free(planted) => {
             let encoded = AclBytes::encode_list(&[SettingsZnode::ACL]);
             let acl = AclBytes::from_valid_bytes(&encoded);
             let create = |path, data| Op::Create { path, data, acl, mode: CreateMode::Persistent };
             let mut ops: Vec<_> = planted.iter().rev().map(|path| Op::Delete { path, version: -1 }).collect();
-            ops.extend([create(SettingsZnode::PARENT, times), create(SettingsZnode::PATH, data)]);
+            ops.extend([create(SettingsZnode::PARENT, history), create(SettingsZnode::PATH, data)]);
             client.multi(&ops).wait()
         }
     }

@@ -90,8 +90,12 @@ impl ServerReloader {
 
     fn take_shared(&self, layers: &mut ConfigLayers) {
         let database = self.server.view().database.read();
-        let Some(shared) = layers.shared.follow(&layers.own, database.tree(), database.last_zxid()) else { return };
+        let Some(shared) = layers.shared.follow(&layers.own, database.tree()) else { return };
         drop(database);
+        self.apply_shared(layers, shared);
+    }
+
+    fn apply_shared(&self, layers: &mut ConfigLayers, shared: SettingsInForce) {
         let (config, mut skipped) = layers.own.with_shared(&shared.values);
         let before = layers.in_effect();
         for SettingChange { key, old, new } in before.reloaded(&config, None).1.applied {
@@ -182,6 +186,16 @@ impl ConfigReloader for ServerReloader {
 
     fn shared(&self) -> SettingsInForce {
         self.layers.lock().shared.clone()
+    }
+
+    fn discard_kept(&self) {
+        let mut layers = self.layers.lock();
+        let mut shared = layers.shared.clone();
+        shared.discard_conflicting();
+        let next = shared.follow(&layers.own, self.server.view().database.read().tree());
+        if let Some(shared) = next {
+            self.apply_shared(&mut layers, shared);
+        }
     }
 }
 

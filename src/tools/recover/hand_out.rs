@@ -9,7 +9,7 @@ use anyhow::{Context, bail, ensure};
 use super::backup::load_latest;
 use super::{RecoverArgs, Survivor, is_recovered, last_txn_at};
 use crate::config::parse_myid;
-use crate::database::auth::SavedSettings;
+use crate::database::auth::{Kinship, SavedSettings};
 use crate::database::storage::epochs::{EpochFile, RESTORE_EPOCH_STEP};
 use crate::database::storage::snapshot_files::list_snapshots;
 use crate::database::storage::{Dir, Disk};
@@ -131,23 +131,24 @@ pub(super) fn receive(target: RestoreTarget, id: Sid, args: &RecoverArgs, interr
     let is_foreign =
         own.as_ref().and_then(|own| own.epochs.ensemble_id()).zip(epochs.ensemble_id()).is_some_and(|(a, b)| a != b);
     let mut newest = NewestProtections::default();
-    newest.read_copy(disk);
     if !is_foreign {
         newest.read_servers(std::slice::from_ref(&target), interrupt);
     }
     let database = load_latest(disk, interrupt).context(incomplete)?;
+    newest.read_source(disk, &database);
     let end = last_txn_at(database.last_zxid(), &epochs);
     ensure!(end < database.last_zxid(), incomplete);
     if let Some(own) = own.filter(|_| !args.yes) {
         refuse_loss(&own, is_foreign, end)?;
     }
     let unwritten = || format!("write the new database below {}", data_dir.display());
-    if let (Some(kept), changes) = newest.compare(&database, !args.old_protections) {
+    let (kept, changes) = newest.compare(&database, Kinship::SameEnsemble, !args.old_protections);
+    if let Some(kept) = kept {
         let file = kept.text();
         disk.replace(Dir::Snapshots, SavedSettings::FILE, &mut |out| out.write_all(file.as_bytes()))
             .with_context(unwritten)?;
-        print_text(&changes);
     }
+    print_text(&changes);
     write_committed_zxid(disk, end).with_context(unwritten)?;
     if known_id.is_none() {
         write_id(&data_dir, id).with_context(|| format!("write myid in {}", data_dir.display()))?;

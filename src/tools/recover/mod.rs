@@ -16,6 +16,7 @@ use self::members::{describe, parse_members, recovered_members, refuse_secure_po
 use super::backup::key_args::IdentityArgs;
 use super::backup::store::Location;
 use super::restore::{Existing, NewestProtections, RestoreTarget, TargetArgs, members_in, read_history, write_to_all};
+use crate::database::auth::Kinship;
 use crate::database::storage::Disk;
 use crate::database::storage::epochs::{EpochFile, is_epoch_of_restore, read_epoch};
 use crate::database::storage::last_backup::BackupEnd;
@@ -248,8 +249,9 @@ pub(crate) fn run(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         print_text(&warn_of_left_out(members, configured.chain(&in_data)));
     }
     let mut found = NewestProtections::default();
+    found.read_source(source, &database);
     found.read_copies(&targets);
-    let (protections, changes) = found.compare(&database, !args.old_protections);
+    let (protections, changes) = found.compare(&database, Kinship::SameEnsemble, !args.old_protections);
     print_text(&changes);
     if args.dry_run {
         return Ok(ExitCode::SUCCESS);

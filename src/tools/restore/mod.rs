@@ -19,6 +19,7 @@ use super::point_in_time_args::PointInTimeArgs;
 use super::source::SourceArgs;
 use super::source::absent_log::AbsentLog;
 use super::watched_disk::watch_disk;
+use crate::database::auth::Kinship;
 use crate::database::pipeline::Database;
 use crate::database::storage::read_until::ReadDatabase;
 use crate::disk::VERSION_DIR;
@@ -48,7 +49,7 @@ pub(crate) struct RestoreArgs {
     /// Replace an existing database in the target directories. Its files are kept.
     #[arg(long)]
     force: bool,
-    /// Also go back to the old revocations, password, operators and rules. By default, the newest ones are kept.
+    /// Also go back to the old revocations, password, operators and rules. By default, the target keeps its own.
     #[arg(long)]
     old_protections: bool,
     /// Only report what would be restored.
@@ -83,13 +84,17 @@ pub(crate) fn run(args: &RestoreArgs) -> anyhow::Result<ExitCode> {
     if point != PointInTime::Latest
         && let Ok(latest) = args.source.open_at(&PointInTime::Latest)
     {
-        newest.read_database("the source", &*latest, &interrupt);
+        newest.read_end_of_source(&*latest, &interrupt);
     }
     newest.read_servers(&targets, &interrupt);
     let (mut database, read) = load_database(&disk, &found)?;
     drop(disk);
+    if point == PointInTime::Latest {
+        newest.read_source(&*source, &database);
+    }
     print_text(&describe(&point, &found, &database, &read));
-    let (protections, changes) = newest.compare(&database, !args.old_protections);
+    let target_epoch = existing.iter().map(|existing| existing.epoch).max().unwrap_or_default();
+    let (protections, changes) = newest.compare(&database, Kinship::Unknown { target_epoch }, !args.old_protections);
     print_text(&changes);
     // Clients may have seen everything that the whole source or the directories have.
     let epoch = existing

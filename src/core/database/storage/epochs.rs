@@ -6,10 +6,7 @@ use std::io;
 use super::disk::{Dir, Disk, is_full, read_if_exists, temporary_name};
 use crate::wire::ids::{Epoch, Zxid};
 
-/// A restored history begins at a multiple of this number of epochs, and skips at least that many. So members that are restored
-/// one by one get the same zxid, even if the epochs that they have seen differ slightly. An ensemble can be restored 16,000
-/// times.
-pub const RESTORE_EPOCH_STEP: Epoch = 1 << 16;
+pub use crate::wire::ids::RESTORE_EPOCH_STEP;
 
 /// Whether this epoch was begun by a restore rather than by a leader.
 #[must_use]

@@ -15,12 +15,16 @@ use crate::wire::proto::{Acl, Perms};
 pub struct SettingsZnode<'a> {
     /// Their text.
     pub data: &'a [u8],
-    /// The parent's data, if the same txn has written them: when each protection was changed.
-    pub times: &'a [u8],
+    /// The parent's data, if the same txn has written them: the history of the protections.
+    pub history: &'a [u8],
     /// The txn that has written it.
     pub zxid: Zxid,
     /// When that was, ms since 1970.
     pub time_ms: i64,
+    /// The txn that has created the znode. A repair creates it again.
+    pub created: Zxid,
+    /// When that was, ms since 1970.
+    pub created_ms: i64,
     /// The version of the data.
     pub version: i32,
     /// False if the ACL was changed or the znode deleted, which a leader with Apache or zkd 0.3.0 lets the superuser do.
@@ -51,9 +55,11 @@ impl<'a> SettingsZnode<'a> {
         let (stat, data) = (znode.stored_stat(), znode.data().unwrap_or_default());
         Some(Self {
             data,
-            times: parent.data().filter(|_| parent.stored_stat().mzxid == stat.mzxid).unwrap_or_default(),
+            history: parent.data().filter(|_| parent.stored_stat().mzxid == stat.mzxid).unwrap_or_default(),
             zxid: Zxid(stat.mzxid),
             time_ms: stat.mtime,
+            created: Zxid(stat.czxid),
+            created_ms: stat.ctime,
             version: stat.version,
             is_sealed: is_sealed(znode),
         })

@@ -7,6 +7,7 @@ pub(crate) mod app_usage;
 pub(crate) mod applications;
 pub(crate) mod backup;
 pub(crate) mod drain;
+pub(crate) mod kept_protections;
 pub(crate) mod leader;
 pub(crate) mod members;
 pub(crate) mod rebalance;

@@ -21,6 +21,9 @@ pub trait ConfigReloader: Send + Sync {
 
     /// The shared settings that it applies. It blocks during a reload.
     fn shared(&self) -> SettingsInForce;
+
+    /// Forgets the protections that it has kept and that conflict with the ensemble's. It blocks while it writes a file.
+    fn discard_kept(&self);
 }
 
 pub(in super::super) async fn run(

@@ -30,7 +30,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const TEXT_BYTES_MAX: usize = 256 << 10;
 
 /// The server's own configuration, and the shared settings that it applies.
-async fn layers(call: &ActionCall) -> ApiResult<(Config, SettingsInForce)> {
+pub(super) async fn layers(call: &ActionCall) -> ApiResult<(Config, SettingsInForce)> {
     let reloader = Arc::clone(&call.view.reloader);
     ADMIN_WORK.run(move || (reloader.wait().own(), reloader.wait().shared())).await.map_err(failed)
 }
@@ -132,12 +132,15 @@ pub(super) async fn change(
     value: Option<CheckedValue>,
     dry_run: bool,
 ) -> ApiResult<SettingsChanged> {
-    let edit = SettingsEdit { user: call.user.clone(), server: layers(call).await?, dry_run };
-    let (own, audits) = (edit.server.0.value(key), call.view.database.read().audits());
+    let confirms_protections = ProtectionKind::of(key).is_some();
+    let edit = SettingsEdit { user: call.user.clone(), server: layers(call).await?, dry_run, confirms_protections };
+    let own = edit.server.0.value(key);
+    // The change may disable the audit log.
+    let audits = call.view.database.read().audits();
     let (view, setting) = (call.view.clone(), (key.to_owned(), value.clone()));
     let written = ADMIN_WORK
         .run(move || edit.run(&view, |all, is_damaged| edit_one(all, (&setting.0, setting.1.as_ref()), is_damaged)));
-    let EditedSettings { old, changed, trust } = written.await.map_err(failed)??;
+    let EditedSettings { old, changed, trust, .. } = written.await.map_err(failed)??;
     let old = old.get(key).map(str::to_owned);
     let (warnings, value) = value.map_or_else(Default::default, |value| (value.warnings, Some(value.text)));
     let [old, new] = [&old, &value].map(|shared| {
@@ -147,21 +150,10 @@ pub(super) async fn change(
     let values = format!("{key}: {} -> {}", describe(call, old.as_ref()), describe(call, new.as_ref()));
     let [old, new] = [old, new].map(|value| value.map(|(text, _)| text));
     if changed && !dry_run {
-        // The timeline needs no login, and the name of a rule is that of a client.
-        let public_key = Key::find(key).and_then(Key::family).filter(|start| key.starts_with(start));
-        let public_key = &public_key.map_or_else(|| key.to_owned(), |start| format!("{start}*"));
-        Event::SettingChanged {
-            user: &call.user,
-            key,
-            public_key,
-            verb: if value.is_some() { "changed" } else { "removed" },
-        }
-        .report();
+        let verb = if value.is_some() { "changed" } else { "removed" };
+        report_change(call, key, verb);
         if audits {
-            let fields = [("key", Some(key)), ("old", old.as_deref()), ("new", new.as_deref())];
-            let fields: Vec<_> =
-                fields.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?.to_owned()))).collect();
-            audit_action(&call.user, call.ip, "setting_changed", &fields, "success");
+            audit_change(call, key, old.as_deref(), new.as_deref());
         }
     }
     let done = match (value, changed, dry_run) {
@@ -172,15 +164,7 @@ pub(super) async fn change(
         (None, true, true) => format!("Would unset {key}, so that each member's own value applies."),
         (None, true, false) => format!("Unset {key}: each member's own value applies again."),
     };
-    let zxid = SettingsZnode::zxid_in(call.view.database.read().tree());
-    let is_behind = |member: &Member| {
-        let info = member.info.as_ref().filter(|info| info.role.has_quorum());
-        info.and_then(|info| info.shared_settings.as_ref()).is_some_and(|state| state.zxid() < zxid)
-    };
-    let began = Instant::now();
-    while began.elapsed() < STEP_TIMEOUT && call.overview().await.members.iter().any(is_behind) {
-        sleep(POLL_INTERVAL).await;
-    }
+    let zxid = await_members(call).await;
     let exceptions = without_setting(call, key, zxid).await;
     let repair = (trust != SettingsTrust::Intact && !dry_run).then(|| {
         let doubt = match trust {
@@ -194,6 +178,36 @@ pub(super) async fn change(
     let lines: Vec<_> =
         [done].into_iter().chain(changed.then_some(values)).chain(repair).chain(exceptions.clone()).collect();
     Ok(SettingsChanged { message: lines.join("\n"), changed, exceptions, warnings, old, new })
+}
+
+/// Records a change in the timeline.
+pub(super) fn report_change(call: &ActionCall, key: &str, verb: &'static str) {
+    // The timeline needs no login, and the name of a rule is that of a client.
+    let public_key = Key::find(key).and_then(Key::family).filter(|start| key.starts_with(start));
+    let public_key = &public_key.map_or_else(|| key.to_owned(), |start| format!("{start}*"));
+    Event::SettingChanged { user: &call.user, key, public_key, verb }.report();
+}
+
+/// Records a change in the audit log. The values must have no secrets.
+pub(super) fn audit_change(call: &ActionCall, key: &str, old: Option<&str>, new: Option<&str>) {
+    let fields = [("key", Some(key)), ("old", old), ("new", new)];
+    let fields: Vec<_> =
+        fields.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?.to_owned()))).collect();
+    audit_action(&call.user, call.ip, "setting_changed", &fields, "success");
+}
+
+/// Waits a while until the members have applied the stored settings. Returns the txn that has written those.
+pub(super) async fn await_members(call: &ActionCall) -> Zxid {
+    let zxid = SettingsZnode::zxid_in(call.view.database.read().tree());
+    let is_behind = |member: &Member| {
+        let info = member.info.as_ref().filter(|info| info.role.has_quorum());
+        info.and_then(|info| info.shared_settings.as_ref()).is_some_and(|state| state.zxid() < zxid)
+    };
+    let began = Instant::now();
+    while began.elapsed() < STEP_TIMEOUT && call.overview().await.members.iter().any(is_behind) {
+        sleep(POLL_INTERVAL).await;
+    }
+    zxid
 }
 
 /// A value and where it comes from. Other members may have other values of their own.

@@ -216,6 +216,13 @@ pub(super) static ROUTES: &[AdminRoute] = &[
     action!(SetSetting, Post, CurrentOperator, Change("change a shared setting", false), act::settings::set),
     action!(UnsetSetting, Post, CurrentOperator, Change("remove a shared setting", false), act::settings::unset),
     action!(SetPassword, Post, CurrentOperator, Change("change a shared setting", false), act::settings::password),
+    action!(
+        AdoptProtections,
+        Post,
+        CurrentOperator,
+        Change("settle the protections that it has kept", false),
+        act::kept_protections::adopt
+    ),
     action!(ListApps, Any, Operator, Each, act::app_usage::list),
     action!(AddApp, Post, CurrentOperator, Change("add an application", false), act::applications::add),
     action!(RemoveApp, Post, CurrentOperator, Change("remove an application", false), act::applications::remove),
