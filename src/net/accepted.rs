@@ -151,7 +151,12 @@ fn log_in(context: &ClientContext, connection: &ClientConnection, stream: &Strea
         return Ok(());
     }
     let kind = context.database.read().auth().x509_identity;
-    let (id, not_before, database) = (stream.client_id(kind), stream.certificate_not_before(), context.database.read());
+    let id = stream.client_id(kind);
+    let not_before = stream.certificate_not_before();
+    if id.is_some() {
+        context.connections.note_certificate(connection.id, not_before);
+    }
+    let database = context.database.read();
     let (auth, mut identities) = (database.auth(), Vec::new());
     if let Some(id) = id {
         if auth.refuses_certificate(&id, not_before) {

@@ -66,6 +66,9 @@ struct ConnectionTable {
     /// Connections above the limits, with the time they were accepted, ms. They can only take the seat of another: see
     /// [`Connections::seat`].
     surplus: HashMap<ConnectionId, (u64, SeatLimits)>,
+    /// When the certificates of the clients that have one became valid, seconds since 1970. It is not in `ClientConnection`, so
+    /// that other clients do not pay for it.
+    valid_from: HashMap<ConnectionId, i64>,
 }
 
 /// The connections from one address to one port.
@@ -133,6 +136,21 @@ impl Connections {
         );
     }
 
+    /// Records when the certificate of a connection became valid, by which a revocation tells certificates apart.
+    pub(super) fn note_certificate(&self, connection: ConnectionId, valid_from: i64) {
+        let mut table = self.table.lock();
+        // A connection that has been replaced during its handshake is not removed a second time.
+        if table.connections.get(connection).is_some() {
+            table.valid_from.insert(connection, valid_from);
+        }
+    }
+
+    /// When the certificate of a connection became valid, seconds since 1970.
+    #[must_use]
+    pub fn certificate_valid_from(&self, connection: ConnectionId) -> Option<i64> {
+        self.table.lock().valid_from.get(&connection).copied()
+    }
+
     pub(super) fn is_surplus(&self, connection: ConnectionId) -> bool {
         self.table.lock().surplus.contains_key(&connection)
     }
@@ -182,6 +200,7 @@ impl Connections {
             return;
         }
         let from = (connection.port_kind, connection.address().ip());
+        table.valid_from.remove(&connection.id);
         let surplus = table.surplus.remove(&connection.id);
         if let Some(used) = table.per_address.get_mut(&from) {
             *if surplus.is_some() { &mut used.surplus } else { &mut used.seated } -= 1;

@@ -349,3 +349,38 @@ fn a_key_is_replaced_without_an_outage() {
     fs::write(key, stolen).unwrap();
     assert!(!site.run_as("ann", "config list").status.success());
 }
+
+#[test]
+fn a_command_that_revokes_names_its_victims_and_readmits_nobody() {
+    let site = Site::start("");
+    site.succeed("cert client ann --superuser");
+    let _old_session = site.connect("ann");
+    // A revocation tells certificates apart by the second.
+    let issued = jiff::Timestamp::now().as_second();
+    eventually("the next second", || (jiff::Timestamp::now().as_second() > issued).then_some(()));
+    site.succeed("cert renew ann");
+    let _new_session = site.connect("ann");
+    let inventory = site.path("zkd-ensemble/ca/ensemble.toml");
+    let second_copy = fs::read(&inventory).unwrap();
+    let victims = |line: &str| said(&site.run_as("admin", line)).matches("This cuts off the client at").count();
+    assert_eq!(victims("cert revoke ann --older --dry-run"), 1);
+    assert_eq!(victims("cert revoke ann --dry-run"), 2);
+    assert_eq!((revocation_key(&site), fs::read(&inventory).unwrap()), (None, second_copy.clone()));
+
+    site.succeed("cert revoke ann");
+    fs::write(&inventory, second_copy).unwrap();
+    assert!(site.succeed("cert revoke ann --older").contains("already refuses more"));
+    let key = revocation_key(&site).unwrap();
+    // As the command of 0.4.0 asks for it.
+    let mut shorten = site.command_as("admin", &format!("config set --force {key}"));
+    let output = shorten.arg("2020-01-01T00:00:00Z for x509:CN=ann,OU=operators").output().unwrap();
+    assert!(!output.status.success() && said(&output).contains("would readmit"), "{}", said(&output));
+    let output = site.run_as("admin", "config unset revokedClient.ann");
+    assert!(!output.status.success() && said(&output).contains(&key), "{}", said(&output));
+    assert!(!is_operator_at(&site, "ann", 1));
+
+    site.succeed(&format!("config unset {key}"));
+    assert!(is_operator_at(&site, "ann", 1));
+    site.succeed("cert --dir lost revoke x509:CN=ann,OU=operators");
+    assert!(!is_operator_at(&site, "ann", 1) && is_operator_at(&site, "admin", 1));
+}

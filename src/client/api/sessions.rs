@@ -27,6 +27,8 @@ pub(crate) struct SessionRow {
     pub(crate) address: Option<String>,
     /// `SCHEME:USER`, without secrets.
     pub(crate) identities: Vec<String>,
+    /// When the client's certificate became valid, seconds since 1970. Releases before 0.5.0 do not tell it.
+    pub(crate) certificate_valid_from: Option<i64>,
     /// The age of the connection. No server records when a session began.
     pub(crate) age_ms: Option<u64>,
     pub(crate) timeout_ms: i32,

@@ -149,6 +149,12 @@ pub struct RevokedIdentity {
 }
 
 impl RevokedIdentity {
+    /// Whether this revocation refuses every certificate that `other` refuses.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        self.id == other.id && self.until >= other.until
+    }
+
     /// Reads the value of `revokedClient.NAME`.
     #[must_use]
     pub fn from_text(text: &str) -> Option<Self> {

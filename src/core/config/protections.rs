@@ -144,7 +144,7 @@ impl SharedSettings {
     pub fn with_revocations_of(&self, other: &Self) -> Self {
         let reaches_further = |key: &str, new: RevokedIdentity| match self.get(key).and_then(RevokedIdentity::from_text)
         {
-            Some(old) => old.id == new.id && old.until < new.until,
+            Some(old) => new.covers(&old) && new != old,
             None => true,
         };
         self.clone().overlaid(other.filter(|key, value| {

@@ -9,15 +9,23 @@ use jiff::Timestamp;
 
 use super::authority::CLOCK_SKEW_S;
 use super::directory::{EnsembleDirectory, connect_as_operator};
-use super::inventory::ClientRecord;
 use super::templates::CLIENT_CFG;
-use crate::client::api::SetSetting;
+use crate::client::api::parameters::UpTo;
+use crate::client::api::sessions::LIMIT_MAX;
+use crate::client::api::{ListSessions, ListSettings, SetSetting};
+use crate::client::overview::Overview;
+use crate::config::RevokedIdentity;
+use crate::terminal::print_error_line;
+use crate::terminal::safe_text::Safe;
 use crate::tools::connect_args::ConnectArgs;
-use crate::tools::remote::any_member;
+use crate::tools::remote::{Remote, any_member};
+
+/// How many connected clients are named.
+const NAMED_CLIENTS_MAX: usize = 20;
 
 #[derive(Debug, Args)]
 pub(super) struct RevokeArgs {
-    /// The client's name.
+    /// The client's name, or its identity, such as x509:CN=orders. An identity needs no directory.
     name: String,
     /// Keep the certificate that was issued last, and refuse only those before it.
     #[arg(long)]
@@ -25,12 +33,40 @@ pub(super) struct RevokeArgs {
     /// Proceed even if a member is down, this is the last operator, or other clients have the same identity and are locked out too.
     #[arg(long)]
     force: bool,
+    /// Only name the connected clients that would be cut off.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     connect: ConnectArgs,
 }
 
 pub(super) fn run(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCode> {
-    let mut ensemble = EnsembleDirectory::open(directory, None)?;
+    match args.name.strip_prefix("x509:") {
+        Some(_) => revoke_identity(directory, args),
+        None => revoke_client(directory, args),
+    }
+}
+
+/// Without the directory, nothing is known about the CA. So this refuses every certificate that is valid by now.
+fn revoke_identity(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCode> {
+    ensure!(!args.older, "--older needs the client's name, because only the directory knows its last certificate");
+    let now = Timestamp::from_second(Timestamp::now().as_second())?;
+    let revoked = RevokedIdentity::from_text(&format!("{now} for {}", args.name));
+    let revoked = revoked.context("expected an identity as `zkd session list` shows it, such as x509:CN=orders")?;
+    let remote = connect_as_operator(directory, &args.connect)?;
+    let summary = format!(
+        "all certificates of {} that are valid from {now} or earlier. `zkd cert` backdates certificates by an hour, so that \
+         includes those that it issues within the next hour",
+        revoked.id
+    );
+    let name: String = revoked.id.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).take(40).collect();
+    let result = store(&remote, &name, &revoked, &summary, args)?;
+    remote.finish(&result)
+}
+
+fn revoke_client(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCode> {
+    let ensemble = EnsembleDirectory::open(directory, None);
+    let mut ensemble = ensemble.context("without the directory, name the identity instead, such as x509:CN=orders")?;
     let inventory = ensemble.inventory.clone();
     let client = inventory.clients.iter().find(|client| client.is_called(args.name.trim().trim_end_matches('/')));
     let client = client.with_context(|| format!("there is no client {:?}; `zkd cert list` shows them", args.name))?;
@@ -42,8 +78,10 @@ pub(super) fn run(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCod
         Some(issued) => issued - 1,
         None => bail!("first issue a new certificate with `zkd cert renew {name}`, and deploy it"),
     };
-    let is_affected = |other: &&mut ClientRecord| inventory.client_id(other) == id && other.issued <= Some(until);
-    for other in ensemble.inventory.clients.iter_mut().filter(is_affected) {
+    for other in &mut ensemble.inventory.clients {
+        if inventory.client_id(other) != id || other.issued > Some(until) {
+            continue;
+        }
         ensure!(
             other.name == *name || other.revoked || args.force,
             "the client {0} is {id} too; to revoke both, add --force, and then run `zkd cert renew {0}`",
@@ -51,9 +89,6 @@ pub(super) fn run(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCod
         );
         other.revoked = true;
     }
-    let value = format!("{} for x509:{id}", Timestamp::from_second(until - CLOCK_SKEW_S)?);
-    // A name can be forgotten and used again with another identity. That must not replace this entry.
-    let key = format!("revokedClient.{}.{:08x}", name.replace('@', "_"), simd_adler32::adler32(&id.as_bytes()));
     // The server cuts off a revoked operator, perhaps before its response.
     let other_operator = ensemble.inventory.operator_file(&ensemble.root, CLIENT_CFG);
     ensure!(
@@ -61,20 +96,86 @@ pub(super) fn run(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCod
         "no other operator has a certificate in this directory; first issue one with `zkd cert client NAME --superuser`, or add --force"
     );
     let remote = connect_as_operator(directory, &args.connect.or_client_file(other_operator))?;
-    let request = SetSetting { key, value, force: args.force, dry_run: false };
-    let (result, mut json) = remote.act(any_member(&remote.overview()?, None)?, &request)?;
-    // A certificate from the same second would be revoked too.
-    ensemble.await_next_second();
-    ensemble.commit()?;
-    let mut lines = vec![match args.older {
-        true => format!(
-            "Revoked all certificates of {id} but the last one. Clients that have it reconnect, and keep their sessions."
+    let mut summary = if args.older {
+        format!("all certificates of {id} but the last one. Clients that have it reconnect, and keep their sessions")
+    } else {
+        format!("all certificates of {id} so far. `zkd cert renew {name}` issues a valid one")
+    };
+    if client.super_user {
+        summary += ".\nIf it knew the superuser's password, also run `zkd config password`";
+    }
+    let revoked = RevokedIdentity { id, until: until - CLOCK_SKEW_S };
+    let result = store(&remote, &name.replace('@', "_"), &revoked, &summary, args)?;
+    if !args.dry_run {
+        // A certificate from the same second would be revoked too.
+        ensemble.await_next_second();
+        ensemble.commit()?;
+    }
+    remote.finish(&result)
+}
+
+/// Names the clients that lose their connections, and stores the revocation. Returns the result to print.
+fn store(
+    remote: &Remote,
+    name: &str,
+    revoked: &RevokedIdentity,
+    summary: &str,
+    args: &RevokeArgs,
+) -> anyhow::Result<serde_json::Value> {
+    let overview = remote.overview()?;
+    let member = any_member(&overview, None)?;
+    let id = &revoked.id;
+    // A name can be forgotten and used again with another identity. That must not replace this entry.
+    let key = format!("revokedClient.{name}.{:08x}", simd_adler32::adler32(&id.as_bytes()));
+    // The server refuses to shorten a revocation, but one before 0.5.0 does not. Repeating the stored one is no error either.
+    let settings = remote.act(member, &ListSettings { own: false })?.0.settings;
+    let stored = settings.iter().find(|setting| setting.key == key);
+    let stored = stored.and_then(|setting| RevokedIdentity::from_text(setting.value.as_ref()?));
+    let later = stored.filter(|stored| stored.covers(revoked) && stored != revoked);
+    let revoked = later.as_ref().unwrap_or(revoked);
+    name_clients(remote, &overview, revoked)?;
+
+    let until = Timestamp::from_second(revoked.until)?;
+    let value = format!("{until} for x509:{id}");
+    let request = SetSetting { key: key.clone(), value, force: args.force, dry_run: args.dry_run };
+    let (result, mut json) = remote.act(member, &request)?;
+    let done = match (&later, args.dry_run) {
+        (Some(_), _) => format!(
+            "The ensemble already refuses more: all certificates of {id} that are valid from {until} or earlier. That stays so, \
+             and may include the last one in this directory."
         ),
-        false => format!("Revoked all certificates of {id} so far. `zkd cert renew {name}` issues a valid one."),
-    }];
-    lines.extend(
-        client.super_user.then(|| "If it knew the superuser's password, also run `zkd config password`.".to_owned()),
-    );
-    json["message"] = [lines, result.exceptions].concat().join("\n").into();
-    remote.finish(&json)
+        (None, true) => format!("Would revoke {summary}."),
+        (None, false) => format!("Revoked {summary}."),
+    };
+    json["message"] = [vec![done], result.exceptions].concat().join("\n").into();
+    json["key"] = key.into();
+    Ok(json)
+}
+
+/// Prints the connected clients that the revocation refuses, on standard error.
+fn name_clients(remote: &Remote, overview: &Overview, revoked: &RevokedIdentity) -> anyhow::Result<()> {
+    let identity = format!("x509:{}", revoked.id);
+    let request = ListSessions {
+        sort: None,
+        limit: Some(UpTo(LIMIT_MAX)),
+        path: None,
+        address: None,
+        user: Some(identity.clone()),
+        ids: Vec::new(),
+        detached: false,
+    };
+    let lists = remote.ask_members(overview, None, &request)?.0;
+    let mut rows = request.merge(lists.into_iter().map(|(_, list)| list)).sessions;
+    rows.retain(|row| row.identities.contains(&identity));
+    rows.retain(|row| row.certificate_valid_from.is_none_or(|valid_from| valid_from <= revoked.until));
+    for row in rows.iter().take(NAMED_CLIENTS_MAX) {
+        let verb = if row.certificate_valid_from.is_some() { "cuts off" } else { "may cut off" };
+        let address = row.address.as_deref().unwrap_or_default();
+        let line = format!("This {verb} the client at {address}, with session {}.", row.id.0);
+        print_error_line(Safe(&line).to_string());
+    }
+    if rows.len() > NAMED_CLIENTS_MAX {
+        print_error_line(format!("It also cuts off {} more clients.", rows.len() - NAMED_CLIENTS_MAX));
+    }
+    Ok(())
 }

@@ -171,6 +171,8 @@ def applications(record: Record, lab: Lab) -> None:
         reader.run("confinement.md: " + heading)
     reader.sh("zkd cert renew kafka")
     reader.run("confinement.md: Replace a key without an outage")
+    reader.run("confinement.md: Lift a revocation")
+    assert "revokedClient" not in reader.sh("zkd config list")
     reader.run("confinement.md: Give each operator a certificate")
     for heading in ("Change a setting for the whole ensemble", "Read a setting", "Change the superuser's password"):
         reader.run("shared-settings.md: " + heading)

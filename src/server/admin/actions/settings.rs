@@ -12,7 +12,8 @@ use crate::client::api::{
 };
 use crate::client::overview::Member;
 use crate::config::{
-    CheckedValue, Config, HIDDEN, Key, ProtectionKind, SettingOrigin, SharedSettings, ValueContext, has_secret,
+    CheckedValue, Config, HIDDEN, Key, ProtectionKind, RevokedIdentity, SettingOrigin, SharedSettings, ValueContext,
+    has_secret,
 };
 use crate::database::auth::SettingsInForce;
 use crate::database::pipeline::audit_action;
@@ -240,6 +241,9 @@ fn edit_one(all: &mut SharedSettings, (key, value): (&str, Option<&CheckedValue>
     if is_damaged && (protection != Some(ProtectionKind::Password) || value.is_none()) {
         return Err(ApiError::refused("the shared settings are damaged; repair them with `zkd config password` first"));
     }
+    if protection == Some(ProtectionKind::Revocations) {
+        check_revocation(all, key, value)?;
+    }
     let Some(value) = value else {
         let why = Key::typed(key).err().map(|why| format!(" ({why})")).unwrap_or_default();
         let is_known = all.unset(key) || SharedSettings::can_have(key);
@@ -255,6 +259,34 @@ fn edit_one(all: &mut SharedSettings, (key, value): (&str, Option<&CheckedValue>
         return Err(ApiError::refused(format!("the shared settings may have {max} bytes in all; unset some")));
     }
     Ok(())
+}
+
+/// Only `unset` with its whole key lifts a revocation. So no command that revokes can readmit, whatever its folder or clock says.
+fn check_revocation(all: &SharedSettings, key: &str, value: Option<&CheckedValue>) -> ApiResult<()> {
+    match (all.get(key), value) {
+        (Some(stored), Some(value)) => {
+            let Some(old) = RevokedIdentity::from_text(stored) else { return Ok(()) };
+            if RevokedIdentity::from_text(&value.text).is_some_and(|new| new.covers(&old)) {
+                return Ok(());
+            }
+            Err(ApiError::refused(format!(
+                "nothing was changed, because that would readmit certificates: {key} is {stored}. To lift this revocation, run \
+                 `zkd config unset {key}`"
+            )))
+        }
+        (None, None) => {
+            let start = format!("{key}.");
+            let meant: Vec<_> = all.iter().map(|(other, _)| other).filter(|other| other.starts_with(&start)).collect();
+            if meant.is_empty() {
+                return Ok(());
+            }
+            Err(ApiError::refused(format!(
+                "nothing was changed: there is no {key}; did you mean {}?",
+                meant.join(" or ")
+            )))
+        }
+        (Some(_), None) | (None, Some(_)) => Ok(()),
+    }
 }
 
 pub(super) fn failed(error: impl ToString) -> ApiError {
