@@ -1,19 +1,25 @@
 //! What zkd uses on Linux.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, BufRead, BufReader};
+use std::net::IpAddr;
+use std::os::fd::AsFd;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use nix::sys::socket::getsockopt;
+use nix::sys::socket::sockopt::PeerPidfd;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{
     Advice, CWD, FallocateFlags, OFlags, RenameFlags, fadvise, fallocate, fcntl_getfl, fcntl_setfl, fstatfs,
     renameat_with,
 };
 use rustix::io::retry_on_intr;
-use rustix::process::{Pid, PidfdFlags, Resource, Rlimit, getrlimit, pidfd_open, setpriority_process, setrlimit};
+use rustix::process::{
+    Pid, PidfdFlags, Resource, Rlimit, getrlimit, pidfd_open, setpriority_process, setrlimit, test_kill_process,
+};
 use rustix::rand::{GetRandomFlags, getrandom};
 use thread_priority::{
     NormalThreadSchedulePolicy, ThreadPriority, ThreadSchedulePolicy, set_thread_priority_and_policy, thread_native_id,
@@ -76,6 +82,41 @@ pub(crate) fn keep_little_unsent(socket: &socket2::Socket) {
 /// The address of a local socket that has no file: unix(7).
 pub(crate) fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
+}
+
+/// Whether this process may send signals to the peer of a Unix socket, whose ID is `pid`. False before Linux 6.5, and for a peer
+/// in another PID namespace.
+pub(crate) fn is_signalable_peer(socket: &impl AsFd, pid: i32) -> bool {
+    let (Ok(process), Some(pid)) = (getsockopt(socket, PeerPidfd), Pid::from_raw(pid.max(0))) else { return false };
+    let may_signal = test_kill_process(pid).is_ok();
+    // If the peer still runs afterwards, its ID has not passed to another process.
+    let is_running = poll(&mut [PollFd::new(&process, PollFlags::IN)], Some(&Timespec::default())) == Ok(0);
+    may_signal && is_running
+}
+
+/// The addresses at which TCP sockets of this network namespace listen, each with the ID of its user.
+pub(crate) fn tcp_listeners() -> io::Result<Vec<(std::net::SocketAddr, u32)>> {
+    let mut listeners = Vec::new();
+    // The second file is missing without IPv6.
+    for file in [Some(File::open("/proc/net/tcp")?), File::open("/proc/net/tcp6").ok()].into_iter().flatten() {
+        // The listeners come first, and a busy server has very many other lines.
+        let lines = BufReader::new(file).lines().skip(1);
+        listeners.extend(lines.map_while(|line| parse_listener(&line.ok()?)));
+    }
+    Ok(listeners)
+}
+
+/// Reads a line of `/proc/net/tcp`, if its state is LISTEN. An address consists of 32-bit words in this machine's byte order.
+fn parse_listener(line: &str) -> Option<(std::net::SocketAddr, u32)> {
+    let [_, local, _, "0A", _, _, _, uid, ..] = *line.split_whitespace().collect::<Vec<_>>() else { return None };
+    let (ip, port) = local.split_once(':')?;
+    let words = hex::decode(ip).ok()?;
+    let bytes: Vec<_> = words.as_chunks().0.iter().flat_map(|word| u32::from_be_bytes(*word).to_ne_bytes()).collect();
+    let ip = match <[u8; 4]>::try_from(&*bytes) {
+        Ok(v4) => IpAddr::from(v4),
+        Err(_) => IpAddr::from(<[u8; 16]>::try_from(&*bytes).ok()?),
+    };
+    Some(((ip, u16::from_str_radix(port, 16).ok()?).into(), uid.parse().ok()?))
 }
 
 /// Reads a file below `/proc` or `/sys`. Bytes that are not UTF-8 are replaced.

@@ -57,6 +57,14 @@ pub(crate) fn abstract_address(_: &[u8]) -> io::Result<SocketAddr> {
     Err(needs_linux())
 }
 
+pub(crate) fn is_signalable_peer(_: &impl std::os::fd::AsFd, _: i32) -> bool {
+    false
+}
+
+pub(crate) fn tcp_listeners() -> io::Result<Vec<(std::net::SocketAddr, u32)>> {
+    Err(needs_linux())
+}
+
 pub(crate) fn read_kernel_file(_: impl AsRef<Path>) -> io::Result<String> {
     Err(needs_linux())
 }

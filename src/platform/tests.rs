@@ -23,6 +23,19 @@ macro_rules! tests_of {
             }
 
             #[test]
+            fn sockets_are_attributed_to_their_user_or_to_nobody() {
+                let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+                let own = (listener.local_addr().expect("an address"), rustix::process::geteuid().as_raw());
+                match platform::tcp_listeners() {
+                    Ok(listeners) => assert!(listeners.contains(&own), "{listeners:?}"),
+                    Err(error) => assert_eq!(error.kind(), ErrorKind::Unsupported),
+                }
+                // The kernel reports 0 for a peer in another PID namespace.
+                let (socket, _peer) = std::os::unix::net::UnixStream::pair().expect("sockets");
+                assert!(!platform::is_signalable_peer(&socket, 0));
+            }
+
+            #[test]
             fn a_file_operation_has_its_whole_effect_or_none() {
                 let dir = tempfile::tempdir().expect("a directory");
                 let (one, other) = (dir.path().join("one"), dir.path().join("other"));

@@ -3,5 +3,6 @@
 pub(crate) mod caller_names;
 pub(crate) mod connect;
 pub(crate) mod listen;
+pub(crate) mod local_peer;
 pub(crate) mod resolve;
 pub(crate) mod srv;

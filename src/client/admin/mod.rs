@@ -20,11 +20,12 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 pub use credentials::{Credentials, DIGEST_IN_BASE64};
-pub use url::{ADMIN_PORT, AdminUrl};
+pub use url::{ADMIN_PORT, AdminUrl, HostSocket};
 
 use super::overview::{Endpoint, NoResponse, addresses_of, open};
 use crate::config::{TlsConfig, TlsSettings, is_loopback};
 use crate::security::{ClientTls, Stream, TlsError};
+use crate::sockets::local_peer::{listens_at, root_or_own_user};
 
 /// The response of an admin server that answers only probes so far.
 pub(crate) const LOADING: &str = "the server is loading its data\n";
@@ -318,8 +319,8 @@ async fn exchange(
 }
 
 async fn connect(connector: &Connector, url: &AdminUrl, addresses: &[SocketAddr]) -> Result<Stream, NoResponse> {
-    if let Some(name) = url.host_socket.as_ref().filter(|_| connector.is_host_user)
-        && let Ok(socket) = connect_on_host(name).await
+    if let Some(host_socket) = url.host_socket.as_ref().filter(|_| connector.is_host_user)
+        && let Ok(socket) = connect_on_host(host_socket).await
     {
         return Ok(Stream::Local(Box::new(socket)));
     }
@@ -337,8 +338,13 @@ pub(crate) fn host_socket_address(name: &str) -> std::io::Result<std::os::unix::
 }
 
 /// Fails if the server is on another host, or does not admit this user.
-async fn connect_on_host(name: &str) -> std::io::Result<UnixStream> {
+async fn connect_on_host(HostSocket { name, host, port }: &HostSocket) -> std::io::Result<UnixStream> {
     let mut socket = UnixStream::connect_addr(&host_socket_address(name)?.into()).await?;
+    // Everybody learns the name, and on all other hosts it is free.
+    if root_or_own_user(&socket).is_none() && !listens_at(&socket, &addresses_of(host, *port).await.unwrap_or_default())
+    {
+        return Err(std::io::Error::other("the listener is not the server"));
+    }
     socket.read_u8().await?;
     Ok(socket)
 }

@@ -22,8 +22,19 @@ pub struct AdminUrl {
     pub secure: bool,
     /// `admin.commandURL`, without a slash at its end.
     pub commands: String,
-    /// The name of its socket for root and the server's own user, if that is known.
-    pub host_socket: Option<String>,
+    /// Its socket for root and the server's own user, if that is known.
+    pub host_socket: Option<Box<HostSocket>>,
+}
+
+/// The Unix socket of an admin server.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HostSocket {
+    /// Its name, which is no secret.
+    pub name: String,
+    /// The host of the TCP port that has told the name.
+    pub host: String,
+    /// That port. The user who listens there is the server's user.
+    pub port: u16,
 }
 
 impl AdminUrl {

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::ask::{NoResponse, Reached, ask};
 use super::verdict::judge_named;
 use super::{Absence, Endpoint, KnownMember, Member, MemberInfo, MemberPorts, Overview, Route, Targets};
-use crate::client::admin::{AdminUrl, Connector};
+use crate::client::admin::{AdminUrl, Connector, HostSocket};
 use crate::config::{is_loopback, is_wildcard};
 use crate::replication::peer::Mode;
 use crate::sockets::resolve::locate;
@@ -319,6 +319,12 @@ async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> M
         Err(why) => (Some(why.to_string()), Absence::NotAsked),
     };
     let (info, client, admin) = answer.map_or((None, None, None), |one| (Some(one.info), one.client, one.admin));
+    let told_by = match (&client, &admin) {
+        (Some(endpoint), _) => Some((endpoint.host.clone(), endpoint.port)),
+        (None, url) => url.as_ref().map(|url| (url.host.clone(), url.port)),
+    };
+    let socket_name = info.as_ref().and_then(|info| info.host_socket.clone());
+    let host_socket = socket_name.zip(told_by).map(|(name, (host, port))| Box::new(HostSocket { name, host, port }));
     if let Some(ports) = info.as_ref().and_then(|info| info.ports.as_ref()) {
         all = routes(ports, &host);
     }
@@ -341,7 +347,7 @@ async fn member(connector: &Connector, asked: Asked, known: &[KnownMember]) -> M
     // A caller who names a proxy means it.
     let admin = admin.or_else(|| announced.clone()).map(|url| {
         let is_direct = announced.is_some_and(|announced| announced.port == url.port);
-        AdminUrl { host_socket: info.as_ref().filter(|_| is_direct).and_then(|info| info.host_socket.clone()), ..url }
+        AdminUrl { host_socket: if is_direct { host_socket } else { None }, ..url }
     });
     Member {
         id,

@@ -69,7 +69,7 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
             .map(|zxid| SharingState { zxid: zxid.to_string(), ignored: view.settings.get().sharing.ignored.clone() }),
         protections: Some(sharing.protections.iter().map(|protection| protection.name().to_owned()).collect()),
         unenforced: sharing.warnings().iter().map(|warning| warning.text(|_| false)).collect(),
-        host_socket: view.info.admin_url.as_ref().and_then(|url| url.host_socket.clone()),
+        host_socket: view.info.admin_url.as_ref().and_then(|url| Some(url.host_socket.as_ref()?.name.clone())),
         // A set, because several ports often have the same certificate.
         notices: notices.iter().map(|notice| notice.text(|_| false)).collect::<BTreeSet<_>>(),
         settings: owned(&view.settings.get().settings_to_match()),

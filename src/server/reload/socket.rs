@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 use crate::client::api::ReloadReport;
 use crate::database::pipeline::audit_server;
 use crate::server::admin::ServerView;
+use crate::sockets::local_peer::root_or_own_user;
 use crate::workers::BLOCKING;
 
 const RELOAD: u8 = b'r';
@@ -64,8 +65,7 @@ pub(in crate::server) fn listen(view: ServerView) {
 }
 
 async fn answer(mut stream: UnixStream, view: &ServerView) -> io::Result<()> {
-    let (caller, own) = (stream.peer_cred()?.uid(), rustix::process::geteuid().as_raw());
-    let response = if [0, own].contains(&caller) {
+    let response = if let Some(caller) = root_or_own_user(&stream) {
         let dry_run = match timeout(CALLER_TIMEOUT, stream.read_u8()).await?? {
             RELOAD => false,
             DRY_RUN => true,
@@ -78,6 +78,7 @@ async fn answer(mut stream: UnixStream, view: &ServerView) -> io::Result<()> {
         }
         response
     } else {
+        let own = rustix::process::geteuid().as_raw();
         Err(format!("only root and the server's own user (uid {own}) may reload it by its process id"))
     };
     let line = serde_json::to_string(&response)? + "\n";

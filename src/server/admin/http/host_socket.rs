@@ -19,6 +19,7 @@ use super::port::{Caller, EXHAUSTED_WAIT, HttpHandler, serve_requests};
 use crate::client::admin::host_socket_address;
 use crate::platform::fill_random;
 use crate::security::Stream;
+use crate::sockets::local_peer::root_or_own_user;
 
 /// Opens a socket, and returns it with its name.
 pub(super) fn open() -> io::Result<(net::UnixListener, String)> {
@@ -32,13 +33,13 @@ pub(super) fn open() -> io::Result<(net::UnixListener, String)> {
 
 /// These callers have their own slots, so that others cannot keep them out.
 pub(super) async fn accept(listener: UnixListener, idle: Duration, handler: Arc<impl HttpHandler>) {
-    let (slots, own) = (Arc::<ConnectionSlots>::default(), rustix::process::geteuid().as_raw());
+    let slots = Arc::<ConnectionSlots>::default();
     loop {
         let Ok((mut socket, _)) = listener.accept().await else {
             sleep(EXHAUSTED_WAIT).await;
             continue;
         };
-        let Some(uid) = socket.peer_cred().ok().map(|peer| peer.uid()).filter(|uid| [0, own].contains(uid)) else {
+        let Some(uid) = root_or_own_user(&socket) else {
             continue;
         };
         let (slot, handler, ip) = (slots.take().await, Arc::clone(&handler), Ipv4Addr::LOCALHOST.into());

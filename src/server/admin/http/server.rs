@@ -26,7 +26,7 @@ use super::port::{Caller, HttpHandler, HttpPort, not_allowed, not_found, paramet
 use super::rights::Visitor;
 use super::routes::{AdminRoute, HttpCall, HttpResult, Methods, ROUTES, RouteHandler};
 use super::{HttpError, actions, probes};
-use crate::client::admin::{AdminUrl, LOADING};
+use crate::client::admin::{AdminUrl, HostSocket, LOADING};
 use crate::config::{AdminConfig, ConsoleAccess, HostPort};
 use crate::metrics::Counter;
 use crate::replication::peer::Mode;
@@ -82,7 +82,11 @@ impl AdminServer {
         // Certificates name hosts, so the configured name is better than the address that it was resolved to.
         let host = config.host.as_deref().unwrap_or("::");
         let secure = config.has_tls();
-        let (commands, host_socket) = (config.command_url.clone(), self.host_socket.clone());
+        let commands = config.command_url.clone();
+        let host_socket = self
+            .host_socket
+            .clone()
+            .map(|name| Box::new(HostSocket { name, host: host.to_owned(), port: address.port() }));
         AdminUrl { host: host.to_owned(), port: address.port(), secure, commands, host_socket }
     }
 
