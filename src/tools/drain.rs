@@ -23,7 +23,7 @@ Exits with status 0 when the server may be stopped, and with 1 if it may not.
 
 Example, one step of a rolling restart:
   zkd member drain 2 && ssh zk2 systemctl restart zkd
-  zkd status --wait 60
+  zkd status --wait 60 --only-members
 
 Example, the preStop hook of a pod:
   zkd member drain --server /conf/zoo.cfg --within 20s")]

@@ -20,6 +20,8 @@ pub(super) struct Display {
     pub(super) watch: bool,
     /// The longest time to wait for a healthy ensemble.
     pub(super) wait: Option<Duration>,
+    /// Whether the wait and the exit status disregard warnings about clients.
+    pub(super) only_members: bool,
 }
 
 /// The output of `--json`.
@@ -37,7 +39,8 @@ pub(super) fn run(remote: &Remote, display: Display) -> anyhow::Result<ExitCode>
     loop {
         let mut overview = remote.block_on(collect(&remote.connector, &targets));
         targets.remember(&overview);
-        let is_healthy = overview.verdict.level == Level::Healthy;
+        let level = if display.only_members { overview.level_of_members() } else { overview.verdict.level };
+        let is_healthy = level == Level::Healthy;
         if display.wait.is_some_and(|wait| !is_healthy && began.elapsed() < wait) {
             sleep(WAIT_STEP);
             continue;
@@ -57,7 +60,7 @@ pub(super) fn run(remote: &Remote, display: Display) -> anyhow::Result<ExitCode>
             (false, false) => print_text(&table(&overview)),
         }
         if !display.watch {
-            return Ok(ExitCode::from(exit_code(overview.verdict.level)));
+            return Ok(ExitCode::from(exit_code(level)));
         }
         sleep(WATCH_STEP);
     }

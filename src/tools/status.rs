@@ -41,6 +41,9 @@ pub(crate) struct StatusArgs {
     /// Wait up to DURATION, such as 60s, for the ensemble to become healthy.
     #[arg(long, value_name = "DURATION", value_parser = values::seconds_or_duration)]
     wait: Option<Duration>,
+    /// Do not wait or fail because of a full quota, or data, watches or sequence numbers near their limits. Use it in rolling restarts.
+    #[arg(long, requires = "wait")]
+    only_members: bool,
     /// Override a setting in the configuration file, as for the server; may be repeated.
     #[arg(long = "set", hide = true, value_name = "KEY=VALUE", value_parser = key_value)]
     overrides: Vec<(String, String)>,
@@ -62,7 +65,7 @@ pub(crate) fn run(args: &StatusArgs) -> ExitCode {
             return ExitCode::from(INVOCATION_ERROR);
         }
     };
-    let display = Display { watch: args.watch, wait: args.wait };
+    let display = Display { watch: args.watch, wait: args.wait, only_members: args.only_members };
     let is_plain = args.targets.is_empty() && !remote.json && !args.watch && args.wait.is_none();
     let is_default = !connect.names_server();
     let Some(server) = is_plain.then(|| single_client_port(&connect, &remote)).flatten() else {

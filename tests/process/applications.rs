@@ -192,3 +192,19 @@ fn a_command_changes_only_what_it_names_and_report_covers_the_limits() {
     run("config unset appRule.etl");
     client.create("/jobs/large", &"x".repeat(5000)).unwrap();
 }
+
+#[test]
+fn a_rolling_restart_waits_for_the_members_and_not_for_a_full_quota() {
+    let mut site = Site::start("");
+    site.succeed("app add kafka --path /kafka --max-bytes 9B");
+    let status = |site: &Site, options: &str| site.run_as("admin", &format!("status {options}"));
+    eventually("a warning", || {
+        site.run_as("kafka", "cli create -s /kafka/large 0123456789");
+        said(&status(&site, "--json")).contains("quota").then_some(())
+    });
+    let output = status(&site, "--wait 30 --only-members");
+    assert!(output.status.success() && said(&output).contains("is full"), "{}", said(&output));
+    assert!(!status(&site, "--wait 1").status.success());
+    site.stop(3, Signal::KILL);
+    assert!(!status(&site, "--wait 1 --only-members").status.success());
+}

@@ -23,6 +23,7 @@ pub use verdict::{Level, Verdict};
 
 use super::admin::AdminUrl;
 use crate::config::SharingConfig;
+use crate::metrics::Warning;
 use crate::operations::health::{Liveness, MemberState};
 use crate::replication::peer::Mode;
 use crate::wire::ids::{Sid, Zxid};
@@ -98,6 +99,16 @@ impl Overview {
             info.warnings_without_paths.take().into_iter().for_each(|warnings| info.warnings = warnings);
         }
         self.verdict = verdict::judge_named(&self.members, &self.known);
+    }
+
+    /// The verdict's level without the warnings about what clients store or watch, such as a full quota.
+    #[must_use]
+    pub fn level_of_members(&self) -> Level {
+        let mut members = self.members.clone();
+        for info in members.iter_mut().filter_map(|member| member.info.as_mut()) {
+            info.warnings.retain(|text| !Warning::is_about_clients(text));
+        }
+        verdict::judge_named(&members, &self.known).level
     }
 
     /// The most recent backup that any member knows of.

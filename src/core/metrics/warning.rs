@@ -43,6 +43,19 @@ pub enum Warning {
 }
 
 impl Warning {
+    /// Whether the warning with this [`text`](Self::text) is about what clients store or watch, so that it says nothing about whether
+    /// a member can be restarted. It goes by the text, because that is all that servers report.
+    #[must_use]
+    pub fn is_about_clients(text: &str) -> bool {
+        const STARTS: [&str; 4] = [
+            "uses ",
+            "is running out of sequence numbers",
+            "refuses writes of the application ",
+            "refuses writes of an application ",
+        ];
+        STARTS.iter().any(|start| text.starts_with(start))
+    }
+
     /// A text that continues "Server 1". It names only the znodes for which `may_name` is true.
     pub fn text(&self, may_name: impl Fn(&str) -> bool) -> String {
         let mebibytes = |bytes: &u64| format!("{:.1} MiB", *bytes as f64 / f64::from(1 << 20));
@@ -147,5 +160,29 @@ fn learner_name(learner: &ConnectedLearner) -> String {
     match learner.sid {
         Some(sid) => format!("server {} at {}", sid.0, learner.address),
         None => format!("a server at {}", learner.address),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_warnings_about_usage_are_about_clients() {
+        let text = || "uses a".to_owned();
+        for (warning, expected) in [
+            (Warning::FullQuota { name: text(), path: text() }, true),
+            (Warning::DataNearLimit { percent: 90, max: 1, growing: None }, true),
+            (Warning::WatchesNearLimit { percent: 90, max: 1, client: ([127, 0, 0, 1], 1).into(), paths: 1 }, true),
+            (Warning::ShortOfSequenceNumbers { parent: text() }, true),
+            (Warning::MissingFile { name: text() }, false),
+            (Warning::Repairing { reason: text() }, false),
+            (Warning::RefusesNewCertificate { reason: text() }, false),
+            (Warning::NoRoomForSnapshot, false),
+        ] {
+            for may_name in [false, true] {
+                assert_eq!(Warning::is_about_clients(&warning.text(|_| may_name)), expected, "{warning:?}");
+            }
+        }
     }
 }
