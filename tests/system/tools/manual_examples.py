@@ -164,6 +164,32 @@ def certificates(record: Record, lab: Lab) -> None:
     reader.run("membership.md: Remove a server")
 
 
+def lost_directory(record: Record, lab: Lab) -> None:
+    desk, member = start_with_init(record, lab), Reader(record, lab["zk1"])
+    desk.sh("zkd cli create /app kept")
+    member.run("certificates.md: If you lose the directory")
+    desk.sh("mv zkd-ensemble stolen; sed -i s/zkd-ensemble/stolen/ stolen/clients/admin/client.cfg")
+    stolen = "ZKD_CLIENT_CONFIGURATION=stolen/clients/admin/client.cfg zkd config list &>/dev/null && echo admitted || echo refused"
+    assert desk.sh(stolen) == "refused\n"
+    for step in ("", " (2)", " (3)"):
+        desk.run("certificates.md: Change the CAs" + step)
+    member.run("certificates.md: If you lose the directory (2)")
+    desk.run("certificates.md: Change the CAs (4)")
+    assert desk.sh("zkd cli -quiet get /app") == "kept\n"
+    desk.sh("cat zkd-new/clients/admin/ca.pem >>stolen/clients/admin/ca.pem")
+    assert desk.sh(stolen) == "refused\n"
+
+
+def staging(record: Record, lab: Lab) -> None:
+    production = Reader(record, lab["desk"])
+    production.sh("zkd --set clientPort=2181 --set dataDir=data --set sharedSettings=true --set preAllocSize=64 &>/run/production.log & "
+                  "zkd status --wait 60; zkd cli create /app live; zkd config set superUser=bob; zkd backup production")
+    reader = start_with_init(record, lab)
+    assert "superUser of the source does not apply" in reader.run("backup.md: Clone production into staging")
+    assert reader.sh("zkd cli -quiet get /app") == "live\n"
+    assert "bob" not in reader.sh("zkd config list")
+
+
 def applications(record: Record, lab: Lab) -> None:
     reader = start_with_init(record, lab)
     for heading in ("Add an application", "Add an application (2)", "Try a rule before you enforce it",
@@ -330,8 +356,8 @@ def migration(record: Record, lab: Lab) -> None:
 
 
 # The longest come first.
-PARTS = (migration, operations, applications, recovery_after_init, certificates, tutorial, backups, clients_and_limits, membership,
-         own_ca, recovery, encrypted_backups, one_host)
+PARTS = (lost_directory, migration, operations, applications, recovery_after_init, certificates, tutorial, backups, clients_and_limits,
+         membership, staging, own_ca, recovery, encrypted_backups, one_host)
 # The parts mostly wait.
 PARTS_AT_ONCE = 3
 
