@@ -14,8 +14,8 @@ use crate::apache::{container, migrate, script, script_names, shell};
 use crate::server::hidden_settings;
 use crate::terminal::{INVOCATION_ERROR, exit_code, print_error_line};
 use crate::tools::{
-    backup, bench, init, leader, log, member, probe, rebalance, recover, reload, restore, session, shared_settings,
-    snapshot, status, top, trace, transfer,
+    access, backup, bench, init, leader, log, member, probe, rebalance, recover, reload, restore, session,
+    shared_settings, snapshot, status, top, trace, transfer,
 };
 
 /// A coordination server compatible with Apache ZooKeeper.
@@ -51,6 +51,8 @@ enum Tool {
     Cert(init::cert::CertArgs),
     /// Give applications subtrees of their own, list them, and lock them out.
     App(init::app::AppArgs),
+    /// List the operators, applications and revocations, and the certificates of the connected clients.
+    Access(access::AccessArgs),
     /// Show the ensemble's members and health.
     Status(status::StatusArgs),
     /// Show the ensemble's busiest clients and paths, largest znodes and slow requests.
@@ -142,6 +144,7 @@ fn run_tool(tool: Tool) -> ExitCode {
         Tool::Init(args) => exit_code(init::run(&args)),
         Tool::Cert(args) => exit_code(init::cert::run(&args)),
         Tool::App(args) => exit_code(init::app::run(&args)),
+        Tool::Access(args) => exit_code(access::run(&args)),
         Tool::Config(args) => exit_code(shared_settings::run(&args)),
         Tool::Status(args) => status::run(&args),
         Tool::Top(args) => exit_code(top::run(&args)),

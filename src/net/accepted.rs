@@ -11,10 +11,12 @@ use futures_util::future::Either;
 use socket2::SockRef;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::mpsc;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::ClientContext;
 use super::connection::ConnectionIo;
 use super::connection_group::ConnectionGroup;
+use super::connections::CertificateValidity;
 use super::own_connections::OwnRights;
 use super::word_thread::WordThread;
 use crate::database::pipeline::{ClientConnection, ClientPortKind, logged_in};
@@ -145,6 +147,12 @@ async fn serve_with_tls(
     }
 }
 
+fn validity_of(stream: &Stream) -> Option<CertificateValidity> {
+    let (_, certificate) = X509Certificate::from_der(stream.certificate()?).ok()?;
+    let validity = certificate.validity();
+    Some(CertificateValidity { not_before: validity.not_before.timestamp(), not_after: validity.not_after.timestamp() })
+}
+
 /// Adds the identities of the client's certificate. The database stays locked, so that a revocation either is seen here or finds them.
 fn log_in(context: &ClientContext, connection: &ClientConnection, stream: &Stream) -> io::Result<()> {
     if !stream.is_secure() {
@@ -152,14 +160,14 @@ fn log_in(context: &ClientContext, connection: &ClientConnection, stream: &Strea
     }
     let kind = context.database.read().auth().x509_identity;
     let id = stream.client_id(kind);
-    let not_before = stream.certificate_not_before();
+    let validity = validity_of(stream).unwrap_or_default();
     if id.is_some() {
-        context.connections.note_certificate(connection.id, not_before);
+        context.connections.note_certificate(connection.id, validity);
     }
     let database = context.database.read();
     let (auth, mut identities) = (database.auth(), Vec::new());
     if let Some(id) = id {
-        if auth.refuses_certificate(&id, not_before) {
+        if auth.refuses_certificate(&id, validity.not_before) {
             return Err(io::Error::other(format!(
                 "the certificate of {id} is revoked, or its application was removed"
             )));

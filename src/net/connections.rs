@@ -66,9 +66,17 @@ struct ConnectionTable {
     /// Connections above the limits, with the time they were accepted, ms. They can only take the seat of another: see
     /// [`Connections::seat`].
     surplus: HashMap<ConnectionId, (u64, SeatLimits)>,
-    /// When the certificates of the clients that have one became valid, seconds since 1970. It is not in `ClientConnection`, so
-    /// that other clients do not pay for it.
-    valid_from: HashMap<ConnectionId, i64>,
+    /// Only for the clients that have a certificate. It is not in `ClientConnection`, so that other clients do not pay for it.
+    certificates: HashMap<ConnectionId, CertificateValidity>,
+}
+
+/// When a client's certificate is valid, seconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct CertificateValidity {
+    /// The start, by which a revocation tells certificates apart.
+    pub not_before: i64,
+    /// The end.
+    pub not_after: i64,
 }
 
 /// The connections from one address to one port.
@@ -136,19 +144,18 @@ impl Connections {
         );
     }
 
-    /// Records when the certificate of a connection became valid, by which a revocation tells certificates apart.
-    pub(super) fn note_certificate(&self, connection: ConnectionId, valid_from: i64) {
+    pub(super) fn note_certificate(&self, connection: ConnectionId, validity: CertificateValidity) {
         let mut table = self.table.lock();
         // A connection that has been replaced during its handshake is not removed a second time.
         if table.connections.get(connection).is_some() {
-            table.valid_from.insert(connection, valid_from);
+            table.certificates.insert(connection, validity);
         }
     }
 
-    /// When the certificate of a connection became valid, seconds since 1970.
+    /// When the certificate of a connection is valid.
     #[must_use]
-    pub fn certificate_valid_from(&self, connection: ConnectionId) -> Option<i64> {
-        self.table.lock().valid_from.get(&connection).copied()
+    pub fn certificate_validity(&self, connection: ConnectionId) -> Option<CertificateValidity> {
+        self.table.lock().certificates.get(&connection).copied()
     }
 
     pub(super) fn is_surplus(&self, connection: ConnectionId) -> bool {
@@ -200,7 +207,7 @@ impl Connections {
             return;
         }
         let from = (connection.port_kind, connection.address().ip());
-        table.valid_from.remove(&connection.id);
+        table.certificates.remove(&connection.id);
         let surplus = table.surplus.remove(&connection.id);
         if let Some(used) = table.per_address.get_mut(&from) {
             *if surplus.is_some() { &mut used.surplus } else { &mut used.seated } -= 1;

@@ -23,6 +23,8 @@ use crate::terminal::report_error;
 
 /// The server that is asked if no other is named.
 pub(super) const LOCAL_SERVER: &str = "localhost:2181";
+/// The configuration of the packaged service.
+const PACKAGED_CONFIG: &str = "/etc/zookeeper/conf/zoo.cfg";
 
 /// Each option takes precedence over its environment variable.
 #[derive(Clone, Debug, Default, Args)]
@@ -241,7 +243,10 @@ impl ConnectArgs {
             }
         }
         if files.is_empty() && targets.servers.is_empty() {
-            targets.add(default)?;
+            match self.member_of_this_host() {
+                Some(file) => files.push(file),
+                None => targets.add(default)?,
+            }
         }
         let mut first = None;
         for file in files {
@@ -255,6 +260,17 @@ impl ConnectArgs {
             first.get_or_insert(config);
         }
         Ok((targets, first))
+    }
+
+    /// The configuration of the packaged service, if only its certificates lead to its server, and the user has named no others.
+    fn member_of_this_host(&self) -> Option<PathBuf> {
+        let is_bare = self.client_file().is_none() && matches!(self.tls_stores(), Ok(None));
+        if !is_bare || !rustix::process::geteuid().is_root() {
+            return None;
+        }
+        let file = PathBuf::from(PACKAGED_CONFIG);
+        let config = load(Some(&file), &self.overrides).ok()?;
+        (config.client_port.is_none() && config.tls.client_port.is_some()).then_some(file)
     }
 
     /// The stores that the options name, if they ask for TLS.

@@ -1,5 +1,6 @@
 //! zkd's own subcommands, each with its options, and the code that they share.
 
+pub(crate) mod access;
 mod acl_text;
 pub mod backup;
 pub mod bench;

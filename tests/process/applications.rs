@@ -208,3 +208,34 @@ fn a_rolling_restart_waits_for_the_members_and_not_for_a_full_quota() {
     site.stop(3, Signal::KILL);
     assert!(!status(&site, "--wait 1 --only-members").status.success());
 }
+
+#[test]
+fn one_command_shows_who_can_get_in_and_no_secret() {
+    let site = Site::start("");
+    let deputy = digest_id(b"deputy:secret");
+    for line in ["app add kafka --path /kafka", "cert client stolen", "cert revoke stolen"] {
+        site.succeed(line);
+    }
+    site.succeed(&format!("config set admin.operators=digest:{deputy}"));
+    let _sessions = [site.connect("kafka"), site.connect("kafka")];
+    let list: Value = serde_json::from_slice(&site.run_as("admin", "access --json").stdout).unwrap();
+    let entry = |kind: &str, identity: &str| {
+        let mut entries = list["entries"].as_array().unwrap().iter();
+        let found = entries.find(|entry| entry["kind"] == kind && entry["identity"] == identity);
+        found.unwrap_or_else(|| panic!("no {kind} {identity} in {list}"))
+    };
+    for (kind, identity) in [
+        ("operator", "digest:super"),
+        ("operator", "digest:deputy"),
+        ("operator", "x509:CN=*,OU=operators"),
+        ("application", "x509:CN=kafka"),
+        ("revocation", "x509:CN=stolen"),
+    ] {
+        assert_eq!(entry(kind, identity)["servers"], json!([1, 2, 3]));
+    }
+    let certificate = entry("certificate", "x509:CN=kafka");
+    assert_eq!(certificate["connections"], 2);
+    assert!(certificate["expires"].as_str().unwrap().parse::<jiff::Timestamp>().unwrap() > jiff::Timestamp::now());
+    assert!(!(list.to_string() + &site.succeed("access")).contains(&deputy["deputy:".len()..]));
+    assert!(!site.run_as("kafka", "access").status.success());
+}

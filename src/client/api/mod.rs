@@ -1,6 +1,7 @@
 //! The requests and responses of the admin server's actions, for the server, the tools and the console. docs/admin-api.md describes
 //! their fields.
 
+pub(crate) mod access;
 pub(crate) mod parameters;
 pub(crate) mod rebalance;
 pub(crate) mod sessions;
@@ -86,6 +87,7 @@ requests! {
     "config_unset": UnsetSetting { key: String, dry_run: bool } -> SettingsChanged;
     "config_password": SetPassword { login: String, force: bool, dry_run: bool } -> SettingsChanged;
     "config_adopt": AdoptProtections { keys: Vec<String>, discard: bool, dry_run: bool } -> SettingsChanged;
+    "access_list": ListAccess {} -> access::AccessList;
     "app_list": ListApps {} -> AppList;
     "app_add": AddApp {
         name: String, rule: String, max_znodes: Option<u64>, max_bytes: Option<u64>, rate: Option<u64>, force: bool, dry_run: bool

@@ -72,7 +72,7 @@ LEARNER_METRICS = ("learner_handler_qp_size", "learner_handler_qp_time_ms", "ack
 NEWER_COMMANDS = ("shed_connections", "backup_completed", "connected_sessions", "drain", "history", "info", "leader_move", "member_add",
                   "member_remove", "member_replace", "members", "rebalance", "reload", "resume", "session", "session_close", "sessions",
                   "snapshot_file", "top", "trace", "txn_log", "config_adopt", "config_get", "config_list", "config_password", "config_set", "config_unset",
-                  "app_add", "app_list", "app_remove")
+                  "access_list", "app_add", "app_list", "app_remove")
 # These reset what the others show, so they come last.
 RESET_COMMANDS = ("crst", "connection_stat_reset", "srst", "stat_reset")
 

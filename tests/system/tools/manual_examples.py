@@ -197,6 +197,7 @@ def applications(record: Record, lab: Lab) -> None:
         reader.run("confinement.md: " + heading)
     reader.sh("zkd cert renew kafka")
     reader.run("confinement.md: Replace a key without an outage")
+    assert "revokedClient.kafka" in Reader(record, lab["zk1"]).run("security.md: See who can get in")
     reader.run("confinement.md: Lift a revocation")
     assert "revokedClient" not in reader.sh("zkd config list")
     reader.run("confinement.md: Give each operator a certificate")

@@ -3,6 +3,7 @@
 //!
 //! Actions run on the admin server's only thread, so they must not block. They go on if their caller disconnects.
 
+pub(crate) mod access;
 pub(crate) mod app_usage;
 pub(crate) mod applications;
 pub(crate) mod backup;

@@ -1,5 +1,6 @@
 // Selects the page from the URL, keeps its data up to date, and draws what is around it: links, the verdict, the age of the data,
 // and who is logged in.
+import { accessPage } from "./access.js";
 import { NOBODY, change, session } from "./api.js";
 import { applicationsPage } from "./applications.js";
 import { dataPage } from "./data.js";
@@ -40,6 +41,7 @@ const PAGES = new Map([
   ["events", [eventsPage, "Events"]],
   ["sessions", [sessionsPage, "Sessions"]],
   ["applications", [applicationsPage, "Applications"]],
+  ["access", [accessPage, "Access"]],
   ["data", [dataPage, "Data"]],
   ["trace", [tracePage, "Trace"]],
   ["member", [memberPage, ""]],

@@ -223,6 +223,7 @@ pub(super) static ROUTES: &[AdminRoute] = &[
         Change("settle the protections that it has kept", false),
         act::kept_protections::adopt
     ),
+    action!(ListAccess, Any, Operator, Each, act::access::list),
     action!(ListApps, Any, Operator, Each, act::app_usage::list),
     action!(AddApp, Post, CurrentOperator, Change("add an application", false), act::applications::add),
     action!(RemoveApp, Post, CurrentOperator, Change("remove an application", false), act::applications::remove),

@@ -98,6 +98,8 @@ def an_application_is_shown_against_its_limits(consoles: Consoles, plain: Ensemb
             client.create("/orders", b"12345")
             row = consoles.open(ensemble[1], ALICE, "/applications").page.locator("#applications tbody tr")
             expect(row).to_contain_text(re.compile(r"digest:orders.*enforce.*/orders.*5\sB of 1500M.*1.* of 500"))
+            access = consoles.open(ensemble[1], ALICE, "/access").page.locator("#access tbody")
+            expect(access).to_contain_text(re.compile(r"digest:ordersappRule.orders: enforce /orders.*application.*1, 2, 3"))
 
 
 def everything_works_with_tls_only(consoles: Consoles, plain: Ensemble) -> None:

@@ -110,7 +110,7 @@ fn row(
         member: view.info.my_id.map(|me| me.0),
         address: Some(info.address.to_string()),
         identities,
-        certificate_valid_from: view.connections.certificate_valid_from(connection.id),
+        certificate_valid_from: view.connections.certificate_validity(connection.id).map(|valid| valid.not_before),
         age_ms: Some(u64::try_from(now.wall_ms - info.established_ms).unwrap_or(0)),
         timeout_ms: info.timeout_ms,
         ephemerals: database.tree().num_ephemerals_of(*session),

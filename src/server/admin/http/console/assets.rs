@@ -12,6 +12,7 @@ macro_rules! asset {
 const ASSETS: &[(&str, &str, &str)] = &[
     asset!("index.html", "text/html; charset=utf-8"),
     asset!("console.css", STYLE),
+    asset!("access.js", SCRIPT),
     asset!("acl.js", SCRIPT),
     asset!("actions.js", SCRIPT),
     asset!("api.js", SCRIPT),

@@ -2,7 +2,7 @@
 //! too few connections to have one for each member.
 //!
 //! Each line of the response is a JSON object with `member`, and `progress`, `item`, `result` or `error`. The line `{}` only shows
-//! that this server is alive. A last line with `merged` has the sessions or applications of all members.
+//! that this server is alive. A last line with `merged` has the combined lists of all members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,9 +23,10 @@ use super::super::routes::RouteHandler;
 use super::reports::admin_url;
 use super::{AdminRoute, ApiError, Content, HttpCall, HttpResult, Methods, Rights, Visitor, body, reply};
 use crate::client::admin::{ActionEvent, AdminError, Credentials};
+use crate::client::api::access::AccessList;
 use crate::client::api::parameters::{Parameters, read};
 use crate::client::api::rebalance::RebalancePasses;
-use crate::client::api::{Action, AppList, ListApps, ListSessions, Rebalance};
+use crate::client::api::{Action, AppList, ListAccess, ListApps, ListSessions, Rebalance};
 use crate::client::overview::{Member, Overview};
 
 const HEARTBEAT: Duration = Duration::from_secs(2);
@@ -106,6 +107,10 @@ impl Relay {
         } else if self.route.primary() == ListApps::NAME {
             let merged =
                 AppList::merge(results.into_iter().filter_map(|(_, list)| serde_json::from_value(list.ok()?).ok()));
+            let _gone = self.lines.send(line(&json!({ "merged": merged }))).await;
+        } else if self.route.primary() == ListAccess::NAME {
+            let merged =
+                AccessList::merge(results.into_iter().filter_map(|(_, list)| serde_json::from_value(list.ok()?).ok()));
             let _gone = self.lines.send(line(&json!({ "merged": merged }))).await;
         } else if self.route.primary() == Rebalance::NAME && changes {
             let mut passes = RebalancePasses::default();

@@ -25,7 +25,7 @@ const KINDS: [(char, &str); 6] = [
     ('d', "snapshot snapshot_file txn_log restore shed_connections backup_completed"),
     (
         'o',
-        "sessions session trace session_close leader_move member_add member_remove member_replace drain resume rebalance reload config_list config_get config_set config_unset config_password config_adopt app_list app_add app_remove",
+        "sessions session trace session_close leader_move member_add member_remove member_replace drain resume rebalance reload config_list config_get config_set config_unset config_password config_adopt access_list app_list app_add app_remove",
     ),
     ('u', "/logout /act"),
     ('r', "/children /znode /search /subtree"),

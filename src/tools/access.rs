@@ -1,0 +1,48 @@
+//! `zkd access`: shows who can get in.
+
+use std::process::ExitCode;
+
+use clap::Args;
+
+use super::connect_args::ConnectArgs;
+use crate::client::api::ListAccess;
+use crate::client::api::access::{AccessEntry, AccessList};
+use crate::terminal::safe_text::{Safe, json_document};
+use crate::terminal::{align, print_text};
+
+const COLUMNS: [&str; 6] = ["KIND", "IDENTITY", "SERVERS", "CLIENTS", "EXPIRES", "DETAILS"];
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+    Passwords and their hashes are not shown, and neither are the ACLs of znodes or the users in a JAAS configuration. The exit \
+    status is 1 if a member could not be asked.")]
+pub(crate) struct AccessArgs {
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+pub(crate) fn run(args: &AccessArgs) -> anyhow::Result<ExitCode> {
+    let remote = args.connect.open()?;
+    let overview = remote.overview()?;
+    let (lists, is_complete) = remote.ask_members(&overview, None, &ListAccess {})?;
+    let entries = AccessList::merge(lists.into_iter().map(|(_, list)| list)).entries;
+    let gaps = overview.gaps_in_enforcement();
+    if remote.json {
+        print_text(&json_document(&serde_json::json!({ "entries": entries, "not_enforced": gaps }))?);
+    } else if !entries.is_empty() {
+        let mut rows = vec![COLUMNS.map(str::to_owned).to_vec()];
+        rows.extend(entries.into_iter().map(cells));
+        print_text(&align(&rows));
+        for gap in gaps {
+            print_text(&format!("{}\n", Safe(&gap)));
+        }
+    }
+    Ok(if is_complete { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn cells(entry: AccessEntry) -> Vec<String> {
+    let servers: Vec<_> = entry.servers.iter().map(i64::to_string).collect();
+    let connections = if entry.connections == 0 { String::new() } else { entry.connections.to_string() };
+    let expires = entry.expires.unwrap_or_default();
+    vec![entry.kind.name().to_owned(), entry.identity, servers.join(","), connections, expires, entry.details]
+}
