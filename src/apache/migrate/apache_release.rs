@@ -70,6 +70,18 @@ pub(super) fn differences(release: ApacheRelease, config: &Config) -> Vec<String
     unread.map(|key| format!("Apache before 3.10 ignores {key}, and zkd uses that store")).collect()
 }
 
+/// Says that zkd lets more servers connect than current releases of Apache, and zkd 0.4.0, do with these settings.
+pub(super) fn newcomer_warning(config: &Config) -> Option<String> {
+    let settings = &config.tls.quorum_settings;
+    let verifies_callers = config.tls.quorum && settings.verify_hosts && settings.verify_client_hosts != Some(false);
+    (verifies_callers && settings.reverse_lookups.is_none()).then(|| {
+        "any host with a certificate for its name from the members' CA can join without a vote, and read all data, while Apache \
+         3.9.6 and later also need its IP address in the certificate; if that CA signs for other hosts, add \
+         ssl.quorum.allowReverseDnsLookup=false"
+            .to_owned()
+    })
+}
+
 /// For a server whose release is unknown.
 pub(super) const UNKNOWN_RELEASE_NOTE: &str = "if this is Apache 3.10, zkd has other defaults for the admin server, unused \
     containers and multiRead, and other names for Prometheus; see docs/compatibility.md";
@@ -101,6 +113,16 @@ mod tests {
         for other in ["zookeeper-jute-3.10.0.jar", "zookeeper.jar", "zookeeper-3.10.0.log"] {
             assert_eq!(ApacheRelease::of_jar(other), None, "{other}");
         }
+    }
+
+    #[test]
+    fn the_wider_rule_for_newcomers_is_named_unless_the_file_has_chosen_one() {
+        let stores = "ssl.quorum.keyStore.location=/k.pem\nssl.quorum.trustStore.location=/t.pem\n";
+        let warns =
+            |lines: &str| newcomer_warning(&Config::valid_part("zoo.cfg", &format!("{stores}{lines}"), &[])).is_some();
+        assert!(warns("sslQuorum=true"));
+        assert!(!warns("sslQuorum=true\nssl.quorum.allowReverseDnsLookup=false"));
+        assert!(!warns(""));
     }
 
     #[test]

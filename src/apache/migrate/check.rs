@@ -182,6 +182,7 @@ impl<'a> Takeover<'a> {
         self.check_service(&config, &mut report);
         apache.process.into_iter().for_each(|id| ports::check_admin_port(&config, id, &mut report));
         report.warnings.extend(self.edit_warning().filter(|_| !config.reconfig));
+        report.warnings.extend(apache_release::newcomer_warning(&config));
         let release = ApacheRelease::of(apache);
         match release {
             Some(release) => report.warnings.extend(apache_release::differences(release, &config)),

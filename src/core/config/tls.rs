@@ -270,6 +270,8 @@ pub(super) fn store_type(value: &mut ValueText<'_>) -> ValueResult<Option<StoreT
     use StoreType::{Jks, Pem, Pkcs12};
     match value.text {
         "" => Ok(None),
+        // Releases before 0.5.0 started whatever these keys said. The store itself is reported if it cannot be read.
+        text if text.eq_ignore_ascii_case("BCFKS") && value.setting.name().contains("client.keyStore") => Ok(None),
         text if text.eq_ignore_ascii_case("BCFKS") => expected(NO_BCFKS),
         _ => choice(value, &[("JKS", Jks), ("PEM", Pem), ("PKCS12", Pkcs12)]).map(Some),
     }

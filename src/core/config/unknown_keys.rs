@@ -5,16 +5,18 @@ use super::Config;
 use super::keys::is_unknown;
 
 /// A key is about TLS or logins if one of its words begins with one of these.
-const SECURITY_WORDS: [&str; 17] = [
-    "auth", "cert", "cipher", "digest", "fips", "jaas", "kerberos", "key", "login", "password", "sasl", "secur", "ssl",
-    "super", "tls", "trust", "x509",
+const SECURITY_WORDS: [&str; 19] = [
+    "acl", "https", "auth", "cert", "cipher", "digest", "fips", "jaas", "kerberos", "key", "login", "password", "sasl",
+    "secur", "ssl", "super", "tls", "trust", "x509",
 ];
 
 /// Whether zkd does not know this key or system property, and its name is about TLS or logins.
 #[must_use]
 pub fn is_unknown_security_key(key: &str) -> bool {
     let name = key.strip_prefix("zookeeper.").unwrap_or(key);
-    is_unknown(name) && words(name).iter().any(|word| SECURITY_WORDS.iter().any(|start| word.starts_with(start)))
+    let is_about_security =
+        |word: &String| word != "author" && SECURITY_WORDS.iter().any(|start| word.starts_with(start));
+    is_unknown(name) && words(name).iter().any(is_about_security)
 }
 
 /// Splits `sslQuorum.key_store` into `ssl`, `quorum`, `key` and `store`. Searching the whole name would find "ssl" in `accessLog`.
@@ -49,6 +51,7 @@ mod tests {
             "zookeeper.ssl.keystore.location",
             "metricsProvider.ssl.clientAuth",
             "requireTLS",
+            "skipAcl",
             "quorum.auth.mechanism",
             "enforceOAuthLogin",
         ];
@@ -56,7 +59,7 @@ mod tests {
             assert!(is_unknown_security_key(key), "{key}");
         }
         let known = ["ssl.keyStore.location", "authProvider.7", "zookeeper.sasl.client", "jaasLoginRenew"];
-        let unrelated = ["accessLog", "ttlSeconds", "metricsProvider.numWorkerThreads", "uncertain"];
+        let unrelated = ["accessLog", "ttlSeconds", "metricsProvider.numWorkerThreads", "uncertain", "author"];
         for key in known.into_iter().chain(unrelated) {
             assert!(!is_unknown_security_key(key), "{key}");
         }

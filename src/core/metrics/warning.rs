@@ -34,6 +34,7 @@ pub enum Warning {
     CertificateExpires { seconds_left: i64 },
     KeepsOldCertificate,
     RefusesNewCertificate { reason: String },
+    DistrustsOwnCertificate,
     DamagedSettings { trust: SettingsTrust },
     IgnoresSettings { protections: BTreeSet<ProtectionKind> },
     KeptProtections { protections: BTreeSet<ProtectionKind> },
@@ -148,6 +149,9 @@ impl Warning {
             }
             Self::KeepsOldCertificate => {
                 "cannot read its changed keys or certificates: see its log before a restart".into()
+            }
+            Self::DistrustsOwnCertificate => {
+                "no longer trusts its own certificate, so the next election may fail: correct its ssl.quorum trust stores".into()
             }
             Self::RefusesNewCertificate { reason } => {
                 format!("does not use its new certificate, but would after a restart ({reason})")

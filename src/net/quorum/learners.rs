@@ -199,8 +199,8 @@ fn warn_if_unknown(info: &LearnerInfo, from: SocketAddr, certificate_for: Option
             %from,
             certificate_for,
             "a connecting learner is not in this server's configuration; it may receive the whole database. If you do not \
-             recognize it, use a firewall to restrict the port to the ensemble's servers, or set sslQuorum or \
-             quorum.auth.serverRequireSasl"
+             recognize it, use a firewall to restrict the port to the ensemble's servers, or demand a certificate \
+             (sslQuorum, with a CA only for members) or a login (quorum.auth.serverRequireSasl)"
         );
     }
 }

@@ -25,6 +25,7 @@ mod verifier;
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use parking_lot::RwLock;
 use rustls::pki_types::{ServerName, UnixTime};
@@ -86,6 +87,10 @@ pub struct Tls {
     files: WatchedFiles,
     /// Why the files are not in use, if they have changed.
     unused: RwLock<Option<Warning>>,
+    /// Whether this member trusted its own certificates at its start. Some never do, because they list only the others'.
+    trusted_itself: bool,
+    /// Whether changed files have ended that. Open connections go on, so it would show only at the next election.
+    distrusts_itself: AtomicBool,
     /// `None` if revoked certificates are accepted.
     revocation: Option<RevocationChecks>,
 }
@@ -160,6 +165,8 @@ impl Tls {
             current: RwLock::new(current),
             files,
             unused: RwLock::default(),
+            trusted_itself: purpose == Purpose::Servers && own_certificates::trusts_itself(settings),
+            distrusts_itself: AtomicBool::new(false),
             revocation,
         })
     }
@@ -177,6 +184,7 @@ impl Tls {
         left.map(|seconds_left| Warning::CertificateExpires { seconds_left })
             .into_iter()
             .chain(self.unused.read().clone())
+            .chain(self.distrusts_itself.load(Relaxed).then_some(Warning::DistrustsOwnCertificate))
             .collect()
     }
 
@@ -193,6 +201,8 @@ impl Tls {
             }
             key_stores::log_warnings(&configs.warnings);
             *self.current.write() = configs;
+            self.distrusts_itself
+                .store(self.trusted_itself && !own_certificates::trusts_itself(&self.settings), Relaxed);
             Ok(())
         });
         let has_failed = self.files.has_failed();

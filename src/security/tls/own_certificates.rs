@@ -50,6 +50,12 @@ pub fn own_certificate_problems(config: &TlsConfig) -> Vec<String> {
     problems
 }
 
+/// Whether a member's trust stores have the CAs of its own certificates, as they do if all members have the same stores.
+pub(super) fn trusts_itself(settings: &TlsSettings) -> bool {
+    let is_untrusted = |shown_by| fault(settings, shown_by).is_some_and(|fault| fault.is_untrusted());
+    !is_untrusted(ShownBy::Server) && (settings.client_auth == ClientAuth::None || !is_untrusted(ShownBy::Client))
+}
+
 /// The key store with the certificate that a member presents in this role, and the trust store by which the others verify it.
 fn quorum_store_names(settings: &TlsSettings, shown_by: ShownBy) -> (&'static str, &'static str) {
     let is_used = |store: &StoreConfig| shown_by == ShownBy::Client && store.location.is_some();

@@ -123,6 +123,30 @@ fn the_certificate_for_connecting_is_announced_to_expire_and_is_reloaded_unless_
 }
 
 #[test]
+fn a_changed_trust_store_without_the_members_own_ca_is_reported() {
+    let stores = TwoDirections::new(for_accepting(), for_connecting());
+    let path = |store: &crate::config::StoreConfig| store.location.as_ref().expect("a file").path.clone();
+    let incoming = path(&stores.settings.server_trust_store);
+    let right = fs::read_to_string(&incoming).expect("readable");
+    // Twice, so that the change shows even if the times are coarse.
+    let wrong = fs::read_to_string(path(&stores.settings.trust_store)).expect("readable").repeat(2);
+    let tls = servers(&stores.settings);
+    let peers = PeerDemands::new(&stores.for_members(), Vec::new());
+
+    fs::write(&incoming, &wrong).expect("written");
+    tls.reload(&peers);
+    assert_eq!(tls.notices(0), [Warning::DistrustsOwnCertificate]);
+    let trusting_only_others = servers(&stores.settings);
+    fs::write(&incoming, wrong.repeat(2)).expect("written");
+    trusting_only_others.reload(&peers);
+    assert_eq!(trusting_only_others.notices(0), []);
+
+    fs::write(&incoming, right).expect("written");
+    tls.reload(&peers);
+    assert_eq!(tls.notices(0), []);
+}
+
+#[test]
 fn the_check_names_the_store_with_the_wrong_certificate() {
     let right = TwoDirections::new(for_accepting(), for_connecting());
     assert_eq!(own_certificate_problems(&right.for_members()), [""; 0]);
