@@ -224,7 +224,7 @@ fn get(key: &str, member: Option<i64>, connect: &ConnectArgs) -> anyhow::Result<
         is_hidden |= shown.hidden;
         all.entry(shown.setting.value).or_default().extend(id);
     }
-    ensure!(!is_hidden, "{key} is set, but its value is a secret");
+    ensure!(!is_hidden, "{key} is set, but its value is a secret or contains one; `zkd config list` shows the rest");
     let describe = |(value, ids): (&Option<String>, &Vec<i64>)| {
         format!("{} on {}", value.as_deref().unwrap_or("not set"), server_names(ids))
     };
@@ -251,6 +251,8 @@ fn list(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
         for mut one in list.settings {
             // 0.3.0 shows the hash in a rate limit.
             one.value.take_if(|value| has_secret(&one.key, value));
+            // It adds nothing then, and would set this member apart from those of 0.4.0.
+            one.redacted.take_if(|redacted| redacted == HIDDEN);
             all.entry(one).or_default().extend(id);
         }
     }
@@ -267,5 +269,6 @@ fn list(connect: &ConnectArgs) -> anyhow::Result<ExitCode> {
 
 fn cells(SettingRow { setting, servers }: SettingRow) -> Vec<String> {
     let servers = servers.iter().map(i64::to_string).collect::<Vec<_>>().join(",");
-    vec![setting.key, setting.value.unwrap_or_else(|| HIDDEN.to_owned()), setting.origin.name().to_owned(), servers]
+    let value = setting.value.or(setting.redacted).unwrap_or_else(|| HIDDEN.to_owned());
+    vec![setting.key, value, setting.origin.name().to_owned(), servers]
 }

@@ -247,6 +247,23 @@ fn a_script_gets_one_value_or_none() {
 }
 
 #[test]
+fn the_names_of_operators_can_be_read_and_their_hashes_cannot() {
+    let server = Server::standalone(&lines());
+    let config = |line: &str| run(&server, "old", &format!("config {line}"));
+    config("set admin.operators=x509:CN=bob").unwrap();
+    assert_eq!(config("get admin.operators").unwrap(), "x509:CN=bob");
+    assert!(config("list").unwrap().contains("admin.operators x509:CN=bob shared"));
+
+    let hash = &digest_id(b"ann:secret")[4..];
+    config(&format!("set admin.operators=x509:CN=bob,digest:ann:{hash}")).unwrap();
+    let refusal = config("get admin.operators").unwrap_err();
+    let list = config("list").unwrap();
+    assert!(list.contains("admin.operators x509:CN=bob,digest:ann:(hidden) shared"), "{list}");
+    let json = config("list --json").unwrap();
+    assert!(![refusal, list, json].concat().contains(&hash[..8]));
+}
+
+#[test]
 fn a_change_shows_both_values_and_is_recorded_with_its_operator() {
     let mut server = Server::standalone(&(lines() + "audit.enable=true\nmaxCnxns=77\n"));
     let hash = &digest_id(b"ann:secret")[4..];
@@ -257,8 +274,9 @@ fn a_change_shows_both_values_and_is_recorded_with_its_operator() {
         ("set maxCnxns=99", "maxCnxns: 88 -> 99"),
         ("unset maxCnxns", "maxCnxns: 99 -> 77 (zoo.cfg)"),
         ("set unreadAnswersMaxBytes=100M", "unreadAnswersMaxBytes: (not set) -> 100M"),
-        (&format!("set admin.operators=digest:ann:{hash}"), "admin.operators: (not set) -> (hidden)"),
-        ("unset admin.operators", "admin.operators: (hidden) -> (not set)"),
+        ("set admin.operators=x509:CN=bob", "admin.operators: (not set) -> x509:CN=bob"),
+        (&format!("set admin.operators=digest:ann:{hash}"), "admin.operators: x509:CN=bob -> digest:ann:(hidden)"),
+        ("unset admin.operators", "admin.operators: digest:ann:(hidden) -> (not set)"),
     ] {
         said += &run(&server, "old", &format!("config {line}")).unwrap();
         assert!(said.ends_with(change), "{said}");
@@ -274,7 +292,7 @@ fn a_change_shows_both_values_and_is_recorded_with_its_operator() {
     server.stop();
     let log = server.log();
     let is_recorded = |line: &str| line.contains("user=super") && line.contains("key=maxCnxns&old=88&new=99");
-    assert!(log.lines().any(is_recorded) && log.contains("key=appRule.orders&new=%28hidden%29"), "{log}");
+    assert!(log.lines().any(is_recorded) && log.contains("key=appRule.orders&new=path%3D%2Forders"), "{log}");
     assert!(![said, events, log].concat().contains(&hash[..8]));
 }
 

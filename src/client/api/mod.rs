@@ -206,6 +206,9 @@ pub(crate) struct ListedSetting {
     pub(crate) key: String,
     /// `None` for a secret, and if there is no value.
     pub(crate) value: Option<String>,
+    /// A value that has secrets, with `(hidden)` in their place. It is apart from `value`, which a script may write back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) redacted: Option<String>,
     pub(crate) origin: SettingOrigin,
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::client_name::identity;
 use super::values::{Expected, ValueResult, ValueText, expected, znode_path};
-use super::{ApplicationConfig, Secret, Setting, SettingSource, ValueContext};
+use super::{ApplicationConfig, Secret, Setting, SettingSource, ValueContext, identity_name};
 use crate::wire::path;
 
 const RULE_SYNTAX: &str = "subtrees and who may use them, for example `path=/kafka read=/shared for x509:CN=kafka`";
@@ -96,8 +96,7 @@ impl AppRule {
     /// The identity without the hash of a password.
     #[must_use]
     pub fn user(&self) -> String {
-        let name = self.id.split_once(':').filter(|_| self.scheme == "digest").map_or(&*self.id, |(name, _)| name);
-        format!("{}:{name}", self.scheme)
+        identity_name(&self.scheme, &self.id)
     }
 }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::dynamic_file::{DYNAMIC_FILE, LISTEN_ON_ALL};
 use super::{
     AcceptedLogins, Config, DynamicConfig, HIDDEN, Key, NoteLevel, OwnLogin, Setting, SettingSource, ValueContext,
-    has_secret, keys,
+    keys, without_secrets,
 };
 
 /// What a reload changes, or would change.
@@ -22,7 +22,7 @@ pub struct ConfigChanges {
     pub warnings: Vec<String>,
 }
 
-/// A setting whose value differs. A value is `None` if the key is not set, and `(hidden)` if it is a secret.
+/// A setting whose value differs. A value is `None` if the key is not set, and has `(hidden)` in place of a secret.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SettingChange {
     /// The key, or the name of an entry in the JAAS configuration.
@@ -35,7 +35,7 @@ pub struct SettingChange {
 
 impl SettingChange {
     fn new(key: &str, old: Option<&str>, new: Option<&str>) -> Self {
-        let shown = |value: &str| if has_secret(key, value) { HIDDEN } else { value }.to_owned();
+        let shown = |value: &str| without_secrets(key, value);
         Self { key: key.to_owned(), old: old.map(shown), new: new.map(shown) }
     }
 

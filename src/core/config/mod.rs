@@ -71,7 +71,7 @@ pub use overrides::{
 pub use properties::{escaped_value, parse_properties};
 pub use protections::ProtectionKind;
 pub use rate_limit::{LimitedClients, RateLimitRule};
-pub use redaction::{HIDDEN, has_secret};
+pub use redaction::{HIDDEN, has_secret, identity_name, without_secrets};
 pub use reloadable::{CurrentValue, Reloadable};
 pub use row::{InApache, Key, KeyDefault, MatchBy};
 pub use sasl::{AcceptedLogins, OwnLogin, SaslCredentials, UserPasswords, path_of_url};
@@ -226,8 +226,9 @@ impl Setting {
         }
     }
 
+    /// Stricter than [`has_secret`]: the value may be invalid, and `initial_configuration` needs no login.
     fn is_secret(&self) -> bool {
-        has_secret(&self.key, &self.value)
+        redaction::may_have_secret(&self.key, &self.value)
     }
 }
 

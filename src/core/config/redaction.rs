@@ -1,6 +1,7 @@
-//! Hides secrets in the settings that operators can read back with `initial_configuration` and `system_properties`.
+//! Decides which parts of a setting are secrets, and hides them in logs, reports, `initial_configuration` and `system_properties`.
 
-use super::{Config, Setting, SettingSource, is_toml, keys};
+use super::values::ValueText;
+use super::{AppRule, CheckedValue, Config, Key, Setting, SettingSource, ValueContext, client_name, is_toml, keys};
 
 /// The replacement for a secret.
 pub const HIDDEN: &str = "(hidden)";
@@ -64,9 +65,66 @@ impl Config {
     }
 }
 
-/// Whether logs and reports must hide a value: its key is secret, or it names a digest user with a hash or a password.
+/// An identity as operators may see it. A digest ID is `USER:HASH`, and only the hash is a secret.
+#[must_use]
+pub fn identity_name(scheme: &str, id: &str) -> String {
+    let name = id.strip_suffix(secret_part(scheme, id)).unwrap_or(id);
+    format!("{scheme}:{name}")
+}
+
+/// The `:HASH` at the end of a digest ID. It is empty for other IDs.
+fn secret_part<'a>(scheme: &str, id: &'a str) -> &'a str {
+    match id.find(':') {
+        Some(colon) if scheme == "digest" => &id[colon..],
+        Some(_) | None => "",
+    }
+}
+
+/// The schemes and IDs in a valid list of operators or a valid rule.
+fn identities_in(key: &str, value: &str) -> Option<Vec<(String, String)>> {
+    let identities = match Key::find(key)?.name() {
+        "admin.operators" => {
+            let setting = Setting::new(SettingSource::CommandLine, key, value);
+            client_name::operators(&mut ValueText::new(&setting, ValueContext::default())).ok()?
+        }
+        "appRule.NAME" => {
+            let rule = AppRule::parse(value).ok()?;
+            vec![(rule.scheme, rule.id)]
+        }
+        _ => return None,
+    };
+    // A mistyped value can have a password anywhere, also in what is read as a name.
+    CheckedValue::new(key, value, ValueContext::default()).ok()?;
+    Some(identities)
+}
+
+/// A value as operators may see it: names stay, and each secret is replaced with [`HIDDEN`].
+#[must_use]
+pub fn without_secrets(key: &str, value: &str) -> String {
+    let Some(identities) = identities_in(key, value) else {
+        return if may_have_secret(key, value) { HIDDEN } else { value }.to_owned();
+    };
+    let mut shown = value.to_owned();
+    for (scheme, id) in &identities {
+        let secret = secret_part(scheme, id);
+        if !secret.is_empty() {
+            shown = shown.replace(secret, &format!(":{HIDDEN}"));
+        }
+    }
+    shown
+}
+
+/// Whether [`without_secrets`] hides any part of this value.
 #[must_use]
 pub fn has_secret(key: &str, value: &str) -> bool {
+    match identities_in(key, value) {
+        Some(identities) => identities.iter().any(|(scheme, id)| !secret_part(scheme, id).is_empty()),
+        None => may_have_secret(key, value),
+    }
+}
+
+/// Whether a value that has not been parsed must be hidden: its key is secret, or it names a digest user with a hash or a password.
+pub(super) fn may_have_secret(key: &str, value: &str) -> bool {
     keys::is_secret(key)
         || value
             .to_ascii_lowercase()
@@ -78,6 +136,34 @@ pub fn has_secret(key: &str, value: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_are_shown_and_hashes_are_not() {
+        let hash = "oesAybBun9icKJjQSTRN8OBueSc=";
+        for (key, value, shown) in [
+            ("admin.operators", "x509:CN=ann,O=Acme, ip:10.0.0.0/8", "x509:CN=ann,O=Acme, ip:10.0.0.0/8"),
+            ("admin.operators", "x509:CN=ann,digest:bob:HASH", "x509:CN=ann,digest:bob:(hidden)"),
+            ("admin.operators", "Digest: a,b:HASH", "Digest: a,b:(hidden)"),
+            ("admin.operators", "digest:bob:password", HIDDEN),
+            ("admin.operators", "x509:CN=ann,bob:password", HIDDEN),
+            ("admin.operators", "x509:CN=ann digest:bob:HASH", HIDDEN),
+            ("appRule.a", "path=/a for sasl:a", "path=/a for sasl:a"),
+            ("appRule.a", "path=/a for digest:a:HASH", "path=/a for digest:a:(hidden)"),
+            ("appRule.a", "path=/a for sasl:a:HASH", HIDDEN),
+            ("DigestAuthenticationProvider.superDigest", "super:HASH", HIDDEN),
+            ("maxCnxns", "7", "7"),
+        ] {
+            let value = value.replace("HASH", hash);
+            assert_eq!(without_secrets(key, &value), shown, "{value}");
+            assert_eq!(has_secret(key, &value), shown.contains(HIDDEN), "{value}");
+        }
+    }
+
+    #[test]
+    fn what_needs_no_login_names_no_operator() {
+        let config = Config::parse("zoo.cfg", "dataDir=/d\nadmin.operators=x509:CN=ann\n", &[]).unwrap();
+        assert_eq!(config.shown_text, "dataDir=/d\nadmin.operators=(hidden)\n");
+    }
 
     #[test]
     fn secrets_are_hidden() {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::RestoreTarget;
-use crate::config::{HIDDEN, SharedSettings, has_secret};
+use crate::config::{SharedSettings, without_secrets};
 use crate::database::auth::{FoundSettings, Kinship, ProtectionChoice, SavedSettings};
 use crate::database::pipeline::Database;
 use crate::database::storage::disk::read_if_exists;
@@ -159,6 +159,6 @@ fn describe_changes(before: &SharedSettings, restored: &SharedSettings, result: 
     lines
 }
 
-fn shown<'a>(settings: &'a SharedSettings, key: &str) -> &'a str {
-    settings.get(key).map_or("(not set)", |value| if has_secret(key, value) { HIDDEN } else { value })
+fn shown(settings: &SharedSettings, key: &str) -> String {
+    settings.get(key).map_or_else(|| "(not set)".to_owned(), |value| without_secrets(key, value))
 }

@@ -8,7 +8,7 @@ use super::sessions::connected_here;
 use super::{ActionCall, ApiResult};
 use crate::client::api::ListAccess;
 use crate::client::api::access::{AccessEntry, AccessKind, AccessList};
-use crate::config::{Config, SharedSettings};
+use crate::config::{Config, SharedSettings, identity_name};
 use crate::metrics::SettingsTrust;
 use crate::server::admin::view::ServerView;
 
@@ -45,16 +45,10 @@ fn operator(identity: &str, source: &str) -> AccessEntry {
     AccessEntry::new(AccessKind::Operator, identity.to_owned(), source.to_owned())
 }
 
-/// A digest ID is `USER:HASH`, and the hash is a secret.
-fn without_hash(scheme: &str, id: &str) -> String {
-    let name = if scheme == "digest" { id.split(':').next().unwrap_or_default() } else { id };
-    format!("{scheme}:{name}")
-}
-
 fn operators(config: &Config) -> Vec<AccessEntry> {
     let mut all = Vec::new();
     if let Some(digest) = &config.super_digest {
-        all.push(operator(&without_hash("digest", digest), SharedSettings::SUPER_DIGEST));
+        all.push(operator(&identity_name("digest", digest), SharedSettings::SUPER_DIGEST));
     }
     if let Some(id) = &config.x509_super
         && !id.is_empty()
@@ -71,7 +65,7 @@ fn operators(config: &Config) -> Vec<AccessEntry> {
         all.push(operator("sasl:super", "SASLAuthenticationProvider.superPassword"));
     }
     for (scheme, id) in &config.admin.operators {
-        all.push(operator(&without_hash(scheme, id), "admin.operators"));
+        all.push(operator(&identity_name(scheme, id), "admin.operators"));
     }
     if all.is_empty() {
         all.push(operator(

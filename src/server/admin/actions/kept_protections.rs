@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::settings::{audit_change, await_members, failed, layers, report_change};
 use super::{ActionCall, ApiError, ApiResult};
 use crate::client::api::{AdoptProtections, SettingsChanged};
-use crate::config::{HIDDEN, SharedSettings, has_secret};
+use crate::config::{SharedSettings, without_secrets};
 use crate::server::admin::settings_store::{EditedSettings, SettingsEdit};
 use crate::server::admin::workers::ADMIN_WORK;
 
@@ -46,6 +46,7 @@ pub(in super::super) async fn adopt(call: &ActionCall, request: AdoptProtections
     let mut lines = Vec::new();
     for key in old.differences(&new) {
         let (before, after) = (shown(&old, key), shown(&new, key));
+        let (before, after) = (before.as_deref(), after.as_deref());
         let verb = if dry_run { "Would store" } else { "Stored" };
         lines.push(format!("{verb} {key}: {} -> {}", before.unwrap_or(NOT_SET), after.unwrap_or(NOT_SET)));
         if !dry_run {
@@ -58,7 +59,8 @@ pub(in super::super) async fn adopt(call: &ActionCall, request: AdoptProtections
     await_members(call).await;
     let stored = new.only_protections();
     for key in stored.differences(&kept) {
-        let (theirs, own) = (shown(&stored, key).unwrap_or(NOT_SET), shown(&kept, key).unwrap_or(NOT_SET));
+        let (theirs, own) = (shown(&stored, key), shown(&kept, key));
+        let (theirs, own) = (theirs.as_deref().unwrap_or(NOT_SET), own.as_deref().unwrap_or(NOT_SET));
         lines.push(format!("{key} still differs: {theirs} in the ensemble, {own} on this member."));
     }
     if stored != kept {
@@ -72,6 +74,6 @@ pub(in super::super) async fn adopt(call: &ActionCall, request: AdoptProtections
 
 const NOT_SET: &str = "(not set)";
 
-fn shown<'a>(settings: &'a SharedSettings, key: &str) -> Option<&'a str> {
-    settings.get(key).map(|value| if has_secret(key, value) { HIDDEN } else { value })
+fn shown(settings: &SharedSettings, key: &str) -> Option<String> {
+    settings.get(key).map(|value| without_secrets(key, value))
 }

@@ -12,8 +12,8 @@ use crate::client::api::{
 };
 use crate::client::overview::Member;
 use crate::config::{
-    CheckedValue, Config, HIDDEN, Key, ProtectionKind, RevokedIdentity, SettingOrigin, SharedSettings, ValueContext,
-    has_secret,
+    CheckedValue, Config, Key, ProtectionKind, RevokedIdentity, SettingOrigin, SharedSettings, ValueContext,
+    has_secret, without_secrets,
 };
 use crate::database::auth::SettingsInForce;
 use crate::database::pipeline::audit_action;
@@ -39,8 +39,12 @@ pub(super) async fn layers(call: &ActionCall) -> ApiResult<(Config, SettingsInFo
 fn shown(config: &Config, key: &str) -> ShownSetting {
     let (value, origin) = config.value(key).unzip();
     let hidden = value.as_ref().is_some_and(|value| has_secret(key, value));
-    let (value, origin) = (value.filter(|_| !hidden), origin.unwrap_or(SettingOrigin::Default));
-    ShownSetting { setting: ListedSetting { key: key.to_owned(), value, origin }, hidden }
+    let (value, redacted) = match value {
+        Some(value) if hidden => (None, Some(without_secrets(key, &value))),
+        value => (value, None),
+    };
+    let origin = origin.unwrap_or(SettingOrigin::Default);
+    ShownSetting { setting: ListedSetting { key: key.to_owned(), value, redacted, origin }, hidden }
 }
 
 /// With `own`, it lists the lines for a new member's file: without the shared settings, but with no retired password.
@@ -146,7 +150,7 @@ pub(super) async fn change(
     let (warnings, value) = value.map_or_else(Default::default, |value| (value.warnings, Some(value.text)));
     let [old, new] = [&old, &value].map(|shared| {
         let (text, origin) = shared.clone().map(|text| (text, SettingOrigin::Shared)).or_else(|| own.clone())?;
-        Some((if has_secret(key, &text) { HIDDEN.to_owned() } else { text }, origin))
+        Some((without_secrets(key, &text), origin))
     });
     let values = format!("{key}: {} -> {}", describe(call, old.as_ref()), describe(call, new.as_ref()));
     let [old, new] = [old, new].map(|value| value.map(|(text, _)| text));
