@@ -61,7 +61,7 @@ enum SettingsCommand {
         /// The value, as in zoo.cfg.
         #[arg(allow_negative_numbers = true)]
         value: Option<String>,
-        /// Proceed even if a member is down or would ignore the setting, or if a value of sessionSecret is dropped.
+        /// Proceed even if a member is down, would ignore the setting or be locked out by it, or if a value of sessionSecret is dropped.
         #[arg(long)]
         force: bool,
         #[command(flatten)]

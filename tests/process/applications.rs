@@ -239,3 +239,35 @@ fn one_command_shows_who_can_get_in_and_no_secret() {
     assert!(!(list.to_string() + &site.succeed("access")).contains(&deputy["deputy:".len()..]));
     assert!(!site.run_as("kafka", "access").status.success());
 }
+
+#[test]
+fn a_members_own_certificate_is_locked_out_only_by_force() {
+    let site = Site::start("");
+    let as_root = |id: u8| {
+        let mut get = site
+            .command_as("admin", &format!("config get maxClientCnxns --member {id} --server installed/{id}/zoo.cfg"));
+        get.env_remove("ZKD_CLIENT_CONFIGURATION").output().unwrap()
+    };
+    for id in 1..=3 {
+        let identity = format!("x509:CN=server-{id},OU=servers");
+        site.succeed(&format!("app add host{id} --path /host{id} --identity {identity}"));
+        for line in [format!("app remove host{id}"), format!("cert revoke {identity}")] {
+            let output = site.run_as("admin", &line);
+            let reason = format!("Server {id} has the identity {identity}");
+            assert!(!output.status.success() && said(&output).contains(&reason), "{line}: {}", said(&output));
+        }
+        let output = as_root(id);
+        assert!(output.status.success(), "{}", said(&output));
+    }
+
+    // Neither a member's earlier certificates nor those of a former member are in use.
+    let earlier = "2001-01-01T00:00:00Z for x509:CN=server-1,OU=servers";
+    let output =
+        site.command_as("admin", "config set").arg(format!("revokedClient.earlier={earlier}")).output().unwrap();
+    assert!(output.status.success(), "{}", said(&output));
+    site.succeed("cert revoke x509:CN=server-4,OU=servers");
+    assert!(as_root(1).status.success());
+
+    assert!(site.succeed("app remove host3 --force").contains("Server 3 has the identity"));
+    assert!(!as_root(3).status.success());
+}

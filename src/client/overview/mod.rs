@@ -26,6 +26,7 @@ use crate::config::SharingConfig;
 use crate::metrics::Warning;
 use crate::operations::health::{Liveness, MemberState};
 use crate::replication::peer::Mode;
+use crate::security::tls::OwnCertificate;
 use crate::wire::ids::{Sid, Zxid};
 
 /// The state of an ensemble or of a standalone server.
@@ -204,6 +205,10 @@ pub struct MemberInfo {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(skip))]
     pub host_socket: Option<String>,
+    /// The certificates with which root on its host, and the member itself, connect to the members. 0.4.0 does not report them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    #[cfg_attr(test, ts(skip))]
+    pub certificates: BTreeSet<OwnCertificate>,
     /// As in `srvr`.
     #[cfg_attr(test, ts(as = "String"))]
     pub role: Mode,

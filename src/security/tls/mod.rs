@@ -36,7 +36,7 @@ pub use self::client_tls::{ClientTls, is_not_tls, is_tls_error};
 use self::config::{Configs, OutgoingConfig};
 pub use self::handshake_errors::explain_for_user;
 pub(crate) use self::handshake_errors::{certificate_fault, explain_for_client, is_refusal};
-pub use self::own_certificates::{own_certificate_problems, own_host_problem};
+pub use self::own_certificates::{OwnCertificate, own_certificate_problems, own_host_problem};
 pub use self::quorum_tls::QuorumTls;
 use self::renewal::Objection;
 pub use self::renewal::PeerDemands;
@@ -47,7 +47,7 @@ pub use self::stream::{SecureStream, Stream};
 pub use self::tls_mode::TlsMode;
 use self::verifier::CertificateVerifier;
 use super::watched_files::WatchedFiles;
-use crate::config::{ClientAuth, ConfiguredFile, TlsSettings};
+use crate::config::{ClientAuth, ClientIdentity, ConfiguredFile, TlsSettings};
 use crate::metrics::Warning;
 
 /// How long before a certificate's expiry operators are told, seconds.
@@ -175,6 +175,13 @@ impl Tls {
     #[must_use]
     pub fn expiry_s(&self) -> Option<i64> {
         self.current.read().expiry_s
+    }
+
+    /// The certificates that this side can present as a client.
+    pub(crate) fn outgoing_certificates(&self, kind: ClientIdentity) -> Vec<OwnCertificate> {
+        let current = self.current.read();
+        let keys = current.client_keys.as_ref().unwrap_or(&current.keys);
+        keys.chains().filter_map(|chain| OwnCertificate::read(chain.first()?, kind)).collect()
     }
 
     /// What operators should know at this time, in seconds since 1970.

@@ -3,16 +3,35 @@
 use std::net::IpAddr;
 
 use rustls::pki_types::UnixTime;
+use serde::{Deserialize, Serialize};
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::caller_check::CallerCheck;
-use super::certificate_names::{hosts, is_for_host};
+use super::certificate_names::{client_id, hosts, is_for_host};
 use super::certificate_path::{CertificateFault, ShownBy, TrustAnchors};
 use super::config::provider;
 use super::key_selection::StoredKeys;
 use super::key_stores::{read_key_store, read_trust_store};
-use crate::config::{ClientAuth, StoreConfig, TlsConfig, TlsSettings};
+use crate::config::{ClientAuth, ClientIdentity, StoreConfig, TlsConfig, TlsSettings};
 use crate::security::kerberos::run_blocking;
 use crate::sockets::resolve::locate;
+
+/// One of a server's own certificates, as rules and revocations see it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct OwnCertificate {
+    /// Its ID in the scheme `x509`.
+    pub id: String,
+    /// Its `notBefore`, seconds since 1970.
+    pub not_before: i64,
+}
+
+impl OwnCertificate {
+    pub(super) fn read(der: &[u8], kind: ClientIdentity) -> Option<Self> {
+        let id = client_id(der, kind).ok()?;
+        let (_, certificate) = X509Certificate::from_der(der).ok()?;
+        Some(Self { id, not_before: certificate.validity().not_before.timestamp() })
+    }
+}
 
 /// One sentence for each use in which this server's certificate would be refused. Stores that cannot be read are not reported.
 #[must_use]

@@ -62,6 +62,7 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
     }
     let lacks_inodes = *view.metrics.disk_space.last_inodes.lock() == Some(0);
     let sharing = view.metrics.settings.health.lock().clone();
+    let identity_kind = view.database.read().auth().x509_identity;
     MemberInfo {
         ensemble_id: role_status.ensemble_id.map(|id| id.to_string()),
         shared_settings: sharing
@@ -70,7 +71,8 @@ pub(super) fn member_info(view: &ServerView, reader: PathReader<'_>) -> MemberIn
         protections: Some(sharing.protections.iter().map(|protection| protection.name().to_owned()).collect()),
         unenforced: sharing.warnings().iter().map(|warning| warning.text(|_| false)).collect(),
         host_socket: view.info.admin_url.as_ref().and_then(|url| Some(url.host_socket.as_ref()?.name.clone())),
-        // A set, because several ports often have the same certificate.
+        // Sets, because several ports often have the same certificate.
+        certificates: view.certificates.iter().flat_map(|tls| tls.outgoing_certificates(identity_kind)).collect(),
         notices: notices.iter().map(|notice| notice.text(|_| false)).collect::<BTreeSet<_>>(),
         settings: owned(&view.settings.get().settings_to_match()),
         secrets: BTreeMap::new(),

@@ -51,7 +51,7 @@ enum AppCommand {
     Remove {
         /// The application's name.
         name: String,
-        /// Proceed even if a member is down.
+        /// Proceed even if a member is down, or this locks out a member's own certificate.
         #[arg(long)]
         force: bool,
         /// Only check the change.

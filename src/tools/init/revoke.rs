@@ -30,7 +30,7 @@ pub(super) struct RevokeArgs {
     /// Keep the certificate that was issued last, and refuse only those before it.
     #[arg(long)]
     older: bool,
-    /// Proceed even if a member is down, this is the last operator, or other clients have the same identity and are locked out too.
+    /// Proceed even if a member is down, this is the last operator or a member, or other clients have the same identity and are locked out too.
     #[arg(long)]
     force: bool,
     /// Only name the connected clients that would be cut off.

@@ -12,14 +12,15 @@ use crate::client::api::{
 };
 use crate::client::overview::Member;
 use crate::config::{
-    CheckedValue, Config, Key, ProtectionKind, RevokedIdentity, SettingOrigin, SharedSettings, ValueContext,
-    has_secret, without_secrets,
+    AppMode, AppRule, CheckedValue, Config, Key, ProtectionKind, RevokedIdentity, SettingOrigin, SharedSettings,
+    ValueContext, has_secret, without_secrets,
 };
 use crate::database::auth::SettingsInForce;
 use crate::database::pipeline::audit_action;
 use crate::database::tree::SettingsZnode;
 use crate::events::Event;
 use crate::metrics::SettingsTrust;
+use crate::security::tls::OwnCertificate;
 use crate::server::admin::settings_store::{EditedSettings, SettingsEdit};
 use crate::server::admin::workers::ADMIN_WORK;
 use crate::wire::ids::Zxid;
@@ -95,6 +96,14 @@ pub(super) async fn set_checked(
     force: bool,
     dry_run: bool,
 ) -> ApiResult<SettingsChanged> {
+    let lockouts = locked_out_members(call, key, &value.text).await;
+    if !lockouts.is_empty() && !force {
+        return Err(ApiError::refused(format!(
+            "nothing was changed, because {key} would lock out a member's own certificate. {} To proceed nevertheless, make \
+             sure that you have an operator's certificate, and add --force",
+            lockouts.join(" ")
+        )));
+    }
     let objections = without_setting(call, key, Zxid::ZERO).await;
     if !objections.is_empty() && !force {
         return Err(ApiError::refused(format!(
@@ -105,7 +114,48 @@ pub(super) async fn set_checked(
     if !force {
         keep_session_secrets(call, key, Some(&value.text))?;
     }
-    change(call, key, Some(value), dry_run).await
+    let mut result = change(call, key, Some(value), dry_run).await?;
+    // The operator may have added --force for another reason.
+    for lockout in lockouts {
+        result.message = format!("{}\n{lockout}", result.message);
+        result.exceptions.push(lockout);
+    }
+    Ok(result)
+}
+
+/// A sentence for each member whose own certificate this setting refuses. Root on its host may have no other way to undo that.
+async fn locked_out_members(call: &ActionCall, key: &str, value: &str) -> Vec<String> {
+    let refused = match ProtectionKind::of(key) {
+        Some(ProtectionKind::Revocations) => RevokedIdentity::from_text(value),
+        Some(ProtectionKind::Rules) => refused_by_rule(call, value),
+        _ => None,
+    };
+    let Some(refused) = refused else { return Vec::new() };
+    let is_refused = |own: &OwnCertificate| own.id == refused.id && own.not_before <= refused.until;
+    let mut sentences = Vec::new();
+    for member in &call.overview().await.members {
+        if member.info.as_ref().is_some_and(|info| info.certificates.iter().any(is_refused)) {
+            sentences.push(format!(
+                "{} has the identity x509:{}; while that is locked out, root's commands on its host are refused.",
+                member.name(),
+                refused.id
+            ));
+        }
+    }
+    sentences
+}
+
+/// The certificates that a rule refuses: all those of a removed application, unless it is an operator.
+fn refused_by_rule(call: &ActionCall, value: &str) -> Option<RevokedIdentity> {
+    let rule = AppRule::parse(value).ok()?;
+    if rule.mode != AppMode::Removed || rule.scheme != "x509" {
+        return None;
+    }
+    let auth = Arc::clone(call.view.database.read().auth());
+    if auth.has_operator(&auth.certificate_identities(&rule.id)) {
+        return None;
+    }
+    Some(RevokedIdentity { id: rule.id, until: i64::MAX })
 }
 
 pub(in super::super) async fn unset(call: &ActionCall, request: UnsetSetting) -> ApiResult<SettingsChanged> {
