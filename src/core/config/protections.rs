@@ -68,19 +68,56 @@ impl ProtectionKind {
     }
 }
 
+/// What the value of a protection means. It is parsed once, when the settings are read or the key is set.
+#[derive(PartialEq, Eq)]
+pub(super) enum Protection {
+    Rule(AppRule),
+    Revocation(RevokedIdentity),
+    /// A value that is never compared by its parts, or an invalid rule or revocation.
+    Opaque {
+        kind: ProtectionKind,
+        refuses_somebody: bool,
+    },
+}
+
+impl Protection {
+    /// Returns `None` if the key is not that of a protection.
+    pub(super) fn parse(key: &str, value: &str) -> Option<Self> {
+        let kind = ProtectionKind::of(key)?;
+        let opaque = |refuses_somebody| Self::Opaque { kind, refuses_somebody };
+        Some(match kind {
+            ProtectionKind::Rules => AppRule::parse(value).map_or_else(|_| opaque(true), Self::Rule),
+            ProtectionKind::Revocations => {
+                RevokedIdentity::from_text(value).map_or_else(|| opaque(true), Self::Revocation)
+            }
+            ProtectionKind::Quotas => opaque(value.eq_ignore_ascii_case("true")),
+            ProtectionKind::SessionSecret => opaque(value.split(',').all(|secret| secret.trim() != "none")),
+            ProtectionKind::Password | ProtectionKind::Operators => opaque(true),
+        })
+    }
+
+    const fn kind(&self) -> ProtectionKind {
+        match self {
+            Self::Rule(_) => ProtectionKind::Rules,
+            Self::Revocation(_) => ProtectionKind::Revocations,
+            Self::Opaque { kind, .. } => *kind,
+        }
+    }
+
+    fn refuses_somebody(&self) -> bool {
+        match self {
+            Self::Rule(rule) => rule.mode != AppMode::Report,
+            Self::Revocation(_) => true,
+            Self::Opaque { refuses_somebody, .. } => *refuses_somebody,
+        }
+    }
+}
+
 impl SharedSettings {
     /// The keys whose values refuse somebody, with their kinds.
     pub fn protections(&self) -> impl Iterator<Item = (&str, ProtectionKind)> {
-        self.iter().filter_map(|(key, value)| {
-            let protection = ProtectionKind::of(key)?;
-            let is_idle = match protection {
-                ProtectionKind::Rules => AppRule::parse(value).is_ok_and(|rule| rule.mode == AppMode::Report),
-                ProtectionKind::Quotas => !value.eq_ignore_ascii_case("true"),
-                ProtectionKind::SessionSecret => value.split(',').any(|secret| secret.trim() == "none"),
-                ProtectionKind::Revocations | ProtectionKind::Password | ProtectionKind::Operators => false,
-            };
-            (!is_idle).then_some((key, protection))
-        })
+        let refusing = self.parsed().filter(|(_, protection)| protection.refuses_somebody());
+        refusing.map(|(key, protection)| (key, protection.kind()))
     }
 
     /// These settings without those that make somebody an operator.
@@ -115,8 +152,20 @@ impl SharedSettings {
         Ok(others.overlaid(kept.filter(|key, _| keys.contains(&key))))
     }
 
-    fn rules(&self) -> impl Iterator<Item = (&str, AppRule)> {
-        self.iter().filter_map(|(key, value)| Some((key.strip_prefix("appRule.")?, AppRule::parse(value).ok()?)))
+    /// The valid rules, with the names of their applications.
+    fn rules(&self) -> impl Iterator<Item = (&str, &AppRule)> {
+        self.parsed().filter_map(|(key, protection)| match protection {
+            Protection::Rule(rule) => Some((key.strip_prefix("appRule.")?, rule)),
+            Protection::Revocation(_) | Protection::Opaque { .. } => None,
+        })
+    }
+
+    /// The revocation with this key, if it is valid.
+    fn revocation(&self, key: &str) -> Option<&RevokedIdentity> {
+        match self.protection(key)? {
+            Protection::Revocation(revoked) => Some(revoked),
+            Protection::Rule(_) | Protection::Opaque { .. } => None,
+        }
     }
 
     /// Takes from `untrusted` only what refuses more: revocations, stricter modes, and new rules that overlap no other.
@@ -125,8 +174,8 @@ impl SharedSettings {
         let known: BTreeMap<_, _> = self.rules().collect();
         let stricter = untrusted.rules().filter_map(|(name, rule)| {
             let rule = match known.get(name) {
-                Some(old) => (rule.mode > old.mode).then(|| AppRule { mode: rule.mode, ..old.clone() }),
-                None => Some(rule).filter(|rule| !known.values().any(|old| rule.intrudes_on(old))),
+                Some(&old) => (rule.mode > old.mode).then(|| AppRule { mode: rule.mode, ..old.clone() }),
+                None => Some(rule.clone()).filter(|rule| !known.values().any(|old| rule.intrudes_on(old))),
             };
             Some(format!("appRule.{name}={}\n", rule?))
         });
@@ -142,15 +191,12 @@ impl SharedSettings {
     /// These settings with all revocations of `other` that reach further than their own.
     #[must_use]
     pub fn with_revocations_of(&self, other: &Self) -> Self {
-        let reaches_further = |key: &str, new: RevokedIdentity| match self.get(key).and_then(RevokedIdentity::from_text)
-        {
-            Some(old) => new.covers(&old) && new != old,
-            None => true,
-        };
-        self.clone().overlaid(other.filter(|key, value| {
-            ProtectionKind::of(key) == Some(ProtectionKind::Revocations)
-                && RevokedIdentity::from_text(value).is_some_and(|new| reaches_further(key, new))
-        }))
+        let reaching_further = other.filter(|key, _| match (self.revocation(key), other.revocation(key)) {
+            (Some(old), Some(new)) => new.covers(old) && new != old,
+            (None, Some(_)) => true,
+            (_, None) => false,
+        });
+        self.clone().overlaid(reaching_further)
     }
 }
 
@@ -191,6 +237,16 @@ mod tests {
             let [known, untrusted] = [known, untrusted].map(|text| SharedSettings::parse(text.as_bytes()));
             assert_eq!(known.with_refusals_of(&untrusted).text(), expected);
         }
+    }
+
+    #[test]
+    fn an_invalid_revocation_is_kept_but_replaces_no_other() {
+        let valid = SharedSettings::parse(b"revokedClient.a=2026-01-01T00:00:00Z for x509:CN=a\n");
+        let invalid = SharedSettings::parse(b"revokedClient.a=soon\n");
+        assert_eq!(invalid.text(), "revokedClient.a=soon\n");
+        assert_eq!(invalid.protections().count(), 1);
+        assert_eq!(valid.with_revocations_of(&invalid), valid);
+        assert_eq!(invalid.with_revocations_of(&valid), valid);
     }
 
     #[test]

@@ -1,7 +1,10 @@
 //! Settings that an ensemble keeps in its database, and that take precedence over each member's own configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
 
+use super::protections::Protection;
 use super::values::{ValueResult, ValueText, most_similar, names};
 use super::{CheckedValue, Config, Key, Secret, Setting, SettingSource, SharingConfig, ValueContext, keys};
 
@@ -26,10 +29,32 @@ impl SharingConfig {
     }
 }
 
+/// The value of a shared setting.
+#[derive(PartialEq, Eq)]
+struct SharedValue {
+    /// As it is stored, also if it is invalid: a later release may understand it.
+    text: Secret,
+    /// What the text means, if the key is that of a protection.
+    protection: Option<Protection>,
+}
+
+impl SharedValue {
+    fn new(key: &str, text: &str) -> Arc<Self> {
+        Arc::new(Self { text: Secret(text.to_owned()), protection: Protection::parse(key, text) })
+    }
+}
+
+impl fmt::Debug for SharedValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // A rule can have the hash of a password, too.
+        self.text.fmt(f)
+    }
+}
+
 /// The values by key. Their `Debug` output has no values.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SharedSettings {
-    values: BTreeMap<String, Secret>,
+    values: BTreeMap<String, Arc<SharedValue>>,
 }
 
 impl SharedSettings {
@@ -39,7 +64,8 @@ impl SharedSettings {
     /// Reads lines of `KEY=VALUE`. Keys of later releases are kept, so that an edit does not drop them.
     #[must_use]
     pub fn parse(data: &[u8]) -> Self {
-        let entry = |line: &str| line.split_once('=').map(|(key, value)| (key.to_owned(), Secret(value.to_owned())));
+        let entry =
+            |line: &str| line.split_once('=').map(|(key, value)| (key.to_owned(), SharedValue::new(key, value)));
         let text = String::from_utf8_lossy(data);
         Self { values: text.lines().filter_map(entry).collect() }
     }
@@ -52,7 +78,17 @@ impl SharedSettings {
 
     /// The keys and values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.values.iter().map(|(key, value)| (key.as_str(), value.0.as_str()))
+        self.values.iter().map(|(key, value)| (key.as_str(), value.text.0.as_str()))
+    }
+
+    /// The protections with their keys, also those that refuse nobody.
+    pub(super) fn parsed(&self) -> impl Iterator<Item = (&str, &Protection)> {
+        self.values.iter().filter_map(|(key, value)| Some((key.as_str(), value.protection.as_ref()?)))
+    }
+
+    /// The protection with this key.
+    pub(super) fn protection(&self, key: &str) -> Option<&Protection> {
+        self.values.get(key)?.protection.as_ref()
     }
 
     /// Whether no key is set.
@@ -64,7 +100,7 @@ impl SharedSettings {
     /// The value of a key.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&str> {
-        self.values.get(key).map(|value| &*value.0)
+        self.values.get(key).map(|value| &*value.text.0)
     }
 
     /// The keys whose values differ in `other`.
@@ -103,7 +139,7 @@ impl SharedSettings {
 
     /// Adds or replaces a setting.
     pub fn set(&mut self, key: &str, value: &CheckedValue) {
-        self.values.insert(key.to_owned(), Secret(value.text.clone()));
+        self.values.insert(key.to_owned(), SharedValue::new(key, &value.text));
     }
 
     /// Only the superuser's password.
@@ -116,7 +152,7 @@ impl SharedSettings {
     #[must_use]
     pub fn filter(&self, keeps: impl Fn(&str, &str) -> bool) -> Self {
         let mut kept = self.clone();
-        kept.values.retain(|key, value| keeps(key, &value.0));
+        kept.values.retain(|key, value| keeps(key, &value.text.0));
         kept
     }
 
