@@ -265,7 +265,7 @@ fn a_members_own_certificate_is_locked_out_only_by_force() {
     let output =
         site.command_as("admin", "config set").arg(format!("revokedClient.earlier={earlier}")).output().unwrap();
     assert!(output.status.success(), "{}", said(&output));
-    site.succeed("cert revoke x509:CN=server-4,OU=servers");
+    assert!(!site.succeed("cert revoke x509:CN=server-4,OU=servers --force").contains("has the identity"));
     assert!(as_root(1).status.success());
 
     assert!(site.succeed("app remove host3 --force").contains("Server 3 has the identity"));

@@ -381,6 +381,9 @@ fn a_command_that_revokes_names_its_victims_and_readmits_nobody() {
 
     site.succeed(&format!("config unset {key}"));
     assert!(is_operator_at(&site, "ann", 1));
-    site.succeed("cert --dir lost revoke x509:CN=ann,OU=operators");
+    let output = site.run_as("admin", "cert --dir lost revoke x509:CN=ann");
+    assert!(!output.status.success() && said(&output).contains("no connected client has exactly"), "{}", said(&output));
+    site.succeed("cert --dir lost revoke x509:CN=ann,OU=operators --force");
     assert!(!is_operator_at(&site, "ann", 1) && is_operator_at(&site, "admin", 1));
+    assert_eq!(revocation_key(&site), Some(key), "it is lifted like a revocation by name");
 }

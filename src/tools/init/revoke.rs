@@ -11,7 +11,7 @@ use super::authority::CLOCK_SKEW_S;
 use super::directory::{EnsembleDirectory, connect_as_operator};
 use super::templates::CLIENT_CFG;
 use crate::client::api::parameters::UpTo;
-use crate::client::api::sessions::LIMIT_MAX;
+use crate::client::api::sessions::{LIMIT_MAX, SessionRow};
 use crate::client::api::{ListSessions, ListSettings, SetSetting};
 use crate::client::overview::Overview;
 use crate::config::RevokedIdentity;
@@ -22,6 +22,7 @@ use crate::tools::remote::{Remote, any_member};
 
 /// How many connected clients are named.
 const NAMED_CLIENTS_MAX: usize = 20;
+const KEY_NAME_CHARS_MAX: usize = 40;
 
 #[derive(Debug, Args)]
 pub(super) struct RevokeArgs {
@@ -30,7 +31,8 @@ pub(super) struct RevokeArgs {
     /// Keep the certificate that was issued last, and refuse only those before it.
     #[arg(long)]
     older: bool,
-    /// Proceed even if a member is down, this is the last operator or a member, or other clients have the same identity and are locked out too.
+    /// Proceed even if a member is down, this is the last operator or a member, no connected client has the given identity, or other
+    /// clients have the same identity and are locked out too.
     #[arg(long)]
     force: bool,
     /// Only name the connected clients that would be cut off.
@@ -59,9 +61,22 @@ fn revoke_identity(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCo
          includes those that it issues within the next hour",
         revoked.id
     );
-    let name: String = revoked.id.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).take(40).collect();
-    let result = store(&remote, &name, &revoked, &summary, args)?;
+    // A mistyped identity would revoke nothing, and an operator's own would leave nobody to undo it.
+    ensure!(
+        args.force || !sessions_of(&remote, &remote.overview()?, &revoked.id)?.is_empty(),
+        "no connected client has exactly the identity {}; `zkd access` shows those that are connected, and an operator's ends with \
+         ,OU=operators. If it is right, and another operator remains, add --force",
+        Safe(&args.name)
+    );
+    let result = store(&remote, &key_name(&revoked.id), &revoked, &summary, args)?;
     remote.finish(&result)
+}
+
+/// The common name, so that the key is the one that a revocation by the client's name gets.
+fn key_name(id: &str) -> String {
+    let name = id.split(',').find_map(|part| part.strip_prefix("CN=")).unwrap_or(id);
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '.');
+    name.chars().map(|letter| if is_allowed(letter) { letter } else { '_' }).take(KEY_NAME_CHARS_MAX).collect()
 }
 
 fn revoke_client(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCode> {
@@ -152,9 +167,9 @@ fn store(
     Ok(json)
 }
 
-/// Prints the connected clients that the revocation refuses, on standard error.
-fn name_clients(remote: &Remote, overview: &Overview, revoked: &RevokedIdentity) -> anyhow::Result<()> {
-    let identity = format!("x509:{}", revoked.id);
+/// The sessions whose clients have a certificate with exactly this identity.
+fn sessions_of(remote: &Remote, overview: &Overview, id: &str) -> anyhow::Result<Vec<SessionRow>> {
+    let identity = format!("x509:{id}");
     let request = ListSessions {
         sort: None,
         limit: Some(UpTo(LIMIT_MAX)),
@@ -167,6 +182,12 @@ fn name_clients(remote: &Remote, overview: &Overview, revoked: &RevokedIdentity)
     let lists = remote.ask_members(overview, None, &request)?.0;
     let mut rows = request.merge(lists.into_iter().map(|(_, list)| list)).sessions;
     rows.retain(|row| row.identities.contains(&identity));
+    Ok(rows)
+}
+
+/// Prints the connected clients that the revocation refuses, on standard error.
+fn name_clients(remote: &Remote, overview: &Overview, revoked: &RevokedIdentity) -> anyhow::Result<()> {
+    let mut rows = sessions_of(remote, overview, &revoked.id)?;
     rows.retain(|row| row.certificate_valid_from.is_none_or(|valid_from| valid_from <= revoked.until));
     for row in rows.iter().take(NAMED_CLIENTS_MAX) {
         let verb = if row.certificate_valid_from.is_some() { "cuts off" } else { "may cut off" };

@@ -118,6 +118,10 @@ impl NewestProtections {
         if target.is_some() || !source.settings.values.is_empty() {
             lines.push(origin.to_owned());
         }
+        if keeps && target.is_none_or(|target| target.settings.values.only_protections().is_empty()) {
+            let taken = result.values.only_protections();
+            lines.extend(taken.iter().map(|(key, _)| format!("  the target gets {key}")));
+        }
         let before = &target.unwrap_or(source).settings.values;
         lines.extend(describe_changes(before, &restored.values, &result.values));
         let others = self.targets.iter().map(|(place, found)| (place.as_str(), found));

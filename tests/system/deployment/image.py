@@ -118,8 +118,8 @@ def check_commands(image):
                         ["./bin/zkCli.sh", "ls", "/"]):
             done = container.execute(*command)
             assert done.returncode == 0, "%s has failed: %s" % (command, done)
-        version = re.search(r"version: ([\d.]+)", four_letter_word(PORT, "srvr"))[1]
-        assert_equal("the working directory", image.config["WorkingDir"], "/apache-zookeeper-%s-bin" % version)
+        # It does not follow the version that the server reports, because users' probes name it.
+        assert_equal("the working directory", image.config["WorkingDir"], "/apache-zookeeper-3.9.3-bin")
         container.stop()
     names = [sorted(file.name for file in directory.glob("zk*.sh"))
              for directory in (image.rootfs / image.config["WorkingDir"][1:] / "bin", image.rootfs / "usr/local/bin")]
