@@ -42,6 +42,18 @@ pub(super) struct RevokeArgs {
     connect: ConnectArgs,
 }
 
+#[derive(Clone, Copy)]
+struct StoreOptions {
+    force: bool,
+    dry_run: bool,
+}
+
+impl RevokeArgs {
+    const fn store_options(&self) -> StoreOptions {
+        StoreOptions { force: self.force, dry_run: self.dry_run }
+    }
+}
+
 pub(super) fn run(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCode> {
     match args.name.strip_prefix("x509:") {
         Some(_) => revoke_identity(directory, args),
@@ -61,14 +73,18 @@ fn revoke_identity(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCo
          includes those that it issues within the next hour",
         revoked.id
     );
+    let name = key_name(&revoked.id);
     // A mistyped identity would revoke nothing, and an operator's own would leave nobody to undo it.
-    ensure!(
-        args.force || !sessions_of(&remote, &remote.overview()?, &revoked.id)?.is_empty(),
-        "no connected client has exactly the identity {}; `zkd access` shows those that are connected, and an operator's ends with \
-         ,OU=operators. If it is right, and another operator remains, add --force",
-        Safe(&args.name)
-    );
-    let result = store(&remote, &key_name(&revoked.id), &revoked, &summary, args)?;
+    if !args.force && sessions_of(&remote, &remote.overview()?, &revoked.id)?.is_empty() {
+        // The server's objections come first, because --force would overrule them unseen.
+        store(&remote, &name, &revoked, &summary, StoreOptions { force: false, dry_run: true })?;
+        bail!(
+            "no connected client has exactly the identity {}; `zkd access` shows those that are connected, and an operator's ends \
+             with ,OU=operators. If it is right, and another operator remains, add --force",
+            Safe(&args.name)
+        );
+    }
+    let result = store(&remote, &name, &revoked, &summary, args.store_options())?;
     remote.finish(&result)
 }
 
@@ -120,7 +136,7 @@ fn revoke_client(directory: &Path, args: &RevokeArgs) -> anyhow::Result<ExitCode
         summary += ".\nIf it knew the superuser's password, also run `zkd config password`";
     }
     let revoked = RevokedIdentity { id, until: until - CLOCK_SKEW_S };
-    let result = store(&remote, &name.replace('@', "_"), &revoked, &summary, args)?;
+    let result = store(&remote, &name.replace('@', "_"), &revoked, &summary, args.store_options())?;
     if !args.dry_run {
         // A certificate from the same second would be revoked too.
         ensemble.await_next_second();
@@ -135,7 +151,7 @@ fn store(
     name: &str,
     revoked: &RevokedIdentity,
     summary: &str,
-    args: &RevokeArgs,
+    options: StoreOptions,
 ) -> anyhow::Result<serde_json::Value> {
     let overview = remote.overview()?;
     let member = any_member(&overview, None)?;
@@ -152,9 +168,9 @@ fn store(
 
     let until = Timestamp::from_second(revoked.until)?;
     let value = format!("{until} for x509:{id}");
-    let request = SetSetting { key: key.clone(), value, force: args.force, dry_run: args.dry_run };
+    let request = SetSetting { key: key.clone(), value, force: options.force, dry_run: options.dry_run };
     let (result, mut json) = remote.act(member, &request)?;
-    let done = match (&later, args.dry_run) {
+    let done = match (&later, options.dry_run) {
         (Some(_), _) => format!(
             "The ensemble already refuses more: all certificates of {id} that are valid from {until} or earlier. That stays so, \
              and may include the last one in this directory."

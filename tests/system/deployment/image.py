@@ -10,7 +10,6 @@ network namespace of its own. Takes about a minute.
 import hashlib
 import json
 import os
-import re
 import sys
 import tarfile
 import tempfile

@@ -24,6 +24,7 @@ from support import program
 from support.ensemble import Member, apache39, zkd
 from support.ports import reserve_port
 from support.reconfig_ensemble import ReconfigEnsemble, ReconfigMember, dynamic_file_in_use, keeping_config
+from support.txn_log import records_by_zxid
 from support.waiting import wait_until
 
 STATIC, ENABLED, RECONFIGURED = VARIANTS = ("static members", "reconfigEnabled", "after a reconfiguration")
@@ -102,8 +103,7 @@ class Site:
         for path in paths:
             self.ensemble.create_through(through or self.members[0], path)
         self.written += paths
-        for member in self.ensemble.running():
-            self.ensemble.with_client(member, lambda client: client.set("/", b""))
+        wait_until(lambda: len({last_logged(member) for member in self.ensemble.running()}) == 1, "the logs end differently")
 
     def vacate(self, member: Member) -> None:
         """From now on, somebody else listens at the member's present address. A copy would find the original there."""
@@ -124,6 +124,10 @@ class Site:
 
 def config_file(member: Member) -> Path:
     return Path(member.server.work, "zoo.cfg")
+
+
+def last_logged(member: Member) -> int:
+    return max(records_by_zxid(member.server.data_dir), default=0)
 
 
 def entries(members: list[ReconfigMember]) -> set[str]:
