@@ -125,7 +125,7 @@ fn the_certificate_for_connecting_is_announced_to_expire_and_is_reloaded_unless_
 #[test]
 fn a_changed_trust_store_without_the_members_own_ca_is_reported() {
     let stores = TwoDirections::new(for_accepting(), for_connecting());
-    let path = |store: &crate::config::StoreConfig| store.location.as_ref().expect("a file").path.clone();
+    let path = |store: &StoreConfig| store.location.as_ref().expect("a file").path.clone();
     let incoming = path(&stores.settings.server_trust_store);
     let right = fs::read_to_string(&incoming).expect("readable");
     // Twice, so that the change shows even if the times are coarse.
