@@ -1,6 +1,6 @@
 """Does the check of each promise catch a bug that is planted in a real binary?
 
-    scripts/check-guarantees --planted-bugs              all bugs in planted_bugs.toml; about half an hour after the build
+    scripts/check-guarantees --planted-bugs              all bugs in planted_bugs.toml
     scripts/check-guarantees --planted-bugs watch        those with one of these words in their names or promises
     scripts/check-guarantees --planted-bugs --check      only checks that the edits apply and the lists agree; needs no Rust
 

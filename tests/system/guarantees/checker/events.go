@@ -91,14 +91,23 @@ func restore(tree *Tree, request *Record) *restoration {
 			result.events = append(result.events, change{event: event, path: watched})
 		}
 	}
-	for _, watched := range wanted.Data {
-		var event int32
-		if node := tree.znodes[watched]; node == nil {
-			event = eventDeleted
-		} else if node.stat.Mzxid > wanted.Since {
-			event = eventDataChanged
+	// The event of a watch on a znode that existed, or 0 if nothing has happened to it.
+	missedEvent := func(watched string, ifChanged int32) int32 {
+		node := tree.znodes[watched]
+		if node == nil {
+			return eventDeleted
 		}
-		fireOrWatch(result.watches.data, watched, event)
+		changedAt := node.stat.Mzxid
+		if ifChanged == eventChildrenChanged {
+			changedAt = node.stat.Pzxid
+		}
+		if changedAt > wanted.Since {
+			return ifChanged
+		}
+		return 0
+	}
+	for _, watched := range wanted.Data {
+		fireOrWatch(result.watches.data, watched, missedEvent(watched, eventDataChanged))
 	}
 	for _, watched := range wanted.Missing {
 		var event int32
@@ -108,13 +117,7 @@ func restore(tree *Tree, request *Record) *restoration {
 		fireOrWatch(result.watches.data, watched, event)
 	}
 	for _, watched := range wanted.Children {
-		var event int32
-		if node := tree.znodes[watched]; node == nil {
-			event = eventDeleted
-		} else if node.stat.Pzxid > wanted.Since {
-			event = eventChildrenChanged
-		}
-		fireOrWatch(result.watches.children, watched, event)
+		fireOrWatch(result.watches.children, watched, missedEvent(watched, eventChildrenChanged))
 	}
 	return result
 }
