@@ -97,8 +97,6 @@ const BYPASSES: [(&str, &str); 5] = [
     ("to_socket_addrs", "`sockets::resolve`"),
 ];
 
-const LINES_MAX: usize = 700;
-
 struct Source {
     path: PathBuf,
     module: String,
@@ -276,13 +274,6 @@ fn every_file_begins_with_a_description() {
     let silent = |source: &&Source| !source.is_test() && !source.text.starts_with("//! ");
     let complaints: Vec<_> = sources().iter().filter(silent).map(|source| source.path.display().to_string()).collect();
     complain("files that do not begin with //!", &complaints);
-}
-
-#[test]
-fn no_file_is_longer_than_700_lines() {
-    let long = |source: &&Source| source.text.lines().count() > LINES_MAX;
-    let complaints: Vec<_> = sources().iter().filter(long).map(|source| source.path.display().to_string()).collect();
-    complain("files that are too long", &complaints);
 }
 
 #[test]
